@@ -63,7 +63,7 @@ pub(crate) struct Data {
     keys: Keys,
     /// The documents that may be due to be stored whole.
     written: BTreeSet<ShardId>,
-    /// When each document was last stored whole.
+    /// When each document was stored whole whose earlier changes are still in the log.
     stored_whole: BTreeMap<ShardId, Instant>,
 }
 
@@ -164,6 +164,7 @@ impl Data {
             if beside.last() == Some(&true) {
                 self.writes.note_others(id.shard);
             }
+            self.forget_durable(id.shard);
             self.written.insert(id.shard);
         }
         if attributes > 0 {
@@ -204,12 +205,15 @@ impl Data {
     /// a large one takes a while.
     pub(crate) fn keep_snapshots(&mut self, cx: &mut Context, peers: &Peers) {
         self.written.retain(|shard| self.documents.is_snapshot_due(*shard));
-        // Lists that members change at the same moment are merged with what the log has (`document/forks.rs`).
         let logged_for = cx.roster.timing.lease() * LOGGED_FOR;
-        let is_kept = |shard: &ShardId| {
-            self.stored_whole.get(shard).is_some_and(|stored| cx.now.boot.since(*stored) < logged_for)
-        };
-        let Some(shard) = self.written.iter().copied().find(|shard| !is_kept(shard)) else { return };
+        let is_old = |stored: &Instant| cx.now.boot.since(*stored) >= logged_for;
+        while let Some(shard) = self.stored_whole.iter().find(|(_, stored)| is_old(stored)).map(|(shard, _)| *shard) {
+            self.stored_whole.remove(&shard);
+            self.documents.forget_stored(shard);
+        }
+        // Lists that members change at the same moment are merged with what the log has (`document/forks.rs`).
+        let is_due = |shard: &ShardId| !self.stored_whole.contains_key(shard) || self.documents.is_log_full(*shard);
+        let Some(shard) = self.written.iter().copied().find(is_due) else { return };
         let merges = |id: MemberId| peers.known.get(&id).is_some_and(|record| record.merges_snapshots);
         if cx.roster.ids().all(|id| id == cx.me || merges(id)) && cx.out.disk_trouble.is_none() {
             self.stored_whole.insert(shard, cx.now.boot);

@@ -15,6 +15,7 @@
 //! What a request finds as it should be is not written, and no voter would tell anything. In this case the author first
 //! compares its documents with a majority of the voters.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::proto::context::Context;
@@ -28,8 +29,8 @@ use crate::proto::safeguards::NEWS_COUNTS;
 /// Changes of other members since writes of this one were planned.
 #[derive(Debug, Default)]
 pub(crate) struct Arrivals {
-    /// The changes that members named and that are not durable here yet.
-    named: BTreeMap<(MemberId, ShardId), Vec<ChangeId>>,
+    /// The changes of each document that members named and that are not durable here yet.
+    named: BTreeMap<ShardId, BTreeMap<MemberId, Vec<ChangeId>>>,
     /// The number of changes that have arrived, and for each document the number of the last one.
     count: u64,
     last: BTreeMap<ShardId, u64>,
@@ -73,7 +74,7 @@ impl Data {
 
     /// Notes what a member has besides the changes that it confirms, and fetches that unless it is on its way to the disk.
     pub(super) fn on_named(&mut self, cx: &mut Context, from: MemberId, entries: &[ChangeId]) {
-        let others = entries.iter().filter(|id| id.actor != self.actor && self.writes.await_some_of(id.shard));
+        let others = entries.iter().filter(|id| id.actor != self.actor && self.writes.are_requested_in(id.shard));
         let others: Vec<_> = others.filter(|_| NEWS_COUNTS.prefers(true, || false)).collect();
         let mut missing = BTreeSet::new();
         for id in others {
@@ -82,7 +83,7 @@ impl Data {
             if self.documents.is_durable(id) {
                 continue;
             }
-            self.arrivals.named.entry((from, id.shard)).or_default().push(*id);
+            self.arrivals.named.entry(id.shard).or_default().entry(from).or_default().push(*id);
             if self.documents.applied(id.shard).get(&id.actor).is_none_or(|last| *last < id.seq) {
                 missing.insert(id.shard);
             }
@@ -93,19 +94,28 @@ impl Data {
         }
     }
 
-    /// Forgets what members named once no write needs it.
+    /// Forgets what members named of a document and what is durable here now.
+    pub(super) fn forget_durable(&mut self, shard: ShardId) {
+        if let Entry::Occupied(mut named) = self.arrivals.named.entry(shard) {
+            named.get_mut().retain(|_, named| {
+                named.retain(|id| !self.documents.is_durable(id));
+                !named.is_empty()
+            });
+            if named.get().is_empty() {
+                named.remove();
+            }
+        }
+    }
+
+    /// Forgets what members named if no request needs it any more.
     pub(super) fn forget_named(&mut self) {
-        let Self { arrivals, documents, writes, .. } = self;
-        arrivals.named.retain(|(_, shard), named| {
-            named.retain(|id| !documents.is_durable(id));
-            !named.is_empty() && writes.await_some_of(*shard)
-        });
+        let Self { arrivals, writes, .. } = self;
+        arrivals.named.retain(|shard, _| writes.are_requested_in(*shard));
     }
 
     /// Returns whether a member named changes of a document that are not durable here yet.
     pub(super) fn lacks_named(&self, member: MemberId, shard: ShardId) -> bool {
-        let named = self.arrivals.named.get(&(member, shard));
-        named.is_some_and(|named| named.iter().any(|id| !self.documents.is_durable(id)))
+        self.arrivals.named.get(&shard).is_some_and(|named| named.contains_key(&member))
     }
 
     /// Returns whether everything that a majority of the voters had is here, according to comparisons after that one.

@@ -66,14 +66,14 @@ impl Writes {
         self.waiting.values().map(due).min()
     }
 
-    /// Returns whether a write waits until members hold changes of a document.
-    pub(super) fn await_some_of(&self, shard: ShardId) -> bool {
-        self.waiting.values().any(|write| write.awaits_some_of(shard))
+    /// Returns whether a request waits that changed a document, or found it as it should be.
+    pub(super) fn are_requested_in(&self, shard: ShardId) -> bool {
+        self.waiting.values().any(|write| write.asked.is_some() && write.concerns(shard))
     }
 
     /// Notes for every write of a document that others may have written the same without knowing it.
     pub(super) fn note_others(&mut self, shard: ShardId) {
-        let writes = self.waiting.values_mut().filter(|write| write.awaits_some_of(shard));
+        let writes = self.waiting.values_mut().filter(|write| write.concerns(shard));
         writes.for_each(|write| write.is_beside_others = true);
     }
 
@@ -82,6 +82,9 @@ impl Writes {
         self.waiting.iter().filter(|(_, write)| !write.is_written()).map(|(key, _)| *key).collect()
     }
 }
+
+/// The last change of each author in each document.
+type Latest = BTreeMap<(ShardId, Generation, Actor), u64>;
 
 /// A write that is not answered yet.
 #[derive(Debug)]
@@ -93,7 +96,9 @@ pub(crate) struct PendingWrite {
     /// The total number of values.
     puts: usize,
     /// The last change of each author in each document, which a majority must hold (I3).
-    awaits: BTreeMap<(ShardId, Generation, Actor), u64>,
+    awaits: Latest,
+    /// Those that a majority holds.
+    held: Latest,
     /// The last change of each turn that is not known to be held yet.
     ahead: VecDeque<ChangeId>,
     /// The request, to look at it again if others knew more.
@@ -158,11 +163,11 @@ pub(crate) struct Outdated {
 }
 
 impl PendingWrite {
-    fn awaits_some_of(&self, shard: ShardId) -> bool {
-        self.awaits
-            .range((shard, Generation::default(), Actor([0; 16]))..)
-            .next()
-            .is_some_and(|((of, ..), _)| *of == shard)
+    /// Returns whether it waits, or waited, until members hold changes of a document.
+    fn concerns(&self, shard: ShardId) -> bool {
+        let first = (shard, Generation::default(), Actor([0; 16]));
+        let is_in = |latest: &Latest| latest.range(first..).next().is_some_and(|((of, ..), _)| *of == shard);
+        is_in(&self.awaits) || is_in(&self.held)
     }
 
     /// Returns whether the request must be looked at again. Once is enough: by then all is known that was acknowledged before
@@ -188,6 +193,18 @@ impl PendingWrite {
             actor: *actor,
             seq: *seq,
         })
+    }
+
+    /// Notes that a majority holds the first of the changes that it waits for.
+    fn note_held(&mut self, count: usize) {
+        self.held.extend((0..count).map_while(|_| self.awaits.pop_first()));
+    }
+
+    /// Waits anew for all its changes.
+    fn await_all(&mut self) {
+        for (of, seq) in std::mem::take(&mut self.held) {
+            self.awaits.entry(of).or_insert(seq);
+        }
     }
 
     fn await_also(&mut self, ids: &[ChangeId]) {
@@ -275,7 +292,8 @@ impl Data {
             puts: count,
             rest,
             later,
-            awaits: BTreeMap::new(),
+            awaits: Latest::new(),
+            held: Latest::new(),
             ahead: VecDeque::new(),
             asked,
             is_beside_others: false,
@@ -435,17 +453,26 @@ impl Data {
         }
     }
 
+    /// Notes which awaited changes as many members hold as the writes require. Each change is looked at once it is the first
+    /// that is missing, so a message costs little however much is awaited.
+    fn note_held(&mut self, cx: &Context) {
+        let count = |write: &PendingWrite| write.awaits().take_while(|id| self.is_held(cx, id, write.wait)).count();
+        let counts: Vec<_> = self.writes.waiting.values().map(count).collect();
+        self.writes.waiting.values_mut().zip(counts).for_each(|(write, count)| write.note_held(count));
+    }
+
     /// Removes and returns the writes that ended, each with the action that follows.
     pub(crate) fn take_ended(&mut self, cx: &mut Context, leases: &Leases) -> Vec<(OnConfirmed, Ended)> {
         // I5: without quorum, this member's roster may be outdated, and a majority of its voters may no longer be one.
         let may_confirm = leases.is_quorate(cx, cx.now.boot);
         let after = self.writes.waiting.values().filter_map(|write| Some(write.unchanged.as_ref()?.after)).max();
         after.into_iter().for_each(|after| self.catch_up(cx, after));
+        self.note_held(cx);
         let is_confirmed = |write: &PendingWrite| {
             let is_known = |unchanged: &Unchanged| self.has_caught_up(cx, unchanged.after);
             may_confirm
                 && write.is_written()
-                && write.awaits().all(|id| self.is_held(cx, &id, write.wait))
+                && write.awaits.is_empty()
                 && write.unchanged.as_ref().is_none_or(is_known)
                 && !(write.is_outdated() && write.asked.as_ref().is_some_and(|asked| self.lists.concern(asked)))
         };
@@ -456,6 +483,9 @@ impl Data {
             .map(|(key, write)| (*key, is_confirmed(write), write.until))
             .filter(|(_, confirmed, until)| *confirmed || cx.now.boot >= *until)
             .collect();
+        if ended.is_empty() {
+            return Vec::new();
+        }
         let mut then = Vec::new();
         for (key, confirmed, _) in ended {
             let Some(mut write) = self.writes.waiting.remove(&key) else { continue };
@@ -497,6 +527,7 @@ impl Data {
     /// Asks anew who holds the changes that writes wait for, after the voters changed. A member may have confirmed a change
     /// before it got others that the voters had, and vote now.
     pub(crate) fn confirm_anew(&mut self, cx: &mut Context) {
+        self.writes.waiting.values_mut().for_each(PendingWrite::await_all);
         let awaited: Vec<_> = self.writes.waiting.values().flat_map(PendingWrite::awaits).collect();
         let shards: BTreeSet<_> = awaited.iter().map(|id| id.shard).collect();
         self.acks.forget(&shards);

@@ -59,6 +59,8 @@ pub const PUTS_MAX: usize = 1_000;
 const PUT_BYTES_MAX: usize = 96 * 1024;
 /// After how many bytes of changes a document is stored whole again, unless it is larger itself.
 const SNAPSHOT_AFTER: usize = 16 * 1024;
+/// How many bytes of changes a document keeps in memory for members that merge them, unless it is larger itself.
+const LOGGED_BYTES_MAX: usize = 32 * 1024;
 
 /// The number of changes of each actor that a member has, without gaps.
 pub type Vector = BTreeMap<Actor, u64>;
@@ -618,8 +620,18 @@ impl Documents {
         self.shards[shard.index()].is_snapshot_due(self.snapshot_after)
     }
 
+    /// Returns whether the changes since a document was stored whole take too much memory.
+    pub fn is_log_full(&self, shard: ShardId) -> bool {
+        self.shards[shard.index()].is_snapshot_due(LOGGED_BYTES_MAX)
+    }
+
+    /// Drops the changes of a document from the memory that were stored with the last snapshot.
+    pub fn forget_stored(&mut self, shard: ShardId) {
+        Arc::make_mut(&mut self.shards[shard.index()]).forget_stored();
+    }
+
     /// Returns a document for the store, which may then delete earlier changes of it. They also leave the memory, at the next
-    /// snapshot.
+    /// snapshot or with [`Documents::forget_stored`].
     pub fn take_snapshot(&mut self, shard: ShardId) -> NewSnapshot {
         new_snapshot(shard, Arc::make_mut(&mut self.shards[shard.index()]).take_snapshot(&self.read))
     }

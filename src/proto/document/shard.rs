@@ -475,14 +475,19 @@ impl Shard {
         let past = self.log.iter().filter(is_new).map(|change| change.past.clone());
         let past: Vec<_> = self.unkept.iter().cloned().chain(past).collect();
         self.unkept.clear();
+        self.forget_stored();
+        self.snapped.clone_from(&self.durable);
+        (self.new_bytes, self.snapshot_bytes) = (0, bytes.len());
+        Taken { bytes, covers: self.durable.clone(), past }
+    }
+
+    /// Drops the changes that the last snapshot covered.
+    pub(super) fn forget_stored(&mut self) {
         self.log.forget(&self.snapped);
         for (actor, seq) in &self.snapped {
             let forgotten = self.forgotten.entry(*actor).or_default();
             *forgotten = (*forgotten).max(*seq);
         }
-        self.snapped.clone_from(&self.durable);
-        (self.new_bytes, self.snapshot_bytes) = (0, bytes.len());
-        Taken { bytes, covers: self.durable.clone(), past }
     }
 
     /// Returns the values with everything that is being saved.
