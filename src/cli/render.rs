@@ -289,7 +289,6 @@ fn members_table(members: &[MemberStatus], me: Option<&str>, has_quorum: bool, s
     let unknown = || "-".to_owned();
     let rows = members.iter().map(|member| {
         let star = if me == Some(member.name.as_str()) { " *" } else { "" };
-        let vote = if member.learner { "learning" } else { yes_no(member.votes) };
         let draining = if member.draining { " (draining)" } else { "" };
         let is_known = has_quorum || member.manages > 0 || matches!(&*member.state, "alive" | "left");
         let manages = if is_known { member.manages.to_string() } else { unknown() };
@@ -297,7 +296,7 @@ fn members_table(members: &[MemberStatus], me: Option<&str>, has_quorum: bool, s
             format!("{}{star}", member.name),
             state_word(&member.state).to_owned(),
             maybe_age(member.since_ms),
-            vote.to_owned(),
+            member.vote().to_owned(),
             format!("{manages}{draining}"),
             member.rtt_us.map_or_else(unknown, rtt),
             member.lag.map_or_else(unknown, |lag| lag.to_string()),

@@ -144,6 +144,9 @@ impl Core {
             },
         };
         core.leases.set_old_disk(initial.old_disk);
+        if core.has_old_disk() {
+            core.data.on_old_disk(&core.cx);
+        }
         let ids: Vec<_> = core.cx.roster.ids().collect();
         core.peers.swim.set_members(ids.into_iter(), now.boot);
         core.peers.update_links(&mut core.cx);

@@ -93,6 +93,10 @@ fn a_member_with_an_old_disk_is_named_everywhere_and_joins_again() {
     three.start();
     wait_until("it is known after a restart as well", PATIENCE, || [&one, &two, &three].into_iter().all(is_named));
     assert!(two.run(&["check"]).stdout.contains("collective invite mgt3"));
+    let members = two.ok(&["members"]);
+    assert!(members.lines().any(|line| line.starts_with("mgt3") && line.contains("old disk")), "{members}");
+    three.ok(&["wait", "--quorum", "--converged"]);
+    three.ok(&["attrib", "n1", "custom.by=mgt3"]);
 
     let token = one.ok(&["-q", "invite", "mgt3"]);
     three.ok(&["join", &one.address(), "-i", token.trim()]);

@@ -337,6 +337,7 @@ mod tests {
             votes: true,
             learner: false,
             starting: false,
+            old_disk: false,
             draining: false,
             manages: 0,
             rtt_us: None,

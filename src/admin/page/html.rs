@@ -205,7 +205,7 @@ fn members(status: &Status, view: &View) -> Markup {
                 tr {
                     td { (member.name) }
                     td { (state(member)) @for blind in unseen_by(view, member) { br; "not seen by " (blind) } }
-                    td { @if member.votes { "yes" } @else { "no" } }
+                    td { (member.vote()) }
                     td .number { (member.manages) }
                 }
             }

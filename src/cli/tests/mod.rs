@@ -186,6 +186,7 @@ fn sample_member(text: &str, state: &str) -> MemberStatus {
         votes: true,
         learner: false,
         starting: false,
+        old_disk: false,
         draining: false,
         manages: 205,
         rtt_us: Some(812),

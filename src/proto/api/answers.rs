@@ -141,6 +141,7 @@ impl Core {
             votes: member.is_voter(),
             learner: member.learner,
             starting: self.leases.is_voter_starting(&self.cx, &self.peers, id),
+            old_disk: self.leases.has_old_disk(&self.cx, &self.peers, id),
             draining: is_draining(&self.data.documents, id),
             manages: match facts {
                 _ if me => self.ownership.acting_count(),

@@ -111,7 +111,9 @@ impl Core {
         if !is_known.contains(&true) {
             return;
         }
-        self.leases.on_old_disk(&mut self.cx);
+        if self.leases.on_old_disk(&mut self.cx) {
+            self.data.on_old_disk(&self.cx);
+        }
         let outs = self.peers.swim.leap(FORGOTTEN_MAX);
         if !outs.is_empty() {
             self.peers.on_swim(&mut self.cx, outs);

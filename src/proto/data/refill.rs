@@ -2,7 +2,8 @@
 //!
 //! A write is acknowledged when a majority of the voters has it, possibly including this one. If this voter voted
 //! without its copy, it could be part of a majority in which no member has the write. It therefore first compares its
-//! documents with enough other voters to include one of every majority to which it belonged.
+//! documents with enough other voters to include one of every majority to which it belonged. Until then it confirms no write
+//! either, not even its own (R14). The same holds for a voter with an old copy of its disk.
 
 use std::collections::BTreeSet;
 
@@ -18,6 +19,18 @@ use crate::proto::request::EventKind;
 pub(crate) type Refill = Option<BTreeSet<MemberId>>;
 
 impl Data {
+    /// Notes that this member's disk is an old copy, which may lack acknowledged writes.
+    pub(crate) fn on_old_disk(&mut self, cx: &Context) {
+        if cx.is_voter() {
+            self.refill.get_or_insert_default();
+        }
+    }
+
+    /// R14: returns whether a voter counts towards the majority for a write. Others that are refilled confirm nothing.
+    pub(super) fn vouches(&self, cx: &Context, voter: MemberId) -> bool {
+        voter != cx.me || self.refill.is_none()
+    }
+
     /// Records completed comparisons, and lets this member vote again once there are enough.
     pub(crate) fn update_refill(&mut self, cx: &mut Context, leases: &mut Leases) {
         let Some(compared) = &mut self.refill else { return };
@@ -29,8 +42,10 @@ impl Data {
         leases.voter.set_refilling(false);
         // If a crash loses this record, the documents are compared once more.
         cx.save(vec![Record::Refilled], Vec::new());
-        let message = "what the disk had lost is here again; this member's vote counts".to_owned();
-        cx.log(EventKind::ResyncDone, About::nothing(), message);
+        if !leases.holder.has_old_disk(&cx.roster) {
+            let message = "what the disk had lost is here again; this member's vote counts".to_owned();
+            cx.log(EventKind::ResyncDone, About::nothing(), message);
+        }
     }
 
     /// Returns with how many more voters this member must compare its documents; none if it lost nothing.

@@ -443,7 +443,8 @@ impl Data {
         let counts = |voter: &&MemberId| EVERY_VOTER_COUNTS.prefers(true, || is_linked(voter));
         let majority = || {
             let voters = cx.roster.voters().iter().filter(counts);
-            voters.clone().filter(|voter| has_it(voter)).count() >= majority(voters.count())
+            voters.clone().filter(|voter| self.vouches(cx, **voter) && has_it(voter)).count()
+                >= majority(voters.count())
         };
         match wait {
             Wait::Local => is_here,

@@ -189,11 +189,12 @@ impl Leases {
     }
 
     /// R9: takes this member's vote out of every count, also after its next start: its counters have caught up by then.
-    pub(crate) fn on_old_disk(&mut self, cx: &mut Context) {
+    /// Returns whether that is news.
+    pub(crate) fn on_old_disk(&mut self, cx: &mut Context) -> bool {
         let generation = cx.roster.version.generation;
         let old_disk = OldDisk::in_generation(Some(generation));
         if std::mem::replace(&mut self.old_disk, old_disk) == old_disk {
-            return;
+            return false;
         }
         self.set_old_disk(old_disk);
         cx.save(vec![Record::OldDisk { generation }], Vec::new());
@@ -203,6 +204,7 @@ impl Leases {
              longer counts. Stop the other; then `collective invite {name}` on a member, and `collective join` here"
         );
         cx.log(EventKind::DuplicateIdentity, About::member(name), message);
+        true
     }
 
     pub(crate) fn set_old_disk(&mut self, old_disk: OldDisk) {

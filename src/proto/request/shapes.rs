@@ -194,7 +194,7 @@ pub struct MemberStatus {
     pub since_ms: Option<u64>,
     /// The role.
     pub role: Role,
-    /// Whether its vote counts.
+    /// Whether it has a vote.
     pub votes: bool,
     /// Whether it is catching up (R3).
     pub learner: bool,
@@ -202,6 +202,9 @@ pub struct MemberStatus {
     /// stop.
     #[serde(default)]
     pub starting: bool,
+    /// Whether its vote does not count, because it runs from an old copy of its disk (R9).
+    #[serde(default)]
+    pub old_disk: bool,
     /// Whether it is being drained.
     pub draining: bool,
     /// The number of nodes that it manages.
@@ -220,6 +223,18 @@ pub struct MemberStatus {
     pub fingerprint: String,
     /// The last problem in reaching it.
     pub trouble: Option<String>,
+}
+
+impl MemberStatus {
+    /// Returns a word for its vote: `yes` only if that counts.
+    pub const fn vote(&self) -> &'static str {
+        match self {
+            Self { learner: true, .. } => "learning",
+            Self { votes: false, .. } => "no",
+            Self { old_disk: true, .. } => "old disk",
+            _ => "yes",
+        }
+    }
 }
 
 /// One condition that needs attention.

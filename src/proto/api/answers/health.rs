@@ -45,7 +45,9 @@ impl Core {
             let message = format!("the store takes no writes: {reason}");
             health.push(finding("store", CRITICAL, message, "It goes on by itself once there is room: df -h"));
         }
-        if let Some(lacks) = self.data.refill_lacks(&self.cx) {
+        if let Some(lacks) =
+            self.data.refill_lacks(&self.cx).filter(|_| !self.leases.holder.has_old_disk(&self.cx.roster))
+        {
             let message = format!(
                 "this member's disk lost documents; its vote counts again once it has compared them with {lacks} more voters"
             );
