@@ -225,11 +225,17 @@ impl Drop for Daemon {
     }
 }
 
+/// Returns the daemon that was built with the benchmark, or the one in the folder that `BIN` names.
+fn program() -> PathBuf {
+    let in_folder = |folder| Path::new(&folder).join("collectived");
+    std::env::var_os("BIN").map_or_else(|| env!("CARGO_BIN_EXE_collectived").into(), in_folder)
+}
+
 fn spawn(name: &str, state: &Path, runtime: &Path) -> anyhow::Result<Child> {
     let log = std::fs::File::options().create(true).append(true).open(state.join(LOG))?;
     // An empty file, so that the machine's own configuration has no effect.
     std::fs::write(runtime.join("collective.toml"), "")?;
-    Command::new(env!("CARGO_BIN_EXE_collectived"))
+    Command::new(program())
         .args(["--name", name, "--listen", "127.0.0.1:0"])
         .arg("--config")
         .arg(runtime.join("collective.toml"))
