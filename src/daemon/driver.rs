@@ -47,6 +47,8 @@ const QUEUE_MAX: usize = 4_096;
 const SAVE_AGAIN: Duration = Duration::from_secs(1);
 /// How long one event may take before the log mentions it. The fastest profile renews leases every 167 ms.
 const BUSY: Duration = Duration::from_millis(150);
+/// After how much work the loop lets the network send and receive, although more events wait.
+const YIELD_AFTER: Duration = Duration::from_millis(2);
 /// How long a stopping daemon waits for its last frames to be sent.
 const CLOSE_AFTER: Duration = Duration::from_millis(150);
 
@@ -133,6 +135,8 @@ pub(super) struct Driver {
     last_join: JoinId,
     wake: tokio::time::Instant,
     save_again: Option<tokio::time::Instant>,
+    /// How long events took since the loop last let other tasks run.
+    worked: Duration,
     /// Why this session must end and another begin.
     restart_reason: Option<String>,
     halted: bool,
@@ -255,6 +259,7 @@ impl Driver {
             last_join: JoinId::default(),
             wake: tokio::time::Instant::now(),
             save_again: None,
+            worked: Duration::ZERO,
             restart_reason: None,
             halted: false,
             fatal: None,
@@ -309,6 +314,11 @@ impl Driver {
                 // Last, so that no lease waits for documents, however many there are.
                 () = tokio::task::yield_now(), if !self.bulk.is_empty() => self.on_bulk(),
             }
+            if self.worked >= YIELD_AFTER {
+                // The network runs on this thread. Answers to lease requests would wait for the last event of the queue.
+                self.worked = Duration::ZERO;
+                tokio::task::yield_now().await;
+            }
             self.answer_pending_join();
             self.start_gossip_again().await;
             if let Some(error) = self.fatal.take() {
@@ -340,6 +350,7 @@ impl Driver {
         self.machine.after(&self.core, &effects, now);
         self.perform(effects);
         let took = self.machine.now().boot.since(now.boot);
+        self.worked += took;
         if took >= BUSY {
             tracing::warn!(what, ms = took.as_millis(), "one event kept this member busy; leases waited for it");
         }

@@ -58,17 +58,23 @@ fn is_attribute(text: &str) -> bool {
 /// The order is total: names that differ only in leading zeros are ordered by their bytes.
 pub fn natural_cmp(left: &str, right: &str) -> Ordering {
     let (mut l, mut r) = (left.as_bytes(), right.as_bytes());
-    // Most names differ in numbers of equal length, as `n2` and `n7`, or outside of numbers. Then the first different
-    // byte decides.
     let same = common_prefix(l, r);
     if same == l.len() && same == r.len() {
         return Ordering::Equal;
     }
-    let digits = |text: &[u8]| text[same..].iter().take_while(|byte| byte.is_ascii_digit()).count();
-    if let (Some(a), Some(b)) = (l.get(same), r.get(same))
-        && digits(l) == digits(r)
-    {
-        return a.cmp(b);
+    // Most names differ in numbers of equal length, as `n2` and `n7`, or outside of numbers. Then the first different
+    // byte decides.
+    let (end_l, end_r) = (end_of_digits(l, same), end_of_digits(r, same));
+    if end_l == end_r && same < l.len() && same < r.len() {
+        return l[same].cmp(&r[same]);
+    }
+    // Of two numbers without leading zeros the longer one is the greater.
+    let mut start = same;
+    while start > 0 && l[start - 1].is_ascii_digit() {
+        start -= 1;
+    }
+    if end_l != end_r && end_l.min(end_r) > start && l[start] != b'0' && r[start] != b'0' {
+        return end_l.cmp(&end_r);
     }
     while let (Some(a), Some(b)) = (l.first(), r.first()) {
         let step = if a.is_ascii_digit() && b.is_ascii_digit() {
@@ -91,21 +97,31 @@ pub fn natural_cmp(left: &str, right: &str) -> Ordering {
 /// Returns the length of the part that two texts begin with. Compares eight bytes at a time: a member with thousands of
 /// nodes compares their names all the time.
 fn common_prefix(left: &[u8], right: &[u8]) -> usize {
-    let words = left.as_chunks::<8>().0.iter().zip(right.as_chunks::<8>().0);
-    let differences = words.map(|(a, b)| u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b));
     let mut same = 0;
-    for difference in differences {
+    while let (Some(a), Some(b)) = (left[same..].first_chunk::<8>(), right[same..].first_chunk::<8>()) {
+        let difference = u64::from_le_bytes(*a) ^ u64::from_le_bytes(*b);
         if difference != 0 {
             return same + difference.trailing_zeros() as usize / 8;
         }
         same += 8;
     }
-    same + left[same..].iter().zip(&right[same..]).take_while(|(a, b)| a == b).count()
+    while same < left.len() && same < right.len() && left[same] == right[same] {
+        same += 1;
+    }
+    same
+}
+
+/// Returns the first place from `at` on that has no digit.
+fn end_of_digits(text: &[u8], mut at: usize) -> usize {
+    while at < text.len() && text[at].is_ascii_digit() {
+        at += 1;
+    }
+    at
 }
 
 /// Splits off the leading run of digits, without its leading zeros.
 fn split_digits(text: &[u8]) -> (&[u8], &[u8]) {
-    let end = text.iter().take_while(|byte| byte.is_ascii_digit()).count();
+    let end = end_of_digits(text, 0);
     let zeros = text[..end].iter().take_while(|byte| **byte == b'0').count();
     (&text[zeros..end], &text[end..])
 }
@@ -248,12 +264,12 @@ mod tests {
     #[test]
     fn order_is_natural_and_total() {
         let long = ["rack-of-hall-7.n12", "rack-of-hall-7.n9", "rack-of-hall-70.n1", "rack-of-hall-7"];
-        let short = ["n10", "n2", "n02", "n1", "a", "n", "n1a", "n1-1", "n11", "n010"];
+        let short = ["n10", "n2", "n02", "n1", "a", "n", "n1a", "n1-1", "n11", "n010", "n100", "na"];
         let mut names: Vec<_> = long.into_iter().chain(short).map(|text| NodeName::new(text).expect("valid")).collect();
         names.sort();
         let sorted: Vec<_> = names.iter().map(NodeName::as_str).collect();
-        assert_eq!(sorted[..10], ["a", "n", "n1", "n1-1", "n1a", "n02", "n2", "n010", "n10", "n11"]);
-        assert_eq!(sorted[10..], ["rack-of-hall-7", "rack-of-hall-7.n9", "rack-of-hall-7.n12", "rack-of-hall-70.n1"]);
+        assert_eq!(sorted[..12], ["a", "n", "n1", "n1-1", "n1a", "n02", "n2", "n010", "n10", "n11", "n100", "na"]);
+        assert_eq!(sorted[12..], ["rack-of-hall-7", "rack-of-hall-7.n9", "rack-of-hall-7.n12", "rack-of-hall-70.n1"]);
         for (place, name) in names.iter().enumerate() {
             for (other_place, other) in names.iter().enumerate() {
                 assert_eq!(name.cmp(other), place.cmp(&other_place), "{name} and {other}");

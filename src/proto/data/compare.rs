@@ -20,6 +20,8 @@ use crate::proto::time::Instant;
 
 /// How often the published roots of members are compared.
 pub(crate) const WATCH_EVERY: Duration = Duration::from_secs(2);
+/// How long a comparison that is under way puts off the next one with a member that is ahead.
+const ALONE_FOR: Duration = Duration::from_secs(1);
 /// How long a comparison may take without an answer.
 pub(crate) const COMPARE_WITHIN: Duration = Duration::from_secs(10);
 
@@ -36,6 +38,16 @@ pub(crate) struct Comparisons {
     /// The published roots of members, and when they are next compared.
     pub(crate) watch: Watch,
     pub(crate) watch_at: Instant,
+}
+
+impl Comparisons {
+    /// Returns when the next member that is ahead is asked. Usually all of them have the same, and a member that is behind
+    /// because it is busy must not get that from each. So it waits a while for the comparisons that are under way.
+    pub(crate) fn ahead_due(&self) -> Option<Instant> {
+        let due = self.watch.due()?;
+        let under_way = self.comparing.iter().filter_map(|id| self.with.get(id));
+        Some(under_way.map(|comparison| comparison.began + ALONE_FOR).fold(due, Instant::max))
+    }
 }
 
 /// The comparison with one linked member.
@@ -153,8 +165,18 @@ impl Data {
 
     /// R13: handles a peer's question whether changes are durable here. Missing ones are fetched from it.
     fn on_asked(&mut self, cx: &mut Context, from: MemberId, entries: &[ChangeId]) {
-        if self.is_compared(from) && !entries.iter().all(|id| self.documents.is_durable(id)) {
-            self.compare_with(cx, from);
+        if self.is_compared(from) {
+            self.fetch_missing(cx, from, entries);
+        }
+    }
+
+    /// Pulls the documents from a member that have those of these changes which are neither here nor on their way to the disk.
+    pub(super) fn fetch_missing(&mut self, cx: &mut Context, from: MemberId, changes: &[ChangeId]) {
+        let Some(comparison) = self.comparisons.with.get_mut(&from) else { return };
+        for id in changes.iter().filter(|id| !self.documents.is_applied(id)) {
+            for question in comparison.resync.fetch(id.shard, &self.documents) {
+                cx.send(from, Message::Sync(question));
+            }
         }
     }
 
@@ -251,26 +273,27 @@ impl Data {
     /// persists starts a new comparison, and so does a comparison that got stuck, for example because the peer knew an
     /// author before this member did.
     pub(crate) fn watch_roots(&mut self, cx: &mut Context, peers: &Peers) {
-        let root = self.documents.root();
+        let (root, now) = (self.documents.root(), cx.now.boot);
         self.comparisons.watch.have(root);
-        if self.comparisons.watch.due().is_some_and(|due| due <= cx.now.boot) {
-            let mut ahead = self.comparisons.watch.ahead(cx.now.boot);
-            ahead.retain(|id| self.is_compared(*id));
-            ahead.into_iter().for_each(|id| self.compare_with(cx, id));
+        if self.comparisons.ahead_due().is_some_and(|due| due <= now)
+            && let Some(id) = self.comparisons.watch.ahead(now).filter(|id| self.is_compared(*id))
+        {
+            self.compare_with(cx, id);
         }
-        if cx.now.boot < self.comparisons.watch_at {
+        if now < self.comparisons.watch_at {
             return;
         }
-        self.comparisons.watch_at = cx.now.boot + WATCH_EVERY;
+        self.comparisons.watch_at = now + WATCH_EVERY;
         let mut again = Vec::new();
         for (id, comparison) in &self.comparisons.with {
             let theirs = peers.facts.get(id).filter(|_| self.watches(cx, *id)).map_or(root, |(facts, _)| facts.root);
-            let differs = self.comparisons.watch.observe(*id, theirs, root, cx.now.boot);
-            let stuck = !comparison.is_done && cx.now.boot.since(comparison.began) >= COMPARE_WITHIN;
-            if (differs && comparison.is_done) || stuck {
+            self.comparisons.watch.observe(*id, theirs, root, now);
+            if !comparison.is_done && now.since(comparison.began) >= COMPARE_WITHIN {
                 again.push(*id);
             }
         }
+        let Comparisons { with, watch, .. } = &mut self.comparisons;
+        again.extend(watch.apart(|id| with.get(&id).is_some_and(|comparison| comparison.is_done)));
         again.into_iter().for_each(|id| self.compare_with(cx, id));
     }
 }

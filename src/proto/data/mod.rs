@@ -246,7 +246,7 @@ impl Data {
     /// Returns when a write is due or times out, or the roots are checked again.
     pub(crate) fn next_due(&mut self, cx: &Context) -> Option<Instant> {
         let watch = (!cx.links.is_empty()).then_some(self.comparisons.watch_at);
-        let ahead = self.comparisons.watch.due();
+        let ahead = self.comparisons.ahead_due();
         let renewal = self.renewal_due();
         let lists = self.lists_due();
         let due = [self.writes.next_due(cx.now.boot), watch, ahead, renewal, self.exchanges_due(), lists];

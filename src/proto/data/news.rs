@@ -22,7 +22,6 @@ use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::document::{ChangeId, Entity, PRESENT, REQUESTER, ShardId, Touched};
 use crate::proto::identity::MemberId;
-use crate::proto::message::Message;
 use crate::proto::quorum::majority;
 use crate::proto::safeguards::NEWS_COUNTS;
 
@@ -75,23 +74,15 @@ impl Data {
     /// Notes what a member has besides the changes that it confirms, and fetches that unless it is on its way to the disk.
     pub(super) fn on_named(&mut self, cx: &mut Context, from: MemberId, entries: &[ChangeId]) {
         let others = entries.iter().filter(|id| id.actor != self.actor && self.writes.are_requested_in(id.shard));
-        let others: Vec<_> = others.filter(|_| NEWS_COUNTS.prefers(true, || false)).collect();
-        let mut missing = BTreeSet::new();
-        for id in others {
+        let others: Vec<_> = others.filter(|_| NEWS_COUNTS.prefers(true, || false)).copied().collect();
+        for id in &others {
             // It may be here already, and no trace of it: what this member cleared leaves no value beside the other one.
             self.writes.note_others(id.shard);
-            if self.documents.is_durable(id) {
-                continue;
-            }
-            self.arrivals.named.entry(id.shard).or_default().entry(from).or_default().push(*id);
-            if self.documents.applied(id.shard).get(&id.actor).is_none_or(|last| *last < id.seq) {
-                missing.insert(id.shard);
+            if !self.documents.is_durable(id) {
+                self.arrivals.named.entry(id.shard).or_default().entry(from).or_default().push(*id);
             }
         }
-        let Some(comparison) = self.comparisons.with.get_mut(&from) else { return };
-        for question in missing.into_iter().flat_map(|shard| comparison.resync.fetch(shard, &self.documents)) {
-            cx.send(from, Message::Sync(question));
-        }
+        self.fetch_missing(cx, from, &others);
     }
 
     /// Forgets what members named of a document and what is durable here now.
@@ -122,7 +113,8 @@ impl Data {
     pub(super) fn has_caught_up(&self, cx: &Context, after: u64) -> bool {
         let has_all = |voter: &&MemberId| **voter == cx.me || self.is_compared_since(**voter, after);
         let voters = cx.roster.voters();
-        NEWS_COUNTS.requires(voters.iter().filter(has_all).count() >= majority(voters.len()))
+        let known = voters.iter().filter(|voter| self.vouches(cx, **voter)).filter(has_all);
+        NEWS_COUNTS.requires(known.count() >= majority(voters.len()))
     }
 
     /// Compares with the voters with which no comparison began after that one. Those under way end first: others wait for

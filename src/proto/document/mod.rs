@@ -549,6 +549,11 @@ impl Documents {
         id.generation == Generation::default() && self.shards[id.shard.index()].is_durable(id)
     }
 
+    /// Returns whether a change is here, durable or not.
+    pub fn is_applied(&self, id: &ChangeId) -> bool {
+        id.generation == Generation::default() && self.shards[id.shard.index()].is_applied(id)
+    }
+
     /// Returns the latest changes of a document, durable or not. A member that has them has the whole document.
     pub fn tips(&self, shard: ShardId) -> Vec<ChangeId> {
         self.shards[shard.index()].tips()

@@ -311,27 +311,29 @@ impl Shard {
         known_actor: &dyn Fn(Actor) -> bool,
         is_answer: bool,
     ) -> Result<Received, Rejected> {
-        let parsed = vet::read(bytes).map_err(Rejected::Malformed)?;
-        let actor = parsed.actor;
+        // A busy member gets many changes twice, or too early. Their operations are not read.
+        let (own_hash, opened) = vet::open(bytes).map_err(Rejected::Malformed)?;
+        let (actor, seq) = (opened.actor, opened.seq);
         if actor == GENESIS || !known_actor(actor) {
             return Err(Rejected::UnknownActor(actor));
         }
         let last = self.applied.get(&actor).map_or(0, |reach| reach.seq);
-        if parsed.seq == 0 || parsed.seq > last + 1 {
+        if seq == 0 || seq > last + 1 {
             return Err(Rejected::Missing);
         }
-        if parsed.seq <= last {
-            let id = self.change_id(actor, parsed.seq);
-            return match self.log.hash_of(actor, parsed.seq) {
-                Some(hash) if hash != parsed.hash => Err(Rejected::Forked(id)),
+        if seq <= last {
+            let id = self.change_id(actor, seq);
+            return match self.log.hash_of(actor, seq) {
+                Some(hash) if hash != own_hash => Err(Rejected::Forked(id)),
                 _ => Ok(Received::Duplicate { id, durable: self.is_durable(&id) }),
             };
         }
         // What it follows on may be so old that its hash is forgotten.
         let is_vouched = is_answer && !self.forgotten.is_empty();
-        if !is_vouched && !parsed.deps.iter().all(|dep| self.max_op_of(dep).is_some()) {
+        if !is_vouched && !opened.deps.iter().all(|dep| self.max_op_of(dep).is_some()) {
             return Err(Rejected::Missing);
         }
+        let parsed = opened.parse(own_hash).map_err(Rejected::Malformed)?;
         // An invalid start would ruin the document, because all later writes would have to continue from it.
         if parsed.deps.is_empty() || !self.follows(&parsed, is_vouched) || parsed.max_op() > COUNTER_MAX {
             return Err(Rejected::StartOp { expected: self.start_after(&parsed), found: parsed.start_op });
@@ -389,6 +391,10 @@ impl Shard {
 
     pub(super) fn is_durable(&self, id: &ChangeId) -> bool {
         self.durable.get(&id.actor).is_some_and(|durable| id.seq <= *durable)
+    }
+
+    pub(super) fn is_applied(&self, id: &ChangeId) -> bool {
+        self.applied.get(&id.actor).is_some_and(|reach| id.seq <= reach.seq)
     }
 
     pub(super) fn id(&self) -> ShardId {

@@ -122,20 +122,21 @@ pub(super) fn bucket_counter(bucket: u8) -> u64 {
 /// Checks the size and the checksum, and that the change contains only puts and deletes of strings with valid keys in
 /// the right buckets. The document itself checks actor, sequence number and dependencies.
 pub(super) fn read(bytes: &[u8]) -> Result<Parsed, Malformed> {
+    let (hash, opened) = open(bytes)?;
+    opened.parse(hash)
+}
+
+/// Does the first half of [`read`]: returns the hash of a change, and what it says of itself.
+pub(super) fn open(bytes: &[u8]) -> Result<(ChangeHash, Opened<'_>), Malformed> {
     if bytes.len() > CHANGE_BYTES_MAX {
         return Err("is larger than a change may be");
     }
     let (hash, body) = open_chunk(bytes)?;
-    let Opened { actor, seq, start_op, time, deps, actors, columns } = Opened::read(body)?;
-    if !deps.is_sorted_by(|a, b| a < b) {
+    let opened = Opened::read(body)?;
+    if !opened.deps.is_sorted_by(|a, b| a < b) {
         return Err("has dependencies out of order");
     }
-    let ops = columns.ops(&actors)?;
-    let last = start_op.checked_add(ops.len() as u64 - 1);
-    if last.is_none_or(|last| last > u64::from(u32::MAX)) {
-        return Err("counts its operations too high");
-    }
-    Ok(Parsed { hash, actor, seq, start_op, time, deps, ops })
+    Ok((hash, opened))
 }
 
 /// What a change says of itself, without its operations.
@@ -203,12 +204,12 @@ fn body_of(bytes: &[u8]) -> Option<&[u8]> {
 }
 
 /// The body of a change, with its operations as they are encoded.
-struct Opened<'a> {
-    actor: Actor,
-    seq: u64,
+pub(super) struct Opened<'a> {
+    pub(super) actor: Actor,
+    pub(super) seq: u64,
     start_op: u64,
     time: i64,
-    deps: Vec<ChangeHash>,
+    pub(super) deps: Vec<ChangeHash>,
     /// All actors that the operations refer to, the author first.
     actors: Vec<Actor>,
     columns: Columns<'a>,
@@ -232,6 +233,17 @@ impl<'a> Opened<'a> {
             return Err("has bytes behind its end");
         }
         Ok(Self { actor, seq, start_op, time, deps, actors, columns })
+    }
+
+    /// Does the second half of [`read`]: parses the operations.
+    pub(super) fn parse(self, hash: ChangeHash) -> Result<Parsed, Malformed> {
+        let Self { actor, seq, start_op, time, deps, actors, columns } = self;
+        let ops = columns.ops(&actors)?;
+        let last = start_op.checked_add(ops.len() as u64 - 1);
+        if last.is_none_or(|last| last > u64::from(u32::MAX)) {
+            return Err("counts its operations too high");
+        }
+        Ok(Parsed { hash, actor, seq, start_op, time, deps, ops })
     }
 }
 

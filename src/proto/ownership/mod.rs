@@ -24,7 +24,7 @@ use crate::proto::data::records::record_of;
 use crate::proto::election::{Candidates, Expressions, FencingToken};
 use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
-use crate::proto::ownership::claims::{ClaimState, Claims};
+use crate::proto::ownership::claims::{ClaimState, Claims, claims_at_once};
 use crate::proto::ownership::failback::FailBacks;
 use crate::proto::ownership::returning::{Due, Returning};
 use crate::proto::peers::Peers;
@@ -33,8 +33,8 @@ use crate::proto::time::Instant;
 
 /// The number of nodes that are reviewed in one turn, so that nothing waits long when there are tens of thousands.
 const TURN_NODES: usize = 500;
-/// How long events that wait may put off the next turn.
-const TURN_AT_LEAST_EVERY: Duration = Duration::from_millis(100);
+/// How long events that wait may put off the next turn, from the end of the last one.
+const BETWEEN_TURNS: Duration = Duration::from_millis(100);
 
 /// The nodes that this member acts for or wants to act for.
 #[derive(Debug)]
@@ -55,7 +55,9 @@ pub(crate) struct Ownership {
     electorate: Option<Candidates>,
     /// When the availability of a member may expire.
     available_until: Option<Instant>,
+    /// Confirmed claims whose records are still to be written, and since when the first of them waits.
     confirmed: Vec<(NodeName, u64)>,
+    confirmed_since: Option<Instant>,
     /// Nodes whose claim had no majority at the last check, and the time of the next check.
     lapsed: BTreeSet<NodeName>,
     look_for_lapsed_at: Instant,
@@ -68,6 +70,8 @@ pub(crate) struct Ownership {
     rng: ChaCha8Rng,
     /// When nodes were last looked at.
     last_turn: Instant,
+    /// When the first event after that came. On a busy machine a turn takes longer than the pause after it.
+    turn_ended: Option<Instant>,
     /// The elections so far, and the candidates that were ranked in them.
     elections: u64,
 }
@@ -86,6 +90,7 @@ impl Ownership {
             electorate: None,
             available_until: None,
             confirmed: Vec::new(),
+            confirmed_since: None,
             lapsed: BTreeSet::new(),
             look_for_lapsed_at: Instant::ZERO,
             hooks_until: Instant::ZERO,
@@ -94,6 +99,7 @@ impl Ownership {
             expressions: Expressions::default(),
             rng,
             last_turn: Instant::ZERO,
+            turn_ended: None,
             elections: 0,
         }
     }
@@ -175,13 +181,9 @@ impl Ownership {
         let lease = cx.roster.timing.lease();
         self.returning.on_return(lease, cx.now.boot);
         self.is_resting = self.returning.rests_until(cx.now.boot).is_some();
-        if self.is_resting {
+        if self.is_resting || !self.begin_turn(cx) {
             return;
         }
-        if cx.others_wait && cx.now.boot < self.last_turn + TURN_AT_LEAST_EVERY {
-            return;
-        }
-        self.last_turn = cx.now.boot;
         if std::mem::take(&mut self.all_dirty) || self.returning.next_due().is_some_and(|due| due <= cx.now.boot) {
             match self.returning.take_due(cx.now.boot) {
                 Due::All => {
@@ -213,6 +215,17 @@ impl Ownership {
         self.fail_back(cx, data);
         self.advance_claims(cx, peers, leases, data);
         self.record_confirmed(cx, leases, data);
+    }
+
+    /// Returns whether nodes are looked at now. Events that wait come first, for a while.
+    fn begin_turn(&mut self, cx: &Context) -> bool {
+        let now = cx.now.boot;
+        let ended = if now > self.last_turn { *self.turn_ended.get_or_insert(now) } else { now };
+        let may_begin = !cx.others_wait || now >= ended + BETWEEN_TURNS;
+        if may_begin {
+            (self.last_turn, self.turn_ended) = (now, None);
+        }
+        may_begin
     }
 
     /// Returns whether the record of a node says what the last election did. After a takeover that is so for thousands of
@@ -265,12 +278,13 @@ impl Ownership {
             return self.available_until.into_iter().chain([until]).min();
         }
         let changed = [&self.dirty, &self.new_records, &cx.changed.nodes, &cx.changed.records];
-        if self.all_dirty || changed.iter().any(|nodes| !nodes.is_empty()) || !self.confirmed.is_empty() {
+        if self.all_dirty || changed.iter().any(|nodes| !nodes.is_empty()) {
             // The next turn.
             return Some(cx.now.boot);
         }
-        let due = [self.claims.next_due(), self.available_until, self.fail_backs.next_due(), self.returning.next_due()];
-        due.into_iter().flatten().min()
+        let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx)];
+        let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due()];
+        claims.into_iter().chain(due).flatten().min()
     }
 }
 

@@ -146,3 +146,19 @@ fn work_on_many_nodes_lets_waiting_events_pass_but_not_for_long() {
     }
     assert_eq!(lone.core.acting().count(), 9);
 }
+
+#[test]
+fn waiting_events_pass_also_after_a_turn_that_took_long() {
+    let mut lone = Lone::start();
+    lone.define("n[1-2000]");
+    lone.finish_saves();
+    lone.core.others_wait(true);
+    lone.core.cx.changed.all = true;
+    let mut elections_after = |milliseconds| {
+        let before = lone.core.elections();
+        lone.wake_after(Duration::from_millis(milliseconds));
+        lone.core.elections() - before
+    };
+    let turns = [300; 4].map(|took| elections_after(took) > 0);
+    assert_eq!(turns, [false, true, false, true], "the first event after a turn only tells when that ended");
+}

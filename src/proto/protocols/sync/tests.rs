@@ -593,14 +593,15 @@ fn who_is_asked_says_what_of_it_is_durable_there() {
 fn a_difference_is_compared_when_it_outlives_two_rounds() {
     let mut watch = Watch::default();
     let (mine, theirs) = ([1; 8], [2; 8]);
-    assert_eq!(
-        [(); 6].map(|()| watch.observe(member(2), theirs, mine, Instant::default())),
-        [false, false, true, false, false, true]
-    );
-    assert!(!watch.observe(member(2), theirs, mine, Instant::default()));
-    assert!(!watch.observe(member(2), mine, mine, Instant::default()));
-    assert!(!watch.observe(member(2), theirs, mine, Instant::default()));
-    assert!(!watch.observe(member(2), theirs, mine, Instant::default()));
+    let mut is_due = |theirs| {
+        watch.observe(member(2), theirs, mine, Instant::default());
+        watch.apart(|_| true).is_some()
+    };
+    assert_eq!([(); 6].map(|()| is_due(theirs)), [false, false, true, false, false, true]);
+    assert!(!is_due(theirs));
+    assert!(!is_due(mine));
+    assert!(!is_due(theirs));
+    assert!(!is_due(theirs));
 }
 
 #[test]

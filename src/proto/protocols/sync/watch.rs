@@ -26,8 +26,16 @@ pub struct Watch {
     differs: BTreeMap<MemberId, Instant>,
     /// The last roots of the local documents, newest last.
     had: VecDeque<[u8; 8]>,
-    /// The first root of each member that was unknown here, and when it was received.
-    unknown: BTreeMap<MemberId, ([u8; 8], Instant)>,
+    /// The members that published roots which are unknown here.
+    unknown: BTreeMap<MemberId, Unknown>,
+}
+
+/// The first and the last root of a member that were unknown here, and when the first one was received.
+#[derive(Clone, Copy, Debug)]
+struct Unknown {
+    first: [u8; 8],
+    last: [u8; 8],
+    since: Instant,
 }
 
 impl Watch {
@@ -44,50 +52,49 @@ impl Watch {
 
     /// Records the root that a member publishes.
     pub fn on_root(&mut self, member: MemberId, theirs: [u8; 8], now: Instant) {
-        if !self.had.contains(&theirs) {
-            self.unknown.entry(member).or_insert((theirs, now));
+        if self.had.contains(&theirs) {
+            self.unknown.remove(&member);
+        } else {
+            self.unknown.entry(member).or_insert(Unknown { first: theirs, last: theirs, since: now }).last = theirs;
         }
     }
 
-    /// Returns the members that published a root at least half a second ago which the local documents have not reached
-    /// since. Each is returned once, until it publishes another root.
-    pub fn ahead(&mut self, now: Instant) -> Vec<MemberId> {
-        let (had, mut ahead) = (&self.had, Vec::new());
-        self.unknown.retain(|member, (root, since)| {
-            let (is_missing, is_late) = (!had.contains(root), now >= *since + ON_THE_WAY);
-            if is_missing && is_late {
-                ahead.push(*member);
-            }
-            is_missing && !is_late
-        });
-        ahead
+    /// Returns a member that published a root at least half a second ago which the local documents have not reached since:
+    /// the one that did so first. Each is returned once, until it publishes another root.
+    pub fn ahead(&mut self, now: Instant) -> Option<MemberId> {
+        let had = &self.had;
+        self.unknown.retain(|_, unknown| !had.contains(&unknown.first) && !had.contains(&unknown.last));
+        let (member, unknown) = self.unknown.iter().min_by_key(|(_, unknown)| unknown.since)?;
+        let member = Some(*member).filter(|_| now >= unknown.since + ON_THE_WAY)?;
+        self.unknown.remove(&member);
+        Some(member)
     }
 
     /// Returns when [`Self::ahead`] may next return a member.
     pub fn due(&self) -> Option<Instant> {
-        self.unknown.values().map(|(_, since)| *since + ON_THE_WAY).min()
+        self.unknown.values().map(|unknown| unknown.since + ON_THE_WAY).min()
     }
 
-    /// Records a member's root of this round. Returns whether it has differed for so long that both members should
-    /// compare their documents, whichever of them is ahead.
-    pub fn observe(&mut self, member: MemberId, theirs: [u8; 8], mine: [u8; 8], now: Instant) -> bool {
+    /// Records a member's root of this round.
+    pub fn observe(&mut self, member: MemberId, theirs: [u8; 8], mine: [u8; 8], now: Instant) {
         if theirs == mine {
             self.rounds.remove(&member);
             self.differs.remove(&member);
-            return false;
+        } else {
+            self.differs.entry(member).or_insert(now);
+            *self.rounds.entry(member).or_default() += 1;
         }
-        self.differs.entry(member).or_insert(now);
-        let rounds = self.rounds.entry(member).or_default();
-        *rounds += 1;
-        let is_due = *rounds > ROUNDS_MAX;
-        if is_due {
-            *rounds = 0;
-        }
-        is_due
     }
-}
 
-impl Watch {
+    /// Returns the one of these members whose root has differed for the most rounds, if both should compare their documents by
+    /// now, whichever of them is ahead. Its rounds count anew.
+    pub fn apart(&mut self, is_ready: impl Fn(MemberId) -> bool) -> Option<MemberId> {
+        let due = self.rounds.iter_mut().filter(|(member, rounds)| **rounds > ROUNDS_MAX && is_ready(**member));
+        let (member, rounds) = due.max_by_key(|(_, rounds)| **rounds)?;
+        *rounds = 0;
+        Some(*member)
+    }
+
     /// Returns for how long a member's root has differed.
     pub fn differs_for(&self, member: MemberId, now: Instant) -> Duration {
         self.differs.get(&member).map(|since| now.since(*since)).unwrap_or_default()
@@ -99,6 +106,7 @@ mod tests {
     use super::*;
 
     const ONE: MemberId = MemberId([1; 16]);
+    const TWO: MemberId = MemberId([2; 16]);
 
     fn at(ms: u64) -> Instant {
         Instant::from_nanos(ms * 1_000_000)
@@ -109,17 +117,42 @@ mod tests {
         let mut watch = Watch::default();
         [[1; 8], [2; 8]].into_iter().for_each(|root| watch.have(root));
         watch.on_root(ONE, [1; 8], at(0));
-        assert_eq!((watch.due(), watch.ahead(at(9_999))), (None, vec![]), "it is behind, and knows it");
+        assert_eq!((watch.due(), watch.ahead(at(9_999))), (None, None), "it is behind, and knows it");
 
         watch.on_root(ONE, [3; 8], at(0));
         watch.have([3; 8]);
-        assert_eq!(watch.ahead(at(500)), [], "it was on its way");
+        assert_eq!(watch.ahead(at(500)), None, "it was on its way");
 
         watch.on_root(ONE, [4; 8], at(1_000));
         watch.on_root(ONE, [5; 8], at(1_400));
-        assert_eq!((watch.due(), watch.ahead(at(1_499))), (Some(at(1_500)), vec![]));
-        assert_eq!(watch.ahead(at(1_500)), [ONE]);
-        assert_eq!((watch.due(), watch.ahead(at(9_999))), (None, vec![]), "once is enough");
+        assert_eq!((watch.due(), watch.ahead(at(1_499))), (Some(at(1_500)), None));
+        assert_eq!(watch.ahead(at(1_500)), Some(ONE));
+        assert_eq!((watch.due(), watch.ahead(at(9_999))), (None, None), "once is enough");
+    }
+
+    #[test]
+    fn members_that_are_ahead_take_turns_and_one_comparison_may_serve_for_all() {
+        let mut watch = Watch::default();
+        watch.on_root(TWO, [2; 8], at(0));
+        watch.on_root(ONE, [1; 8], at(1));
+        assert_eq!(watch.ahead(at(600)), Some(TWO));
+        watch.on_root(TWO, [3; 8], at(600));
+        assert_eq!(watch.ahead(at(2_000)), Some(ONE), "it has waited for longer");
+
+        watch.on_root(TWO, [4; 8], at(2_000));
+        watch.have([4; 8]);
+        assert_eq!(watch.ahead(at(9_999)), None, "what came from the other one was all");
+    }
+
+    #[test]
+    fn members_whose_roots_stay_different_take_turns() {
+        let mut watch = Watch::default();
+        let round = |number| {
+            [ONE, TWO].into_iter().for_each(|member| watch.observe(member, [1; 8], [0; 8], at(number)));
+            watch.apart(|_| true)
+        };
+        let compared: Vec<_> = (0..7).map(round).collect();
+        assert_eq!(compared, [None, None, Some(TWO), Some(ONE), None, Some(TWO), Some(ONE)]);
     }
 
     #[test]
