@@ -212,12 +212,14 @@ impl Client {
     }
 }
 
-/// Decodes an answer. Those that grow with the number of nodes are recognised by their first bytes. For the others, one
-/// kind after another is tried, which takes several times the memory of the answer.
+/// Decodes an answer. That of a write, and those that grow with the number of nodes, are recognised by their first bytes. For
+/// the others, one kind after another is tried, which takes several times the memory of the answer.
 fn read(text: &[u8]) -> Result<Response, serde_json::Error> {
     let begins =
         |schema: &str| text.strip_prefix(br#"{"schema":""#).is_some_and(|rest| rest.starts_with(schema.as_bytes()));
-    if begins("collective.attributes/1\"") {
+    if begins("collective.done/1\"") {
+        serde_json::from_slice(text).map(Response::Done)
+    } else if begins("collective.attributes/1\"") {
         serde_json::from_slice(text).map(Response::Attributes)
     } else if begins("collective.managers/1\"") {
         serde_json::from_slice(text).map(Response::Managers)

@@ -48,7 +48,7 @@ const SAVE_AGAIN: Duration = Duration::from_secs(1);
 /// How long one event may take before the log mentions it. The fastest profile renews leases every 167 ms.
 const BUSY: Duration = Duration::from_millis(150);
 /// After how much work the loop lets the network send and receive, although more events wait.
-const YIELD_AFTER: Duration = Duration::from_millis(2);
+const YIELD_AFTER: Duration = Duration::from_millis(10);
 /// How long a stopping daemon waits for its last frames to be sent.
 const CLOSE_AFTER: Duration = Duration::from_millis(150);
 

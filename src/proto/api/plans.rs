@@ -167,14 +167,14 @@ impl Core {
         for name in clear {
             parsed.push(attributes::parse_clear(name).map_err(|error| refuse_attribute(&error))?);
         }
-        let changes = attributes::plan(&self.data.documents.ahead(), &owners, &parsed)
-            .map_err(|error| refuse_attribute(&error))?;
+        let ahead = self.data.documents.ahead();
+        let changes = attributes::plan(&ahead, &owners, &parsed).map_err(|error| refuse_attribute(&error))?;
         let what = match target {
             Target::Group(group) => format!("group {group}"),
             Target::Nodes(_) => count(owners.len(), "node"),
         };
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
-        plan.notes.extend(notes_on_change(&self.data.documents.ahead(), target, &owners, &parsed));
+        plan.notes.extend(notes_on_change(&ahead, target, &owners, &parsed));
         let unchanged = places_as_asked(&owners, &parsed, &plan.puts);
         Ok(PlannedWrite { unchanged, asked: Some(Asked::new(Wish::Set(owners, parsed))), ..plan })
     }

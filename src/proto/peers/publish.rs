@@ -15,6 +15,9 @@ use crate::proto::time::Instant;
 /// The approximate maximum number of views that a member receives from others in one gossip interval.
 pub(crate) const VIEWS_AN_INTERVAL: usize = 8;
 
+/// The shortest time between two roots that a member publishes. Each write makes a new one.
+const BETWEEN_ROOTS: Duration = Duration::from_millis(100);
+
 /// The published facts about this member that other parts decide.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OwnFacts {
@@ -119,14 +122,14 @@ impl Peers {
             && facts.suspicions == self.suspicions
     }
 
-    /// Returns when an unpublished root may be published; none if the root is published. Voters publish it at once,
+    /// Returns when an unpublished root may be published; none if the root is published. Voters publish it soon,
     /// since all members compare with them. If all members of a large cluster did so, each write would make every
     /// member receive a message from every other one.
     fn root_due(&self, cx: &Context, own: OwnFacts, published: &Published) -> Option<Instant> {
         let interval = Duration::from_millis(u64::from(cx.roster.timing.gossip_interval_ms));
         let apart = u32::try_from(cx.roster.len() / LARGE_CLUSTER).unwrap_or(u32::MAX);
         let is_patient = cx.roster.len() > LARGE_CLUSTER && !cx.is_voter();
-        let due = if is_patient { published.root_at + interval * apart } else { cx.now.boot };
+        let due = published.root_at + if is_patient { interval * apart } else { BETWEEN_ROOTS };
         (published.facts.root != own.root).then_some(due)
     }
 

@@ -12,6 +12,9 @@ impl Core {
     /// Marks the groups that existing nodes join or leave, and those that are removed. Only the marks tell when that
     /// happened among the other changes of a group: clocks may be wrong.
     pub(super) fn mark_groups(&self, puts: &mut Vec<Put>) {
+        if !puts.iter().any(|put| [GROUPS, PRESENT].contains(&&*put.attribute)) {
+            return;
+        }
         let stored = self.data.documents.ahead();
         let defined: BTreeSet<&Entity> =
             puts.iter().filter(|put| &*put.attribute == PRESENT).map(|put| &put.entity).collect();
