@@ -333,6 +333,26 @@ fn old_disks(core: &Core) -> Vec<String> {
 }
 
 #[test]
+fn a_member_with_an_old_disk_vouches_for_no_write_before_it_has_what_it_forgot() {
+    // R14: whoever has equal documents counts as one that holds every write.
+    let vouches = |member: &mut Running| {
+        let (said, own) = (member.said.clone(), member.core.documents().root());
+        let answers = member.hear(2, Message::Sync(SyncMessage::Compare { round: 9, root: own }));
+        member.said = said;
+        answers.iter().any(|answer| matches!(answer, Message::Sync(SyncMessage::Digests { root, .. }) if *root == own))
+    };
+    let mut member = Running::start(birth());
+    (2..=3).for_each(|peer| member.link(peer));
+    member.wait(LATE);
+    assert!(vouches(&mut member));
+    member.be_told(2, Verdict::RolledBack);
+    member.compare(2);
+    assert!(!vouches(&mut member), "the third voter may be the only one with a write");
+    member.compare(3);
+    assert!(vouches(&mut member));
+}
+
+#[test]
 fn the_vote_of_a_member_with_an_old_disk_counts_nowhere_even_after_its_next_start() {
     // R9: by its next start, its counters are higher than those that others remember.
     let mut member = Running::start(birth());
