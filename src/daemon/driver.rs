@@ -385,7 +385,7 @@ impl Driver {
                     let to_loop = self.to_loop.clone();
                     // Only a member on the roster runs actions, so it has a name.
                     let Some(me) = self.core.name() else { continue };
-                    self.jobs.share(&self.core.shared_actions());
+                    self.jobs.share(&self.core.parts().shared_actions());
                     let done = move |result| drop(to_loop.send(LoopEvent::JobDone(id, result)));
                     self.jobs.run(id, job, me, until, Box::new(done));
                 }

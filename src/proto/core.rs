@@ -15,13 +15,16 @@
 //! | `data` | documents, writes and their confirmation |
 //! | `membership` | the next roster: admissions and votes |
 //! | `ownership` | which nodes this member manages, and actions on them |
-//! | `api` | requests of administrators |
+//!
+//! Answers read, orders act: `api` answers questions and plans writes from [`Parts`], through which nothing can be changed.
+//! What a request changes is done in `core/orders.rs`.
 //!
 //! The daemon performs the effects in the order given. Anything that must be durable before others see it is saved
 //! first and sent when the save's `Saved` event arrives.
 
 mod adopt;
 mod again;
+mod orders;
 mod receive;
 mod spoil;
 #[cfg(test)]
@@ -37,11 +40,11 @@ use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng, SeedableRng};
 
 use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::api::imports::Imports;
 pub use crate::proto::api::lookups::{Answer, AnswerStream, members_of};
-use crate::proto::api::requests::Deferred;
 pub use crate::proto::api::stored::Stored;
 use crate::proto::context::{Changed, Context, Outbox};
+use crate::proto::core::orders::Deferred;
+use crate::proto::core::orders::imports::Imports;
 use crate::proto::core::wake::Derived;
 use crate::proto::data::Data;
 use crate::proto::data::data_keys::Keys;
@@ -56,6 +59,7 @@ use crate::proto::message::{Hello, WIRE_MAX, WIRE_MIN};
 use crate::proto::ownership::Ownership;
 use crate::proto::ownership::actions::Actions;
 use crate::proto::ownership::candidates::is_draining;
+use crate::proto::parts::Parts;
 use crate::proto::peers::Peers;
 use crate::proto::protocols::epoch::{Acceptor, Proposer};
 use crate::proto::protocols::invite::Invites;
@@ -169,6 +173,12 @@ impl Core {
         let is_woken = matches!(event, Event::Wake);
         let needs_update = self.halted || self.receive(event);
         if needs_update || is_woken || self.is_due() { self.finish(needs_update) } else { self.cx.out.take() }
+    }
+
+    /// Returns the parts, to answer questions with.
+    pub fn parts(&self) -> Parts<'_> {
+        let Self { cx, peers, leases, data, membership, ownership, machine, .. } = self;
+        Parts { cx, peers, leases, data, membership, ownership, machine }
     }
 
     /// Returns whether this member acts for a node at this moment (R5). The result is never cached.

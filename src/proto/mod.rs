@@ -25,6 +25,7 @@ pub mod liveness;
 mod membership;
 pub mod message;
 mod ownership;
+pub mod parts;
 mod past_events;
 mod peers;
 pub mod planted;

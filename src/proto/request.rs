@@ -34,6 +34,7 @@ pub(crate) use receipts::{entries as receipt_entries, managers as receipt_manage
 pub use refusal::{ErrorCode, Refusal, Refused};
 pub use shapes::*;
 pub use table::Needs;
+pub(crate) use table::ServedBy;
 
 /// The maximum number of nodes that one [`Request::HandOver`] may contain.
 pub const HAND_OVER_MAX: usize = 1_000;

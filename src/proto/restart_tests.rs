@@ -328,7 +328,7 @@ fn a_member_has_its_seat_once_it_knows_what_a_majority_of_the_voters_holds() {
 
 /// Returns what this member reports about old disks.
 fn old_disks(core: &Core) -> Vec<String> {
-    let found = core.health(&[], 0).into_iter().filter(|finding| finding.code == "old-disk");
+    let found = core.parts().health(&[], 0).into_iter().filter(|finding| finding.code == "old-disk");
     found.map(|finding| format!("{}; {}", finding.message, finding.hint)).collect()
 }
 

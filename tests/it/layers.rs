@@ -24,7 +24,7 @@ const MODULES: &[(&str, &[&str])] = &[
 
 /// The parts of the core in `src/proto`, from the bottom up. Each may only name the ones before it.
 const PARTS: &[&str] =
-    &["protocols", "event", "context", "peers", "leases", "data", "membership", "ownership", "api", "core"];
+    &["protocols", "event", "context", "peers", "leases", "data", "membership", "ownership", "parts", "api", "core"];
 
 /// What programs still find in `proto`, although it lies in `nodes`.
 const FORMERLY_IN_PROTO: &[&str] =
@@ -191,8 +191,7 @@ fn wrong_item(path: &str, item: &[String]) -> Option<String> {
     }
     let place = |part: &str| PARTS.iter().position(|known| *known == part);
     let part = place(path.strip_prefix("src/proto/")?.split(['/', '.']).next()?)?;
-    // Answering requests needs the whole core.
-    let is_above = place(inner).is_some_and(|inner| inner > part) && PARTS[part] != "api";
+    let is_above = place(inner).is_some_and(|inner| inner > part);
     is_above.then(|| format!("{} may not name {inner}", PARTS[part]))
 }
 

@@ -63,7 +63,7 @@ impl Run {
         let has_seat = |run: &Self, at: usize| run.watched[at].is_seated() && run.watched[at].is_quorate(now(at));
         if has_seat(self, at) && self.quiet.told.iter().all(|told| told.member != at) {
             let name = |id: Option<MemberId>| Some(core.roster().member(id?)?.name.clone());
-            let managers = core.managers().into_iter().map(|(node, told)| (node, told.map(name))).collect();
+            let managers = core.parts().managers().into_iter().map(|(node, told)| (node, told.map(name))).collect();
             let votes = core.roster().voters().contains(&core.id());
             self.quiet.told.push(Told { member: at, votes, managers });
         }

@@ -31,7 +31,7 @@ impl Driver {
         // What another member would answer for itself, this one answers for itself.
         if let Request::At { member, question } = &asked.request
             && question.is_about_member()
-            && self.core.is_called(member)
+            && self.core.parts().is_called(member)
         {
             asked.request = (**question).clone();
         }
@@ -44,11 +44,12 @@ impl Driver {
         self.perform(effects);
         let Some(Asked { request, by, within, answer }) = self.answer_beside(asked) else { return };
         if matches!(request, Request::Actions | Request::Run { .. }) {
-            self.jobs.share(&self.core.shared_actions());
+            self.jobs.share(&self.core.parts().shared_actions());
         }
         match request {
             request if passwords::are_clear_in(&request) => {
-                let (to_loop, machine, stored) = (self.to_loop.clone(), Arc::clone(&self.machine), self.core.stored());
+                let (to_loop, machine, stored) =
+                    (self.to_loop.clone(), Arc::clone(&self.machine), self.core.parts().stored());
                 // Hashing takes long, and so does comparing the hashes of many nodes.
                 tokio::task::spawn_blocking(move || match passwords::hash_in(request, &stored, machine.as_ref()) {
                     Ok(request) => drop(to_loop.send(LoopEvent::Asked(Asked { request, by, within, answer }))),
@@ -62,7 +63,8 @@ impl Driver {
             }
             Request::Gencert { .. } => self.rotate(answer),
             Request::Import(import) => {
-                let (to_loop, machine, stored) = (self.to_loop.clone(), Arc::clone(&self.machine), self.core.stored());
+                let (to_loop, machine, stored) =
+                    (self.to_loop.clone(), Arc::clone(&self.machine), self.core.parts().stored());
                 // Reading a large inventory takes longer than a lease may wait.
                 tokio::task::spawn_blocking(move || match imports::read(&import, &stored, machine.as_ref()) {
                     Ok(request) => drop(to_loop.send(LoopEvent::Asked(Asked { request, by, within, answer }))),
@@ -157,7 +159,9 @@ impl Driver {
         let target = Target::Nodes(String::new());
         let plan = Request::PlanUndo { target, names: Vec::new(), change: Some(change.clone()) };
         // Without quorum, the core refuses it.
-        let Some(mut moment) = self.core.moment_for(&plan, self.machine.now()) else { return self.pass_on(asked) };
+        let Some(mut moment) = self.core.parts().moment_for(&plan, self.machine.now()) else {
+            return self.pass_on(asked);
+        };
         self.past.iter().for_each(|past| moment.remember(past.clone()));
         let to_loop = self.to_loop.clone();
         tokio::task::spawn_blocking(move || match moment.takeback(&change, nodes.as_deref()) {
@@ -173,7 +177,7 @@ impl Driver {
     /// other request.
     fn answer_beside(&self, asked: Asked) -> Option<Asked> {
         let now = self.machine.now();
-        if self.core.must_wait_for_grants(&asked.request) {
+        if self.core.parts().must_wait_for_grants(&asked.request) {
             let to_loop = self.to_loop.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(ASK_AGAIN).await;
@@ -182,7 +186,7 @@ impl Driver {
             });
             return None;
         }
-        let Some(mut moment) = self.core.moment_for(&asked.request, now) else { return Some(asked) };
+        let Some(mut moment) = self.core.parts().moment_for(&asked.request, now) else { return Some(asked) };
         self.past.iter().for_each(|past| moment.remember(past.clone()));
         let Asked { request, answer, .. } = asked;
         if moment.is_small() {

@@ -3,23 +3,24 @@
 mod health;
 mod spread;
 
+use crate::nodes::count::count;
 use crate::nodes::name::MemberName;
-use crate::proto::core::Core;
 use crate::proto::facts;
 use crate::proto::identity::MemberId;
 use crate::proto::leases::quorum::votes;
 use crate::proto::liveness::Liveness;
 use crate::proto::ownership::candidates::is_draining;
+use crate::proto::parts::Parts;
 use crate::proto::peers::publish::state_of_letter;
 use crate::proto::quorum::Quorum;
 use crate::proto::request::{
-    DataSummary, EventKind, Events, MemberStatus, Members, QuorumReport, Refusal, Sees, Show, Silent, Standing, Status,
-    View, ViewRow, ViewSummary, VoterReport, Votes,
+    DataSummary, Done, EventKind, Events, MemberStatus, Members, QuorumReport, Refusal, Response, Sees, Show, Silent,
+    Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
 };
 use crate::proto::roster::Member;
 use crate::proto::time::{millis, time_text};
 
-impl Core {
+impl Parts<'_> {
     pub(crate) fn show(&self) -> Show {
         let leader = self.membership.leader.clone();
         let mut show = Show { quorum: self.is_quorate(self.cx.now.boot), leader: leader.clone(), ..Show::default() };
@@ -39,8 +40,29 @@ impl Core {
         show
     }
 
+    /// Returns whether a name is that of this member, so that a question to it needs no other one.
+    pub fn is_called(&self, name: &MemberName) -> bool {
+        self.cx.roster.by_name(name).is_some_and(|member| member.id == self.cx.me)
+    }
+
+    /// Describes the present state: a running daemon already has an identity and a collective.
+    pub(crate) fn initialised(&self, name: Option<&MemberName>) -> Response {
+        let me = self.cx.name_of(self.cx.me);
+        let others = self.cx.roster.len() - 1;
+        let message = match others {
+            0 => format!("{me} already exists, in a collective of its own"),
+            _ => format!("{me} already exists, in a collective with {}", count(others, "other")),
+        };
+        let asked = name.filter(|name| **name != me);
+        let notes = asked.map(|name| match self.cx.roster.rival(&me, name) {
+            Some(rival) => format!("it cannot be called {name}: another member is called {}", rival.name),
+            None => format!("to give it the other name: collective rename {me} {name}"),
+        });
+        Response::Done(Done { message, notes: notes.into_iter().collect(), ..Done::default() })
+    }
+
     pub(crate) fn votes(&self) -> Votes {
-        self.leases.votes(&self.cx, &self.peers)
+        self.leases.votes(self.cx, self.peers)
     }
 
     pub(crate) fn status(&self) -> Status {
@@ -118,7 +140,7 @@ impl Core {
                 .filter(|member| !self.is_live(member.id))
                 .map(|member| Silent {
                     member: member.name.clone(),
-                    for_ms: self.peers.silent_for(&self.cx, member.id).map(millis),
+                    for_ms: self.peers.silent_for(self.cx, member.id).map(millis),
                 })
                 .collect(),
         }
@@ -140,8 +162,8 @@ impl Core {
             role: member.role,
             votes: member.is_voter(),
             learner: member.learner,
-            starting: self.leases.is_voter_starting(&self.cx, &self.peers, id),
-            old_disk: self.leases.has_old_disk(&self.cx, &self.peers, id),
+            starting: self.leases.is_voter_starting(self.cx, self.peers, id),
+            old_disk: self.leases.has_old_disk(self.cx, self.peers, id),
             draining: is_draining(&self.data.documents, id),
             manages: match facts {
                 _ if me => self.ownership.acting_count(),
@@ -150,7 +172,7 @@ impl Core {
                 _ => 0,
             },
             rtt_us: belief.and_then(|belief| belief.rtt_us).map(u64::from),
-            last_heard_ms: if me { Some(0) } else { self.peers.silent_for(&self.cx, id).map(millis) },
+            last_heard_ms: if me { Some(0) } else { self.peers.silent_for(self.cx, id).map(millis) },
             lag: self.lag(id),
             version: if me { Some(self.cx.software.clone()) } else { facts.map(|facts| facts.software.clone()) },
             address: if me {
@@ -229,7 +251,7 @@ impl Core {
     pub(crate) fn quorum_report(&self, without: &[MemberName]) -> QuorumReport {
         let lost = without.iter().filter_map(|name| self.cx.roster.by_name(name)).map(|member| member.id).collect();
         let grants = self.leases.holder.under(&self.cx.roster);
-        let carrying = self.leases.carrying(&self.cx, &self.peers);
+        let carrying = self.leases.carrying(self.cx, self.peers);
         QuorumReport {
             schema: Default::default(),
             quorum: self.votes(),
@@ -269,6 +291,6 @@ impl Core {
 
     /// Returns the refusal for missing quorum. It states since when, and which members are missing.
     pub(crate) fn no_quorum(&self) -> Refusal {
-        self.leases.no_quorum(&self.cx, &self.peers)
+        self.leases.no_quorum(self.cx, self.peers)
     }
 }

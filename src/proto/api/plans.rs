@@ -7,7 +7,6 @@ pub(crate) mod rename;
 pub(crate) mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use advice::notes_on_change;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
@@ -16,20 +15,16 @@ use crate::nodes::attributes::{self, Assignment, Owner, Source};
 use crate::nodes::count::count;
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::nodes::{schema, secrets};
-use crate::proto::api::lookups::history::command_label;
-use crate::proto::api::lookups::place;
-use crate::proto::api::lookups::undo::as_typed;
+use crate::proto::api::lookups::{place, unserved};
 use crate::proto::api::refusals::refuse_attribute;
-use crate::proto::core::Core;
 use crate::proto::data::asked::{Asked, Wish};
 use crate::proto::data::records::{put_record, record_ahead};
-use crate::proto::data::writes::{NewWrite, OnConfirmed};
-use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM, ShardId};
+use crate::proto::document::{Entity, PRESENT, Put, ShardId};
 use crate::proto::election::ManagerRecord;
-use crate::proto::event::RequestId;
 use crate::proto::ownership::candidates::{DRAIN, DRAIN_NOW};
+use crate::proto::parts::Parts;
 use crate::proto::quorum::majority;
-use crate::proto::request::{Done, ErrorCode, Refusal, Request, Response, Target, Wait};
+use crate::proto::request::{ErrorCode, Refusal, Request, Target, Wait};
 
 /// What a request would write.
 #[derive(Debug, Default)]
@@ -45,9 +40,9 @@ pub(crate) struct PlannedWrite {
     pub(crate) dry_run: bool,
 }
 
-impl Core {
-    /// Computes what a request would write; none for a request that writes nothing.
-    pub(crate) fn plan(&self, request: &Request) -> Option<Result<PlannedWrite, Refusal>> {
+impl Parts<'_> {
+    /// Computes what a request would write.
+    pub(crate) fn plan(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
         let (planned, dry_run) = match request {
             Request::SetAttributes { target, assignments, clear, wait, dry_run, yes } => {
                 let planned = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, *dry_run));
@@ -62,9 +57,9 @@ impl Core {
             Request::Move { nodes, to, dry_run } => {
                 (self.plan_move(nodes, to, RequestOptions::new(true, *dry_run)), *dry_run)
             }
-            other => (self.plan_at_once(other)?, false),
+            other => (self.plan_at_once(other), false),
         };
-        Some(planned.and_then(|plan| self.with_secrets(PlannedWrite { dry_run, ..plan })))
+        self.with_secrets(PlannedWrite { dry_run, ..planned? })
     }
 
     /// Seals the secrets of a plan. A dry run keeps only those that would change.
@@ -84,52 +79,17 @@ impl Core {
     }
 
     /// Computes the writes of requests that do not support a dry run.
-    fn plan_at_once(&self, request: &Request) -> Option<Result<PlannedWrite, Refusal>> {
-        Some(match request {
+    fn plan_at_once(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
+        match request {
             Request::DefineNodes { nodes, assignments } => self.plan_define(nodes, assignments, true),
             Request::DefineGroups { groups, assignments } => self.plan_define(groups, assignments, false),
             Request::RenameNode { node, to } => self.plan_rename(node, to),
             Request::RenameGroup { group, to } => self.plan_rename_group(group, to),
             Request::ShareAction { action, definition, dry_run: false } => self.plan_share(action, definition.as_ref()),
             Request::Drain { member, drain, now } => self.plan_drain(member, *drain, *now),
-            Request::Voters { ideal, replace_after_ms } if ideal.is_some() || replace_after_ms.is_some() => {
-                Ok(self.plan_voters(*ideal, *replace_after_ms))
-            }
-            _ => return None,
-        })
-    }
-
-    pub(crate) fn carry_out(
-        &mut self,
-        id: RequestId,
-        plan: PlannedWrite,
-        within: Duration,
-    ) -> Result<Option<Response>, Refusal> {
-        let PlannedWrite { puts, unchanged, message, mut notes, asked, wait, dry_run } = plan;
-        if dry_run {
-            let changes: Vec<_> = puts.iter().filter_map(describe).collect();
-            let message = if changes.is_empty() { "nothing would change".to_owned() } else { message };
-            return Ok(Some(Response::Done(Done { message, notes, changes, dry_run, ..Done::default() })));
+            Request::Voters { ideal, replace_after_ms } => Ok(self.plan_voters(*ideal, *replace_after_ms)),
+            _ => Err(unserved()),
         }
-        if wait != Wait::Local && !puts.is_empty() {
-            self.check_others_store()?;
-        }
-        let request = self.cx.requesters.get(&id).and_then(|by| by.request);
-        let change = request.map(|request| command_label(self.data.actor(), request)).filter(|_| !puts.is_empty());
-        let is_owner = |entity: &&Entity| matches!(entity, Entity::Node(_) | Entity::Group(_));
-        let touched: BTreeSet<_> = puts.iter().map(|put| &put.entity).filter(is_owner).collect();
-        let renamed = puts.iter().find(|put| &*put.attribute == RENAMED_FROM && put.value.is_some());
-        let undone = change.iter().filter(|_| touched.len() > 1).map(|change| match renamed {
-            Some(put) => as_typed(&put.entity),
-            None => format!("--change {change}"),
-        });
-        notes.extend(undone.map(|what| format!("to undo it: collective attrib undo {what}")));
-        let response = Response::Done(Done { message, notes, change, ..Done::default() });
-        let then = OnConfirmed::Reply(id, Box::new(response));
-        let are_settings = !puts.is_empty() && puts.iter().all(|put| put.entity == Entity::Settings);
-        let asked = asked.or_else(|| are_settings.then(|| Asked::new(Wish::Settings(puts.clone()))));
-        let write = NewWrite { puts, unchanged, asked, wait, within, then };
-        self.data.begin_write(&mut self.cx, write).map(|()| None).map_err(|failed| failed.0)
     }
 
     /// Checks that a majority of the voters may confirm a write. Unlike for nodes that wait for a manager, members that were
@@ -139,7 +99,7 @@ impl Core {
     /// A refusal when too many voters have a full disk.
     pub(crate) fn check_others_store(&self) -> Result<(), Refusal> {
         let voters = self.cx.roster.voters();
-        let full = voters.iter().filter(|id| **id != self.cx.me && self.peers.refuses_since(&self.cx, **id).is_some());
+        let full = voters.iter().filter(|id| **id != self.cx.me && self.peers.refuses_since(self.cx, **id).is_some());
         let full: Vec<_> = full.map(|id| self.cx.name_of(*id).to_string()).collect();
         if voters.len() - full.len() >= majority(voters.len()) {
             return Ok(());

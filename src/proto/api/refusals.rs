@@ -1,9 +1,68 @@
-//! Refusals: errors of lower modules, converted to messages for administrators with the next command to type.
+//! Refusals: why a request is not served, and errors of lower modules, as messages with the next command to type.
 
 use crate::nodes::attributes::{AttributeError, Owner, Problem};
-use crate::nodes::name::GroupName;
+use crate::nodes::name::{GroupName, MemberName};
 use crate::nodes::noderange::{NoderangeError, NoderangeProblem};
-use crate::proto::request::{ErrorCode, Refusal};
+use crate::nodes::schema;
+use crate::proto::identity::MemberId;
+use crate::proto::parts::Parts;
+use crate::proto::request::{ErrorCode, Needs, Refusal, Request, Standing};
+
+impl Parts<'_> {
+    /// Implements the table "Without quorum": a request that needs a seated member is refused before anything is
+    /// stored.
+    pub(crate) fn check_allowed(&self, request: &Request) -> Result<(), Refusal> {
+        if request.needs() == Needs::Nothing {
+            return Ok(());
+        }
+        // R5: quorum is checked at this moment. The result of the last update may be older than the lease.
+        if !self.is_quorate(self.cx.now.boot) {
+            let refusal = self.no_quorum();
+            // The refusal's own hint helps with read requests. The keys of secrets are never given away without quorum.
+            let is_read = request.needs() == Needs::Quorum && !matches!(request, Request::SecretKeys);
+            return Err(if self.cx.removed.is_some() {
+                refusal
+            } else if self.leases.is_starting(self.cx, self.peers) {
+                Refusal { hint: "wait a moment: collective wait --quorum".into(), ..refusal }
+            } else if is_read {
+                refusal
+            } else {
+                Refusal { hint: self.way_to_quorum(), ..refusal }
+            });
+        }
+        if request.needs() == Needs::Quorum && self.cx.stores_nothing() {
+            let message = "this member's disk is full, so it may lack what was written since";
+            let hint = "ask another member, or look at this copy: --stale; to make room: df -h";
+            return Err(Refusal::new(ErrorCode::TryAgain, message, hint));
+        }
+        if self.leases.standing != Standing::Seated || self.cx.stopping.is_some() {
+            return Err(Refusal::new(
+                ErrorCode::TryAgain,
+                "this member has quorum, but is still resyncing its documents",
+                "try again in a moment; look with `collective status`",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Refuses a name that differs from a member's only in letter case, because people would confuse the two.
+    pub(crate) fn refuse_namesake(&self, name: &MemberName) -> Result<(), Refusal> {
+        let Some(member) = self.cx.roster.namesake(name) else { return Ok(()) };
+        let message = format!("there is a member {} already; names must differ in more than letter case", member.name);
+        let hint = format!("write {} if you mean that one, or else choose another name", member.name);
+        Err(Refusal::new(ErrorCode::Exists, message, hint))
+    }
+
+    pub(crate) fn member_named(&self, name: &MemberName) -> Result<MemberId, Refusal> {
+        self.cx.roster.by_name(name).map(|member| member.id).ok_or_else(|| {
+            let names: Vec<_> = self.cx.roster.members().map(|member| member.name.to_string()).collect();
+            let nearest = schema::nearest(name.as_str(), names.iter().map(String::as_str));
+            let hint =
+                nearest.map_or_else(|| "collective members".to_owned(), |nearest| format!("did you mean {nearest}?"));
+            Refusal::new(ErrorCode::NotFound, format!("there is no member {name}"), hint)
+        })
+    }
+}
 
 pub(crate) fn refuse_range(error: &NoderangeError) -> Refusal {
     let (code, hint) = match error.problem {

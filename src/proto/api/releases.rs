@@ -3,8 +3,8 @@
 
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::name::{NAME_BYTES_MAX, NodeName};
-use crate::proto::core::Core;
 use crate::proto::document::{Entity, PRESENT, Put};
+use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal};
 
 /// Returns whether a node's name is too long for the first release.
@@ -20,7 +20,7 @@ fn is_plain(noderange: &str) -> bool {
         && noderange.chars().all(|c| c.is_ascii_alphanumeric() || c.is_whitespace() || ".,:_-[]".contains(c))
 }
 
-impl Core {
+impl Parts<'_> {
     /// Checks that every member supports a feature that is newer than the first release. `what` describes it, as in
     /// "follow ...".
     ///

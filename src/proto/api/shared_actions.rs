@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use crate::nodes::name::NodeName;
 use crate::proto::api::plans::PlannedWrite;
-use crate::proto::core::Core;
 use crate::proto::document::{Entity, Put};
+use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal};
 
 /// The beginning of the settings' names. The action's name follows.
 const PREFIX: &str = "action.";
 
-impl Core {
+impl Parts<'_> {
     /// Returns the text of each shared definition, by the name of its action.
     pub fn shared_actions(&self) -> BTreeMap<&str, &str> {
         let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();

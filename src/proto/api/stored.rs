@@ -4,8 +4,8 @@
 use crate::nodes::attributes::{Lineage, Owner};
 use crate::nodes::secrets::Keyring;
 use crate::proto::api::lookups::owners;
-use crate::proto::core::Core;
 use crate::proto::document::Values;
+use crate::proto::parts::Parts;
 use crate::proto::request::Target;
 
 /// The stored nodes and groups, with the keys of their secrets.
@@ -36,7 +36,7 @@ impl Stored {
     }
 }
 
-impl Core {
+impl Parts<'_> {
     /// Returns what is stored now.
     pub fn stored(&self) -> Stored {
         Stored { values: self.data.documents.values().clone(), keyring: self.data.keyring(self.cx.me) }

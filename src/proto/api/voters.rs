@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use crate::proto::api::plans::PlannedWrite;
-use crate::proto::core::Core;
 use crate::proto::document::Put;
 use crate::proto::elastic::VoterPolicy;
 use crate::proto::membership::voters::{IDEAL, REPLACE_AFTER, VoterSettings};
+use crate::proto::parts::Parts;
 use crate::proto::request::{Done, Response};
 use crate::proto::roster::Member;
 
-impl Core {
+impl Parts<'_> {
     pub(crate) fn plan_voters(&self, ideal: Option<usize>, replace_after_ms: Option<u64>) -> PlannedWrite {
         let mut puts = Vec::new();
         puts.extend(ideal.map(|ideal| Put::setting(IDEAL, (ideal > 0).then(|| ideal.to_string()))));

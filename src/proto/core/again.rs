@@ -88,7 +88,7 @@ impl Core {
             &*put.attribute == GROUPS && groups(put.value.as_deref()) == groups(ahead.get(&put.entity, GROUPS))
         };
         let (mut puts, _) =
-            self.puts_of(changes.map_err(|error| refuse_attribute(&error))?).map_err(|it| unsure(&it))?;
+            self.parts().puts_of(changes.map_err(|error| refuse_attribute(&error))?).map_err(|it| unsure(&it))?;
         puts.retain(|put| !has_same(put));
         self.data.seal(self.cx.me, &mut puts).map_err(|refusal| unsure(&refusal))?;
         Ok((puts, owners))

@@ -356,7 +356,7 @@ fn who_has_only_just_started_says_so_and_misses_nobody() {
     let Some(Response::Error(refused)) = lone.replies.last() else { panic!("{:?}", lone.replies) };
     assert!(refused.error.message.ends_with("; this member has just started and votes in a moment"), "{refused:?}");
     assert_eq!((refused.error.exit, &*refused.error.hint), (106, "wait a moment: collective wait --quorum"));
-    let health = lone.core.status().health;
+    let health = lone.core.parts().status().health;
     assert!(health[0].code == "no-quorum" && health[0].message.contains("has just started"), "{health:?}");
 
     // R6 is over.
@@ -408,7 +408,7 @@ fn attributes_are_read_by_patterns_and_by_what_stands_above_them() {
     ] {
         let (target, names) = (Target::Nodes("n1".into()), vec![asked.to_owned()]);
         let request = Request::Attributes { target, names, blame: false, stale: false };
-        let Ok(Response::Attributes(answer)) = lone.core.look_up(&request) else { panic!("{asked}") };
+        let Ok(Response::Attributes(answer)) = lone.core.parts().look_up(&request) else { panic!("{asked}") };
         let names: Vec<_> = answer.nodes[0].attributes.keys().map(|name| name.as_str()).collect();
         assert_eq!(names, found, "{asked}");
     }
@@ -575,7 +575,7 @@ fn an_answer_in_parts_says_what_the_whole_one_says() {
         (Request::Conflicts { nodes: None, groups: false, stale: false }, 3),
         (Request::Documents { stale: false }, SHARDS),
     ] {
-        let moment = lone.core.moment_for(&request, now).expect("a question about nodes");
+        let moment = lone.core.parts().moment_for(&request, now).expect("a question about nodes");
         let whole = json(&moment.clone().answer(&request));
         let Answer::Parts(parts) = moment.answer_in_parts(&request) else { panic!("in one part: {whole}") };
 

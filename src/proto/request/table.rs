@@ -20,13 +20,17 @@ impl Needs {
     }
 }
 
-/// What answers a request.
+/// What serves a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Answerer {
-    /// The core, or the daemon around it.
-    Core,
-    /// A copy of the data, so that no lease waits for an answer about thousands of nodes.
+pub(crate) enum ServedBy {
+    /// The daemon, which has the files, the network and the processes: `daemon/driver/requests.rs`.
+    Daemon,
+    /// A copy of the data, so that no lease waits for an answer about thousands of nodes: `api/lookups/moment.rs`.
     Copy,
+    /// The parts of the core, which are only read: `api/lookups.rs`.
+    Parts,
+    /// The core, because it is an order that changes something or waits for something: `core/orders.rs`.
+    Order,
 }
 
 /// Who may send a request.
@@ -39,80 +43,81 @@ enum Asker {
 }
 
 /// The row of a request.
-struct Row(&'static str, Needs, Answerer, Asker);
+struct Row(&'static str, Needs, ServedBy, Asker);
 
 impl Request {
     /// Returns the row of the request. Its name is the one in its JSON form; docs/reference/commands.md lists what works
     /// without quorum.
     const fn row(&self) -> Row {
-        use Answerer::{Copy, Core};
         use Asker::{Admin, Anyone};
         use Needs::{Nothing, Quorum, Seat};
+        use ServedBy::{Copy, Daemon, Order, Parts};
 
         match self {
-            Self::Show => Row("show", Nothing, Core, Anyone),
-            Self::Status => Row("status", Nothing, Core, Anyone),
-            Self::Members { .. } => Row("members", Nothing, Core, Anyone),
-            Self::View => Row("view", Nothing, Core, Anyone),
-            Self::Quorum { .. } => Row("quorum", Nothing, Core, Anyone),
-            Self::Converge => Row("converge", Seat, Core, Anyone),
-            Self::Ping { .. } => Row("ping", Nothing, Core, Admin),
-            Self::Events { .. } => Row("events", Nothing, Core, Anyone),
+            Self::Show => Row("show", Nothing, Parts, Anyone),
+            Self::Status => Row("status", Nothing, Parts, Anyone),
+            Self::Members { .. } => Row("members", Nothing, Parts, Anyone),
+            Self::View => Row("view", Nothing, Parts, Anyone),
+            Self::Quorum { .. } => Row("quorum", Nothing, Parts, Anyone),
+            Self::Converge => Row("converge", Seat, Order, Anyone),
+            Self::Ping { .. } => Row("ping", Nothing, Order, Admin),
+            Self::Events { .. } => Row("events", Nothing, Parts, Anyone),
             // Members.
-            Self::Invite { .. } => Row("invite", Seat, Core, Admin),
-            Self::Invites => Row("invites", Nothing, Core, Admin),
-            Self::RevokeInvite { .. } => Row("revoke-invite", Nothing, Core, Admin),
-            Self::Join { .. } => Row("join", Nothing, Core, Admin),
-            Self::Init { .. } => Row("init", Nothing, Core, Admin),
-            Self::Gencert { .. } => Row("gencert", Nothing, Core, Admin),
-            Self::Leave => Row("leave", Seat, Core, Admin),
-            Self::Delete { .. } => Row("delete", Seat, Core, Admin),
-            Self::SetRole { .. } => Row("set-role", Seat, Core, Admin),
-            Self::RenameMember { .. } => Row("rename-member", Seat, Core, Admin),
-            Self::SetAddresses { .. } => Row("set-addresses", Nothing, Core, Admin),
-            Self::Drain { .. } => Row("drain", Seat, Core, Admin),
-            Self::Voters { ideal: None, replace_after_ms: None } => Row("voters", Nothing, Core, Admin),
-            Self::Voters { .. } => Row("voters", Seat, Core, Admin),
+            Self::Invite { .. } => Row("invite", Seat, Order, Admin),
+            Self::Invites => Row("invites", Nothing, Parts, Admin),
+            Self::RevokeInvite { .. } => Row("revoke-invite", Nothing, Order, Admin),
+            Self::Join { .. } => Row("join", Nothing, Daemon, Admin),
+            Self::Init { .. } => Row("init", Nothing, Parts, Admin),
+            Self::Gencert { .. } => Row("gencert", Nothing, Daemon, Admin),
+            Self::Leave => Row("leave", Seat, Order, Admin),
+            Self::Delete { .. } => Row("delete", Seat, Order, Admin),
+            Self::SetRole { .. } => Row("set-role", Seat, Order, Admin),
+            Self::RenameMember { .. } => Row("rename-member", Seat, Order, Admin),
+            Self::SetAddresses { .. } => Row("set-addresses", Nothing, Order, Admin),
+            Self::Drain { .. } => Row("drain", Seat, Order, Admin),
+            Self::Voters { ideal: None, replace_after_ms: None } => Row("voters", Nothing, Parts, Admin),
+            Self::Voters { .. } => Row("voters", Seat, Order, Admin),
             // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.
             Self::Attributes { stale, .. } => Row("attributes", Needs::quorum_unless(*stale), Copy, Anyone),
             Self::AttributesAt { stale, .. } => Row("attributes-at", Needs::quorum_unless(*stale), Copy, Admin),
             Self::Reveal { stale, .. } => Row("reveal", Needs::quorum_unless(*stale), Copy, Admin),
             Self::History { stale, .. } => Row("history", Needs::quorum_unless(*stale), Copy, Admin),
             Self::Conflicts { stale, .. } => Row("conflicts", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::SetAttributes { .. } => Row("set-attributes", Seat, Core, Admin),
+            Self::SetAttributes { .. } => Row("set-attributes", Seat, Order, Admin),
             Self::PlanUndo { .. } => Row("plan-undo", Seat, Copy, Admin),
-            Self::Undo { .. } => Row("undo", Seat, Core, Admin),
+            Self::Undo { .. } => Row("undo", Seat, Daemon, Admin),
             // Backups.
-            Self::SecretKeys => Row("secret-keys", Quorum, Core, Admin),
+            Self::SecretKeys => Row("secret-keys", Quorum, Parts, Admin),
             Self::PastChanges { .. } => Row("past-changes", Nothing, Copy, Admin),
             Self::Documents { stale } => Row("documents", Needs::quorum_unless(*stale), Copy, Admin),
             // Nodes and groups.
             Self::ListNodes { stale, .. } => Row("list-nodes", Needs::quorum_unless(*stale), Copy, Anyone),
             Self::Expand { stale, .. } => Row("expand", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::DefineNodes { .. } => Row("define-nodes", Seat, Core, Admin),
-            Self::RemoveNodes { .. } => Row("remove-nodes", Seat, Core, Admin),
-            Self::RenameNode { .. } => Row("rename-node", Seat, Core, Admin),
-            Self::Import(_) | Self::ImportParsed { .. } => Row("import", Seat, Core, Admin),
+            Self::DefineNodes { .. } => Row("define-nodes", Seat, Order, Admin),
+            Self::RemoveNodes { .. } => Row("remove-nodes", Seat, Order, Admin),
+            Self::RenameNode { .. } => Row("rename-node", Seat, Order, Admin),
+            Self::Import(_) => Row("import", Seat, Daemon, Admin),
+            Self::ImportParsed { .. } => Row("import", Seat, Order, Admin),
             Self::ListGroups { stale } => Row("list-groups", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::DefineGroups { .. } => Row("define-groups", Seat, Core, Admin),
-            Self::RemoveGroups { .. } => Row("remove-groups", Seat, Core, Admin),
-            Self::RenameGroup { .. } => Row("rename-group", Seat, Core, Admin),
+            Self::DefineGroups { .. } => Row("define-groups", Seat, Order, Admin),
+            Self::RemoveGroups { .. } => Row("remove-groups", Seat, Order, Admin),
+            Self::RenameGroup { .. } => Row("rename-group", Seat, Order, Admin),
             // Managers and actions.
             Self::Managers { .. } => Row("managers", Nothing, Copy, Anyone),
-            Self::Move { .. } => Row("move", Seat, Core, Admin),
+            Self::Move { .. } => Row("move", Seat, Order, Admin),
             Self::PlanBalance { .. } => Row("plan-balance", Seat, Copy, Anyone),
-            Self::HandOver { .. } => Row("hand-over", Seat, Core, Admin),
-            Self::Actions => Row("actions", Nothing, Core, Admin),
-            Self::Run { .. } => Row("run", Seat, Core, Admin),
-            Self::RunSoFar { .. } => Row("run-so-far", Nothing, Core, Admin),
-            Self::ShareAction { .. } => Row("share-action", Seat, Core, Admin),
-            Self::Running { .. } => Row("running", Nothing, Core, Admin),
-            Self::Log { .. } => Row("log", Nothing, Core, Admin),
+            Self::HandOver { .. } => Row("hand-over", Seat, Order, Admin),
+            Self::Actions => Row("actions", Nothing, Daemon, Admin),
+            Self::Run { .. } => Row("run", Seat, Order, Admin),
+            Self::RunSoFar { .. } => Row("run-so-far", Nothing, Order, Admin),
+            Self::ShareAction { .. } => Row("share-action", Seat, Order, Admin),
+            Self::Running { .. } => Row("running", Nothing, Order, Admin),
+            Self::Log { .. } => Row("log", Nothing, Order, Admin),
             Self::WhatIf { .. } => Row("what-if", Nothing, Copy, Anyone),
-            Self::At { .. } => Row("at", Nothing, Core, Admin),
-            Self::Console(_) => Row("console", Nothing, Core, Admin),
-            Self::ConsoleLog { .. } => Row("console-log", Nothing, Core, Admin),
-            Self::Configuration => Row("configuration", Nothing, Core, Admin),
+            Self::At { .. } => Row("at", Nothing, Order, Admin),
+            Self::Console(_) => Row("console", Nothing, Daemon, Admin),
+            Self::ConsoleLog { .. } => Row("console-log", Nothing, Daemon, Admin),
+            Self::Configuration => Row("configuration", Nothing, Daemon, Admin),
         }
     }
 
@@ -126,9 +131,9 @@ impl Request {
         self.row().1
     }
 
-    /// Returns whether the request is answered from a copy of the data, outside the core.
-    pub(crate) fn is_answered_from_copy(&self) -> bool {
-        self.row().2 == Answerer::Copy
+    /// Returns what serves the request.
+    pub(crate) const fn served_by(&self) -> ServedBy {
+        self.row().2
     }
 
     /// Returns whether a member answers this request for another one: it concerns the member itself, and changes nothing

@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::{attributes, noderange};
-use crate::proto::core::Core;
 use crate::proto::election::Expressions;
 use crate::proto::facts;
 use crate::proto::identity::MemberId;
 use crate::proto::liveness::Liveness;
 use crate::proto::ownership::candidates::can_store;
+use crate::proto::parts::Parts;
 use crate::proto::peers::publish::state_of_letter;
 use crate::proto::request::{EventKind, Health, MemberStatus, Standing, Votes};
 use crate::proto::roster::Member;
@@ -33,7 +33,7 @@ pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hi
     Health { code: code.into(), severity: severity.into(), message: message.into(), hint: hint.into() }
 }
 
-impl Core {
+impl Parts<'_> {
     pub(crate) fn health(&self, members: &[MemberStatus], managed: usize) -> Vec<Health> {
         if let Some(removed) = self.removal() {
             return vec![removed];
@@ -46,7 +46,7 @@ impl Core {
             health.push(finding("store", CRITICAL, message, "It goes on by itself once there is room: df -h"));
         }
         if let Some(lacks) =
-            self.data.refill_lacks(&self.cx).filter(|_| !self.leases.holder.has_old_disk(&self.cx.roster))
+            self.data.refill_lacks(self.cx).filter(|_| !self.leases.holder.has_old_disk(&self.cx.roster))
         {
             let message = format!(
                 "this member's disk lost documents; its vote counts again once it has compared them with {lacks} more voters"
@@ -88,7 +88,7 @@ impl Core {
                 "They go by themselves; to make room at once, delete them",
             ));
         }
-        if self.membership.wants_fewer_voters(&self.cx, &self.data) {
+        if self.membership.wants_fewer_voters(self.cx, self.data) {
             let message =
                 format!("{} members vote, and each decision waits for {} of them", votes.expected, votes.needed);
             health.push(finding("many-voters", INFO, message, "collective voters --ideal 5"));
@@ -152,7 +152,7 @@ impl Core {
     }
 
     fn health_of_quorum(&self, votes: Votes) -> Option<Health> {
-        if !votes.quorate && self.leases.is_starting(&self.cx, &self.peers) {
+        if !votes.quorate && self.leases.is_starting(self.cx, self.peers) {
             let message = "no quorum yet: this member has just started and votes in a moment";
             return Some(finding("no-quorum", CRITICAL, message, "Wait a moment: collective wait --quorum"));
         }
@@ -160,7 +160,7 @@ impl Core {
             let message = format!("no quorum: {} of {} votes, {} needed", votes.votes, votes.expected, votes.needed);
             return Some(finding("no-quorum", CRITICAL, message, capitalized(&self.way_to_quorum())));
         }
-        let is_starting = |member: &&Member| self.leases.is_voter_starting(&self.cx, &self.peers, member.id);
+        let is_starting = |member: &&Member| self.leases.is_voter_starting(self.cx, self.peers, member.id);
         (votes.failure_tolerance == 0 && votes.expected > 1).then(|| {
             if let Some(member) = self.cx.roster.members().find(is_starting).filter(|_| votes.expected > 2) {
                 let message =
@@ -233,7 +233,7 @@ impl Core {
         let patience = self.cx.roster.timing.lease() * 2;
         let is_near = |other: &Member| {
             self.cx.links.contains_key(&other.id)
-                && self.peers.silent_for(&self.cx, other.id).is_some_and(|silent| silent < patience)
+                && self.peers.silent_for(self.cx, other.id).is_some_and(|silent| silent < patience)
         };
         let others =
             self.cx.roster.members().filter(|other| other.id != self.cx.me && other.id != id && is_near(other));
@@ -244,16 +244,14 @@ impl Core {
     /// Returns findings for other members whose stores take no writes.
     fn full_disks(&self) -> Vec<Health> {
         let is_full = |member: &&Member| {
-            member.id != self.cx.me
-                && self.is_live(member.id)
-                && self.peers.refuses_since(&self.cx, member.id).is_some()
+            member.id != self.cx.me && self.is_live(member.id) && self.peers.refuses_since(self.cx, member.id).is_some()
         };
         let report = |member: &Member| {
             let message = format!("the store of {} takes no writes", member.name);
             finding("member-store", WARNING, message, format!("On {}: collective check; df -h", member.name))
         };
         let mut found: Vec<_> = self.cx.roster.members().filter(is_full).map(report).collect();
-        if !(found.is_empty() || can_store(&self.cx, &self.peers)) {
+        if !(found.is_empty() || can_store(self.cx, self.peers)) {
             let message = "nothing can be written: too many voters are down, or have a full disk";
             found.insert(0, finding("store-majority", CRITICAL, message, "Make room on them first: df -h"));
         }
@@ -265,7 +263,7 @@ impl Core {
         let twice = self.leases.voter.duplicate_sessions(self.cx.now.boot);
         // That two daemons run says more.
         let is_old = |member: &&Member| {
-            self.leases.has_old_disk(&self.cx, &self.peers, member.id)
+            self.leases.has_old_disk(self.cx, self.peers, member.id)
                 && self.is_live(member.id)
                 && !twice.contains(&member.id)
         };
@@ -312,7 +310,7 @@ impl Core {
         if managed >= nodes || self.leases.standing != Standing::Seated || !self.is_quorate(self.cx.now.boot) {
             return None;
         }
-        let electorate = self.ownership.electorate(&self.cx, &self.data);
+        let electorate = self.ownership.electorate(self.cx, self.data);
         let mut expressions = Expressions::default();
         // A blank value says that no member should manage the node.
         let is_on_purpose = |node: &&NodeName| {
@@ -375,7 +373,7 @@ impl Core {
     }
 }
 
-impl Core {
+impl Parts<'_> {
     /// Returns the finding that members have other hooks or actions than most. Those that say nothing do not count.
     fn other_files(&self) -> Option<Health> {
         let files_of = |member: &Member| {

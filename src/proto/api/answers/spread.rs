@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::health::{INFO, finding};
 use crate::nodes::count::count;
-use crate::proto::core::Core;
+use crate::proto::parts::Parts;
 use crate::proto::request::{Health, Standing};
 
 /// How long nothing must have changed before the spread is judged. After a failure, nodes may still move by themselves.
@@ -13,7 +13,7 @@ const STABLE_FOR: Duration = Duration::from_secs(60);
 /// A smaller difference is not worth a word: chance alone spreads a few nodes as unevenly.
 const DIFFERENCE_MIN: usize = 4;
 
-impl Core {
+impl Parts<'_> {
     /// Returns the finding for the member that would gain or lose the most nodes if they were spread evenly, provided
     /// that this is at least half of the nodes that it has or would have.
     pub(super) fn uneven_spread(&self) -> Option<Health> {
@@ -21,7 +21,7 @@ impl Core {
         if self.leases.standing != Standing::Seated || self.ownership.last_news() + STABLE_FOR > now {
             return None;
         }
-        let plan = self.ownership.balance(&self.ownership.electorate(&self.cx, &self.data))?;
+        let plan = self.ownership.balance(&self.ownership.electorate(self.cx, self.data))?;
         let far = plan.loads.into_iter().filter(|(_, (now, then))| {
             now.abs_diff(*then) >= DIFFERENCE_MIN && now.abs_diff(*then) * 2 >= *now.max(then)
         });

@@ -67,7 +67,7 @@ impl Moment {
         }
     }
 
-    /// Answers the request for which [`Core::moment_for`](crate::proto::core::Core::moment_for) took this snapshot.
+    /// Answers the request for which [`Parts::moment_for`](crate::proto::parts::Parts::moment_for) took this snapshot.
     pub fn answer(self, request: &Request) -> Response {
         self.answer_in_parts(request).whole()
     }

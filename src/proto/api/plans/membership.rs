@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use crate::nodes::attributes::{GROUPS, Source, list_text, listed};
 use crate::nodes::name::GroupName;
-use crate::proto::core::Core;
 use crate::proto::document::{Entity, MOVED, PRESENT, Put};
+use crate::proto::parts::Parts;
 
-impl Core {
+impl Parts<'_> {
     /// Marks the groups that existing nodes join or leave, and those that are removed. Only the marks tell when that
     /// happened among the other changes of a group: clocks may be wrong.
     pub(super) fn mark_groups(&self, puts: &mut Vec<Put>) {

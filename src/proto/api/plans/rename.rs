@@ -11,13 +11,13 @@ use crate::proto::api::lookups::owners;
 use crate::proto::api::plans::names::{note_on_case, refuse_shared_name};
 use crate::proto::api::plans::{ManagerRecord, PlannedWrite};
 use crate::proto::api::refusals::refuse_attribute;
-use crate::proto::core::Core;
 use crate::proto::data::asked::{Asked, Wish};
 use crate::proto::data::records::{put_record, record_ahead};
 use crate::proto::document::{Ahead, Entity, Put, RENAMED_FROM, RENAMED_TO};
+use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal, Target};
 
-impl Core {
+impl Parts<'_> {
     /// Plans the renaming of a node. What is stored under the old name is written under the new one, and both documents
     /// are saved together.
     pub(crate) fn plan_rename(&self, node: &NodeName, to: &NodeName) -> Result<PlannedWrite, Refusal> {

@@ -7,8 +7,8 @@ use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::noderange::{self, Meaning};
 use crate::proto::api::plans::count;
 use crate::proto::api::refusals::refuse_range;
-use crate::proto::core::Core;
 use crate::proto::document::{Entity, Put};
+use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal};
 
 /// Maximum number of nodes that one write may change without confirmation.
@@ -25,7 +25,7 @@ pub(crate) struct Selection {
     groups: BTreeSet<String>,
 }
 
-impl Core {
+impl Parts<'_> {
     /// Returns the nodes that a change affects.
     ///
     /// A repeated command must not affect other nodes than the first time. A word is therefore refused if it was the

@@ -95,7 +95,7 @@ fn an_address_that_means_the_caller_is_refused_unless_all_are_on_one_machine() {
 fn a_member_that_hears_nobody_looks_at_its_own_network_first() {
     let mut lone = Lone::start();
     lone.lose_quorum();
-    let status = lone.core.status();
+    let status = lone.core.parts().status();
     assert_eq!((status.standing, status.managed), (Standing::Isolated, 0));
     let advice = "check this server's own network: ip -br address; then start collectived on the missing members";
     assert!(status.health[0].hint.contains(advice), "{:?}", status.health);
@@ -112,9 +112,9 @@ fn without_quorum_a_member_does_not_know_the_managers() {
     let mut lone = Lone::start();
     lone.define("n[1-4]");
     lone.finish_saves();
-    assert_eq!(lone.core.status().unknown_managers, 0);
+    assert_eq!(lone.core.parts().status().unknown_managers, 0);
     lone.lose_quorum();
-    let status = lone.core.status();
+    let status = lone.core.parts().status();
     assert_eq!((status.standing, status.managed, status.unknown_managers), (Standing::Isolated, 0, 4));
 }
 

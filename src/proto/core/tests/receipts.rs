@@ -59,10 +59,10 @@ fn a_shared_action_is_a_setting_of_the_collective() {
     };
     lone.ask(share(Some("text")), 1_000);
     lone.finish_saves();
-    assert_eq!(lone.core.shared_actions(), BTreeMap::from([("where", "text")]));
+    assert_eq!(lone.core.parts().shared_actions(), BTreeMap::from([("where", "text")]));
     lone.ask(share(None), 1_000);
     lone.finish_saves();
-    assert!(lone.core.shared_actions().is_empty());
+    assert!(lone.core.parts().shared_actions().is_empty());
     let Some(Response::Error(refused)) = lone.ask(share(None), 1_000) else { panic!("there is none") };
     assert_eq!(refused.error.code, ErrorCode::NotFound);
 }

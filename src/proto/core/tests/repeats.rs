@@ -321,7 +321,7 @@ fn concurrent_values_of_a_group_are_listed() {
     lone.finish_saves();
     lone.receive(&other.write(&[("@a", "custom.x", Some("2"))]));
     let request = Request::Conflicts { nodes: None, groups: true, stale: false };
-    let moment = lone.core.moment_for(&request, Now { boot: lone.now, wall: WallTime(0) }).expect("a question");
+    let moment = lone.core.parts().moment_for(&request, Now { boot: lone.now, wall: WallTime(0) }).expect("a question");
     let Response::Conflicts(found) = moment.answer(&request) else { panic!("no conflicts") };
     let [conflict] = &found.conflicts[..] else { panic!("{found:?}") };
     assert_eq!((&*conflict.node, conflict.values.len()), ("@a", 2));

@@ -1,11 +1,14 @@
-//! Requests that set secrets. The first one creates a key before anything is sealed.
+//! Requests about secrets. Reading them is logged, and the first one that sets any creates a key before anything is sealed.
 
 use crate::nodes::attributes::sets_secret;
 use crate::nodes::schema;
-use crate::proto::api::requests::Deferred;
+use crate::proto::context::About;
 use crate::proto::core::Core;
+use crate::proto::core::orders::Deferred;
 use crate::proto::data::writes::OnConfirmed;
-use crate::proto::request::{Refusal, Request, Wait};
+use crate::proto::event::Effect;
+use crate::proto::request::{EventKind, Refusal, Request, Target, Wait};
+use crate::proto::time::Now;
 
 /// Returns whether a request writes secrets.
 pub(crate) fn are_set_by(request: &Request) -> bool {
@@ -21,6 +24,21 @@ pub(crate) fn are_set_by(request: &Request) -> bool {
 }
 
 impl Core {
+    /// Logs a request that reads secrets and returns the resulting effects; none for other requests. `by` names the
+    /// requester.
+    pub fn log_reveal(&mut self, request: &Request, by: &str, now: Now) -> Vec<Effect> {
+        let of = match request {
+            Request::Reveal { target: Target::Nodes(nodes), .. } => nodes.clone(),
+            Request::Reveal { target: Target::Group(group), .. } => format!("group {group}"),
+            Request::SecretKeys => "everything, by copying the keys".to_owned(),
+            _ => return Vec::new(),
+        };
+        self.cx.now = now;
+        let about = self.cx.name.clone().map_or_else(About::nothing, About::member);
+        self.cx.log(EventKind::SecretRead, about, format!("{by} asked for secrets of {of}"));
+        self.cx.out.take()
+    }
+
     /// Holds a request until a majority has a key to seal with.
     pub(crate) fn await_key(&mut self, asked: Deferred) {
         let within = asked.until.since(self.cx.now.boot);

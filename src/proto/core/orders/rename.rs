@@ -34,13 +34,13 @@ impl Core {
         name: &MemberName,
         to: MemberName,
     ) -> Result<Option<Response>, Refusal> {
-        let member = self.member_named(name)?;
+        let member = self.parts().member_named(name)?;
         // A member of an older release keeps the name that it had when it started. Once renamed, it would neither lead
         // nor manage.
-        self.all_are_able("follow a member to another name")?;
+        self.parts().all_are_able("follow a member to another name")?;
         let change = Change::Rename { id: member, name: to.clone() };
         if !to.as_str().eq_ignore_ascii_case(name.as_str()) {
-            self.refuse_namesake(&to)?;
+            self.parts().refuse_namesake(&to)?;
         }
         match self.cx.roster.next(&change, self.cx.now.wall) {
             Ok(_) => {

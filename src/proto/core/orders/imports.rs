@@ -67,7 +67,7 @@ impl Core {
         dry_run: bool,
         within: Duration,
     ) {
-        if let Err(refusal) = if dry_run { Ok(()) } else { self.check_others_store() } {
+        if let Err(refusal) = if dry_run { Ok(()) } else { self.parts().check_others_store() } {
             return self.cx.reply(id, refusal);
         }
         if !inventory.strict {
@@ -149,7 +149,7 @@ impl Core {
         if long.is_empty() {
             return;
         }
-        let Err(refusal) = self.all_are_able("read node names of more than 63 bytes") else { return };
+        let Err(refusal) = self.parts().all_are_able("read node names of more than 63 bytes") else { return };
         for node in long {
             inventory.warnings.push(format!("{node} is left out: {}", refusal.message));
             inventory.nodes.remove(&node);
@@ -167,7 +167,7 @@ impl Core {
         let Some(mut import) = self.imports.pop_front() else { return };
         // I5: quorum is checked at this moment.
         if !self.is_quorate(self.cx.now.boot) {
-            let refusal = self.no_quorum();
+            let refusal = self.parts().no_quorum();
             self.cx.reply(import.id, refusal);
         } else if self.cx.now.boot >= import.until {
             let hint = "give it longer with --timeout; nothing was changed";
@@ -197,7 +197,7 @@ impl Core {
         let keys = self.data.keyring(self.cx.me);
         let changes =
             inventory::changes(&stored, &part, &import.groups, &|attribute, sealed| keys.read(attribute, sealed));
-        let (mut puts, notes) = self.puts_of(changes.map_err(|error| refuse_attribute(&error))?)?;
+        let (mut puts, notes) = self.parts().puts_of(changes.map_err(|error| refuse_attribute(&error))?)?;
         if part.replace != Replace::Nothing {
             puts.extend(self.records_of_restored(&puts));
         }

@@ -1,24 +1,24 @@
-//! Dispatches the requests of administrators: answers them from this member's view, refuses them, or turns them into
-//! writes and roster changes.
+//! Orders of administrators: they become writes, roster changes and actions. Questions go on to `api`, which only reads.
 
-pub(crate) mod rename;
+pub(crate) mod imports;
+mod rename;
 mod secrets;
+mod writes;
 
 use std::time::Duration;
 
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::schema;
 use crate::proto::api::plans::targets::Selection;
 use crate::proto::core::Core;
 use crate::proto::event::{RequestId, Work};
-use crate::proto::identity::{Fingerprint, MemberId};
+use crate::proto::identity::Fingerprint;
 use crate::proto::membership::changes::{Origin, refuse_change};
 use crate::proto::ownership::actions::task::Task;
 use crate::proto::ownership::actions::{ActionInputs, ActionOrder};
 use crate::proto::protocols::invite::InviteTerms;
 use crate::proto::request::{
-    Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Needs, ReceiptQuery, Refusal, Request, Response, Standing,
+    Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, ReceiptQuery, Refusal, Request, Response, ServedBy, Standing,
 };
 use crate::proto::roster::{Change, Role, RosterError};
 use crate::proto::time::Instant;
@@ -51,19 +51,39 @@ impl Core {
             self.deferred.push(Deferred { id, request, until: self.cx.now.boot + within, entropy });
             return true;
         }
-        if let Err(refusal) = self.check_allowed(&request) {
+        if let Err(refusal) = self.parts().check_allowed(&request) {
             self.cx.reply(id, refusal);
+            return false;
+        }
+        if request.served_by() != ServedBy::Order {
+            let response = self.parts().look_up(&request).unwrap_or_else(Response::from);
+            self.cx.reply(id, response);
             return false;
         }
         if secrets::are_set_by(&request) && !self.data.has_key() {
             self.await_key(Deferred { id, request, until: self.cx.now.boot + within, entropy });
             return true;
         }
-        let now = match request {
-            // Roster changes, invitations, actions and pings are answered later.
+        match self.obey(id, request, within, &entropy) {
+            Ok(Some(response)) => self.cx.reply(id, response),
+            Ok(None) => {}
+            Err(refusal) => self.cx.reply(id, refusal),
+        }
+        true
+    }
+
+    /// Begins with an order. Returns the answer unless that comes later.
+    fn obey(
+        &mut self,
+        id: RequestId,
+        order: Request,
+        within: Duration,
+        entropy: &[u8; 40],
+    ) -> Result<Option<Response>, Refusal> {
+        match order {
             Request::Ping { member } => self.ask_ping(id, &member, within),
             Request::Invite { name, .. } if self.cx.roster.namesake(&name).is_some() => {
-                self.refuse_namesake(&name).map(|()| None)
+                self.parts().refuse_namesake(&name).map(|()| None)
             }
             Request::Invite { name, role, ttl_ms, uses } => {
                 self.membership.invite(
@@ -72,20 +92,20 @@ impl Core {
                     &self.leases,
                     id,
                     InviteTerms { name, role, ttl: Duration::from_millis(ttl_ms), uses },
-                    &entropy,
+                    entropy,
                 );
-                return true;
+                Ok(None)
             }
             Request::ImportParsed { inventory, dry_run } => {
                 self.take_in(id, *inventory, dry_run, within);
-                return true;
+                Ok(None)
             }
-            Request::Running { member } => self.member_named(&member).map(|member| {
+            Request::Running { member } => self.parts().member_named(&member).map(|member| {
                 self.actions.list_running(&mut self.cx, id, member, within);
                 None
             }),
             Request::Log { nodes, since_ms, last } => {
-                let found = nodes.map(|nodes| self.select_nodes(&nodes)).transpose();
+                let found = nodes.map(|nodes| self.parts().select_nodes(&nodes)).transpose();
                 found.map(|found| {
                     let nodes = found.map(|found| found.nodes).unwrap_or_default();
                     let last = last.unwrap_or(LOG_LINES);
@@ -97,50 +117,36 @@ impl Core {
                 let message = format!("`{}` does not depend on the member that is asked", question.kind());
                 Err(Refusal::new(ErrorCode::Usage, message, format!("leave out @{member}")))
             }
-            Request::At { member, question } => self.member_named(&member).map(|member| {
+            Request::At { member, question } => self.parts().member_named(&member).map(|member| {
                 self.actions.ask_member(&mut self.cx, id, member, question, within);
                 None
             }),
             Request::Converge => {
                 self.data.exchange(&self.cx, id, within);
-                return true;
+                Ok(None)
             }
             Request::RevokeInvite { name } => {
                 self.membership.revoke_invite(&mut self.cx, id, &name);
-                return true;
+                Ok(None)
             }
             Request::Leave => self.ask_leave(id),
             Request::Delete { member, force, dry_run } => self.ask_delete(id, &member, force, dry_run),
             Request::SetRole { member, role } => self.ask_role(id, &member, role),
             Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
             Request::SetAddresses { member, addresses } => {
-                let id = self.member_named(&member);
+                let id = self.parts().member_named(&member);
                 id.and_then(|id| self.peers.set_addresses(&mut self.cx, id, &member, &addresses)).map(Some)
             }
-            Request::Init { name, .. } => Ok(Some(self.initialised(name.as_ref()))),
             Request::Run { nodes, action, arguments, number } => work_of(action, arguments).and_then(|work| {
-                let Selection { nodes, .. } = self.select_nodes(&nodes)?;
+                let Selection { nodes, .. } = self.parts().select_nodes(&nodes)?;
                 self.begin(id, nodes, Task::Work(work), within);
                 self.actions.number_run(id, number);
                 Ok(None)
             }),
             Request::RunSoFar { number, after } => self.actions.so_far(number, after).map(Some),
             Request::HandOver { nodes, to, wait } => self.ask_hand_over(id, nodes, (&to, wait), within),
-            other => match self.plan(&other) {
-                Some(planned) => planned.and_then(|plan| self.carry_out(id, plan, within)),
-                None => {
-                    let response = self.look_up(&other).unwrap_or_else(Response::from);
-                    self.cx.reply(id, response);
-                    return false;
-                }
-            },
-        };
-        match now {
-            Ok(Some(response)) => self.cx.reply(id, response),
-            Ok(None) => {}
-            Err(refusal) => self.cx.reply(id, refusal),
+            write => self.parts().plan(&write).and_then(|plan| self.carry_out(id, plan, within)),
         }
-        true
     }
 
     /// Sends an order to the managers of its nodes.
@@ -158,44 +164,8 @@ impl Core {
         }
     }
 
-    /// Implements the table "Without quorum": a request that needs a seated member is refused before anything is
-    /// stored.
-    fn check_allowed(&self, request: &Request) -> Result<(), Refusal> {
-        if request.needs() == Needs::Nothing {
-            return Ok(());
-        }
-        // R5: quorum is checked at this moment. The result of the last update may be older than the lease.
-        if !self.is_quorate(self.cx.now.boot) {
-            let refusal = self.no_quorum();
-            // The refusal's own hint helps with read requests. The keys of secrets are never given away without quorum.
-            let is_read = request.needs() == Needs::Quorum && !matches!(request, Request::SecretKeys);
-            return Err(if self.cx.removed.is_some() {
-                refusal
-            } else if self.leases.is_starting(&self.cx, &self.peers) {
-                Refusal { hint: "wait a moment: collective wait --quorum".into(), ..refusal }
-            } else if is_read {
-                refusal
-            } else {
-                Refusal { hint: self.way_to_quorum(), ..refusal }
-            });
-        }
-        if request.needs() == Needs::Quorum && self.cx.stores_nothing() {
-            let message = "this member's disk is full, so it may lack what was written since";
-            let hint = "ask another member, or look at this copy: --stale; to make room: df -h";
-            return Err(Refusal::new(ErrorCode::TryAgain, message, hint));
-        }
-        if self.leases.standing != Standing::Seated || self.cx.stopping.is_some() {
-            return Err(Refusal::new(
-                ErrorCode::TryAgain,
-                "this member has quorum, but is still resyncing its documents",
-                "try again in a moment; look with `collective status`",
-            ));
-        }
-        Ok(())
-    }
-
     fn ask_ping(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Result<Option<Response>, Refusal> {
-        let member = self.member_named(name)?;
+        let member = self.parts().member_named(name)?;
         if member != self.cx.me && !self.cx.links.contains_key(&member) {
             let why = self.cx.trouble.get(&member).cloned().unwrap_or_else(|| "there is no link to it".into());
             let hint = "look with `collective members`";
@@ -212,7 +182,7 @@ impl Core {
         (to, wait): (&MemberName, bool),
         within: Duration,
     ) -> Result<Option<Response>, Refusal> {
-        self.member_named(to)?;
+        self.parts().member_named(to)?;
         if nodes.len() > HAND_OVER_MAX {
             let message =
                 format!("{} nodes are too many at once; at most {HAND_OVER_MAX} are handed over", nodes.len());
@@ -243,7 +213,7 @@ impl Core {
         force: bool,
         dry_run: bool,
     ) -> Result<Option<Response>, Refusal> {
-        let member = self.member_named(name)?;
+        let member = self.parts().member_named(name)?;
         if member == self.cx.me {
             let message = "a member cannot delete itself";
             return Err(Refusal::new(ErrorCode::Usage, message, "to take this member out: collective leave"));
@@ -256,13 +226,13 @@ impl Core {
             let voters = self.cx.roster.voters().len() - usize::from(self.cx.roster.voters().contains(&member));
             let voters = count(voters, "voter");
             let mut changes = vec![format!("{name} would be taken off the roster for good; {voters} would stay")];
-            if self.is_live(member) && !force {
+            if self.parts().is_live(member) && !force {
                 changes.push(format!("{name} is alive, so it needs --force"));
             }
             let message = format!("{name} would be deleted");
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));
         }
-        if self.is_live(member) && !force {
+        if self.parts().is_live(member) && !force {
             let message = format!("{name} is alive; deleting it is final and it would have to be invited again");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective delete {name} --force")));
         }
@@ -271,7 +241,7 @@ impl Core {
     }
 
     fn ask_role(&mut self, id: RequestId, name: &MemberName, role: Role) -> Result<Option<Response>, Refusal> {
-        let member = self.member_named(name)?;
+        let member = self.parts().member_named(name)?;
         let change = Change::SetRole { id: member, role };
         match self.cx.roster.next(&change, self.cx.now.wall) {
             Ok(_) => {
@@ -292,54 +262,15 @@ impl Core {
         }
     }
 
-    /// Describes the present state: a running daemon already has an identity and a collective.
-    fn initialised(&self, name: Option<&MemberName>) -> Response {
-        let me = self.cx.name_of(self.cx.me);
-        let others = self.cx.roster.len() - 1;
-        let message = match others {
-            0 => format!("{me} already exists, in a collective of its own"),
-            _ => format!("{me} already exists, in a collective with {}", count(others, "other")),
-        };
-        let asked = name.filter(|name| **name != me);
-        let notes = asked.map(|name| match self.cx.roster.rival(&me, name) {
-            Some(rival) => format!("it cannot be called {name}: another member is called {}", rival.name),
-            None => format!("to give it the other name: collective rename {me} {name}"),
-        });
-        Response::Done(Done { message, notes: notes.into_iter().collect(), ..Done::default() })
-    }
-
     /// Adds a second key of this member, which the daemon has generated.
     pub(crate) fn on_rotate(&mut self, id: RequestId, fingerprint: Fingerprint) {
         if !self.is_quorate(self.cx.now.boot) || self.leases.standing != Standing::Seated {
-            let refusal = self.no_quorum();
+            let refusal = self.parts().no_quorum();
             self.cx.reply(id, refusal);
             return;
         }
         let change = Change::AddFingerprint { id: self.cx.me, fingerprint };
         self.membership.want_change(&self.cx, change, Origin::Request(id, "Certificate generated successfully".into()));
-    }
-
-    /// Refuses a name that differs from a member's only in letter case, because people would confuse the two.
-    pub(crate) fn refuse_namesake(&self, name: &MemberName) -> Result<(), Refusal> {
-        let Some(member) = self.cx.roster.namesake(name) else { return Ok(()) };
-        let message = format!("there is a member {} already; names must differ in more than letter case", member.name);
-        let hint = format!("write {} if you mean that one, or else choose another name", member.name);
-        Err(Refusal::new(ErrorCode::Exists, message, hint))
-    }
-
-    /// Returns whether a name is that of this member, so that a question to it needs no other one.
-    pub fn is_called(&self, name: &MemberName) -> bool {
-        self.cx.roster.by_name(name).is_some_and(|member| member.id == self.cx.me)
-    }
-
-    pub(crate) fn member_named(&self, name: &MemberName) -> Result<MemberId, Refusal> {
-        self.cx.roster.by_name(name).map(|member| member.id).ok_or_else(|| {
-            let names: Vec<_> = self.cx.roster.members().map(|member| member.name.to_string()).collect();
-            let nearest = schema::nearest(name.as_str(), names.iter().map(String::as_str));
-            let hint =
-                nearest.map_or_else(|| "collective members".to_owned(), |nearest| format!("did you mean {nearest}?"));
-            Refusal::new(ErrorCode::NotFound, format!("there is no member {name}"), hint)
-        })
     }
 }
 

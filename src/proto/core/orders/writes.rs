@@ -1,0 +1,50 @@
+//! Orders that write: their plan is carried out, or described if it is a dry run.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use crate::proto::api::lookups::history::command_label;
+use crate::proto::api::lookups::undo::as_typed;
+use crate::proto::api::plans::{PlannedWrite, describe};
+use crate::proto::core::Core;
+use crate::proto::data::asked::{Asked, Wish};
+use crate::proto::data::writes::{NewWrite, OnConfirmed};
+use crate::proto::document::{Entity, RENAMED_FROM};
+use crate::proto::event::RequestId;
+use crate::proto::request::{Done, Refusal, Response, Wait};
+
+impl Core {
+    /// Begins the write of a plan. Returns the answer if there is nothing to wait for.
+    pub(crate) fn carry_out(
+        &mut self,
+        id: RequestId,
+        plan: PlannedWrite,
+        within: Duration,
+    ) -> Result<Option<Response>, Refusal> {
+        let PlannedWrite { puts, unchanged, message, mut notes, asked, wait, dry_run } = plan;
+        if dry_run {
+            let changes: Vec<_> = puts.iter().filter_map(describe).collect();
+            let message = if changes.is_empty() { "nothing would change".to_owned() } else { message };
+            return Ok(Some(Response::Done(Done { message, notes, changes, dry_run, ..Done::default() })));
+        }
+        if wait != Wait::Local && !puts.is_empty() {
+            self.parts().check_others_store()?;
+        }
+        let request = self.cx.requesters.get(&id).and_then(|by| by.request);
+        let change = request.map(|request| command_label(self.data.actor(), request)).filter(|_| !puts.is_empty());
+        let is_owner = |entity: &&Entity| matches!(entity, Entity::Node(_) | Entity::Group(_));
+        let touched: BTreeSet<_> = puts.iter().map(|put| &put.entity).filter(is_owner).collect();
+        let renamed = puts.iter().find(|put| &*put.attribute == RENAMED_FROM && put.value.is_some());
+        let undone = change.iter().filter(|_| touched.len() > 1).map(|change| match renamed {
+            Some(put) => as_typed(&put.entity),
+            None => format!("--change {change}"),
+        });
+        notes.extend(undone.map(|what| format!("to undo it: collective attrib undo {what}")));
+        let response = Response::Done(Done { message, notes, change, ..Done::default() });
+        let then = OnConfirmed::Reply(id, Box::new(response));
+        let are_settings = !puts.is_empty() && puts.iter().all(|put| put.entity == Entity::Settings);
+        let asked = asked.or_else(|| are_settings.then(|| Asked::new(Wish::Settings(puts.clone()))));
+        let write = NewWrite { puts, unchanged, asked, wait, within, then };
+        self.data.begin_write(&mut self.cx, write).map(|()| None).map_err(|failed| failed.0)
+    }
+}
