@@ -7,9 +7,7 @@ use std::net::IpAddr;
 use super::ActionError;
 use crate::nodes::name::{AttributeName, NodeName};
 use crate::nodes::schema;
-
-/// The attribute with the address of the management controller, which may include a prefix length.
-const CONTROLLER: &str = "hardwaremanagement.manager";
+use crate::nodes::schema::CONTROLLER;
 
 /// A text with placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]

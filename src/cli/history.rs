@@ -6,11 +6,10 @@ use clap::Args;
 
 use super::attributes::OWN_COPY;
 use super::context::{Context, Failure, refuse, unexpected};
-use super::rebalance::NODES_UNASKED_MAX;
 use super::render::Form;
 use super::text::Text;
 use crate::nodes::name::GroupName;
-use crate::proto::request::{ErrorCode, History, Request, Response, Target};
+use crate::proto::request::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target};
 
 /// How long a search through all changes may take.
 pub(super) const PAST_TIMEOUT: Duration = Duration::from_secs(60);

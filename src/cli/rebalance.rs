@@ -17,7 +17,9 @@ use super::run::{SIGNALED, interrupted};
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::noderange;
-use crate::proto::request::{Balance, ErrorCode, HAND_OVER_MAX, NodeMoves, Refusal, Request, Response, StayingNodes};
+use crate::proto::request::{
+    Balance, ErrorCode, HAND_OVER_MAX, NODES_UNASKED_MAX, NodeMoves, Refusal, Request, Response, StayingNodes,
+};
 
 /// How long the plan for a hundred thousand nodes may take on a slow machine.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -27,8 +29,6 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(30);
 const PLANS_MAX: u32 = 10;
 /// How often to check whether nodes are managed again.
 const INTERVAL: Duration = Duration::from_millis(100);
-/// More nodes than this move only after a confirmation.
-pub(super) const NODES_UNASKED_MAX: usize = 500;
 
 /// What `collective rebalance` is told.
 #[derive(Debug, Args)]

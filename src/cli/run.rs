@@ -18,12 +18,11 @@ use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::data;
 use super::format::fold_for_people;
 use super::options::Format;
-use super::rebalance::NODES_UNASKED_MAX;
 use super::render::{self, Form};
 use super::text::shown;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{
-    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response,
+    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, NODES_UNASKED_MAX, Ran, Refusal, Request, Response,
 };
 
 /// How long the command may take. Each action has a deadline of its own.

@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::net::Identity;
 use crate::nodes::attributes::{EVERYTHING, Source};
 use crate::nodes::name::{GroupName, MemberName};
+use crate::nodes::schema::CANDIDATES;
 use crate::proto::core::Answer;
 use crate::proto::document::{Actor, Documents, Entity, PRESENT, Put};
 use crate::proto::facts::PeerRecord;
@@ -41,9 +42,6 @@ pub(super) struct PendingJoin {
     pub(super) answer: oneshot::Sender<Answer>,
     pub(super) until: tokio::time::Instant,
 }
-
-/// The attribute that names the members that may manage a node.
-const CANDIDATES: &str = "collective.managercandidates";
 
 /// Creates an identity and a collective with one member in a state directory, unless they exist already.
 ///

@@ -7,6 +7,8 @@ use quinn::congestion::CubicConfig;
 use quinn::{IdleTimeout, TransportConfig, VarInt};
 use tokio::time::Instant;
 
+pub use crate::proto::message::FRAME_BYTES_MAX;
+
 /// A link is down after this time without a packet.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How often an idle link sends a keep-alive packet.
@@ -38,8 +40,6 @@ pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 /// window lets only probes through, at growing intervals, so a path that works again would stay unused for seconds.
 const INITIAL_WINDOW: u64 = 1 << 18;
 
-/// Bytes in the largest stream frame.
-pub const FRAME_BYTES_MAX: usize = 1 << 20;
 /// Bytes in the largest frame of [`Channel::Sync`](super::Channel::Sync), small enough that nothing waits long behind
 /// it.
 pub const SYNC_FRAME_BYTES_MAX: usize = 512 << 10;

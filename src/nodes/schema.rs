@@ -10,6 +10,13 @@ use super::expression::Expression;
 use super::name::AttributeName;
 use super::secrets;
 
+/// The attribute with the preferred manager of a node.
+pub const MANAGER: &str = "collective.manager";
+/// The attribute with the members that may manage a node.
+pub const CANDIDATES: &str = "collective.managercandidates";
+/// The attribute with the address of a node's management controller.
+pub const CONTROLLER: &str = "hardwaremanagement.manager";
+
 /// Maximum length of an attribute's value in bytes.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024;
 

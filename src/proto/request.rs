@@ -36,6 +36,8 @@ pub use shapes::*;
 pub use table::Needs;
 pub(crate) use table::ServedBy;
 
+/// The maximum number of nodes that one command changes without a confirmation.
+pub const NODES_UNASKED_MAX: usize = 500;
 /// The maximum number of nodes that one [`Request::HandOver`] may contain.
 pub const HAND_OVER_MAX: usize = 1_000;
 

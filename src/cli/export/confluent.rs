@@ -14,11 +14,10 @@ use crate::nodes::expression::Expression;
 use crate::nodes::inventory::{DumpKey, OUR_SECTION};
 use crate::nodes::noderange::{self, fold};
 use crate::nodes::schema::{self, Values};
+use crate::nodes::secrets::passwords::GRUB;
 
 /// The attribute in which Confluent numbers its nodes.
 const INDEX: &str = "id.index";
-/// The attribute whose hash is for GRUB.
-const GRUB: &str = "crypted.grubpassword";
 /// The maximum number of names in one note.
 const NAMES_MAX: usize = 5;
 

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use tokio::runtime::Runtime;
 
 use crate::admin::Client;
+use crate::cli::context::ANSWER_TIMEOUT;
 use crate::nodes::inventory;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{Import, Request, Response};
@@ -17,8 +18,6 @@ use crate::proto::request::{Import, Request, Response};
 /// How often the line on a terminal is updated, and how often another line is printed without a terminal.
 const RENEWED: Duration = Duration::from_secs(1);
 const REPEATED: Duration = Duration::from_secs(10);
-/// How long to wait for the daemon's answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A progress line on stderr, which ends when this value is dropped.
 pub(super) struct Progress(Arc<Mutex<Line>>);

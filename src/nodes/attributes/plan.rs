@@ -16,6 +16,7 @@ use super::{
 };
 use crate::nodes::expression::Expression;
 use crate::nodes::name::{AttributeName, GroupName, MemberName};
+use crate::nodes::schema::{CANDIDATES, MANAGER};
 use crate::nodes::{noderange, schema};
 
 /// A change of one attribute: its owner, its name, and the new value, or none to clear it.
@@ -230,13 +231,13 @@ pub fn check_managers(changes: &[Change], members: &BTreeSet<MemberName>) -> Res
     let mut checked = BTreeSet::new();
     for (entity, attribute, value) in changes {
         let Some(value) = value.as_deref().filter(|value| !value.is_empty()) else { continue };
-        if &**attribute == "collective.manager" {
+        if &**attribute == MANAGER {
             if !MemberName::new(value).is_ok_and(|name| members.contains(&name)) {
                 let nearest = schema::nearest(value, members.iter().map(MemberName::as_str)).map(str::to_owned);
                 let problem = Problem::NoSuchMember { member: excerpt(value), nearest };
                 return Err(AttributeError::at(entity, attribute, problem));
             }
-        } else if &**attribute == "collective.managercandidates" && checked.insert(value) {
+        } else if &**attribute == CANDIDATES && checked.insert(value) {
             let expand = || noderange::parse(value).and_then(|parsed| noderange::expand_lenient(&parsed, members));
             let expansion = expand().map_err(|error| AttributeError::at(entity, attribute, error.into()))?;
             unknown.extend(expansion.unknown);
@@ -339,7 +340,7 @@ impl<'a, S: Source> Draft<'a, S> {
                 self.put_groups(entity, &listed(&value));
                 Ok(())
             }
-            "collective.managercandidates" if !value.is_empty() => {
+            CANDIDATES if !value.is_empty() => {
                 noderange::parse(&value).map_err(|error| AttributeError::at(entity, attribute, error.into()))?;
                 self.put(entity, attribute, Some(value));
                 Ok(())

@@ -7,9 +7,8 @@ use crate::nodes::attributes::{Lineage, NODERANGE, Owner, Row, Source, circle};
 use crate::nodes::count::count;
 use crate::nodes::name::{AttributeName, GroupName, NodeName};
 use crate::nodes::noderange;
+use crate::nodes::schema::CONTROLLER;
 
-/// Where the management controller of a node is.
-const CONTROLLER: &str = "hardwaremanagement.manager";
 const CONTROLLER_PORT: &str = "hardwaremanagement.port";
 /// From how many nodes on nobody sees at a glance what has changed.
 const LARGE: usize = 100;

@@ -6,9 +6,7 @@ use super::Inventory;
 use crate::nodes::attributes::{NODERANGE, Owner};
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::nodes::noderange;
-
-/// The attribute with the members that may manage a node.
-const CANDIDATES: &str = "collective.managercandidates";
+use crate::nodes::schema::{CANDIDATES, MANAGER};
 
 impl Inventory {
     /// Replaces groups among the candidates for managers by the members in them. In Confluent, members are also nodes,
@@ -64,8 +62,8 @@ impl Inventory {
             attributes.retain(|(attribute, value)| {
                 let is_known = match attribute.as_str() {
                     _ if value.is_empty() => true,
-                    "collective.manager" => MemberName::new(value).is_ok_and(|name| members.contains(&name)),
-                    "collective.managercandidates" => *fits.entry(value.clone()).or_insert_with(|| {
+                    MANAGER => MemberName::new(value).is_ok_and(|name| members.contains(&name)),
+                    CANDIDATES => *fits.entry(value.clone()).or_insert_with(|| {
                         noderange::parse(value).and_then(|parsed| noderange::expand_lenient(&parsed, members)).is_ok()
                     }),
                     _ => true,

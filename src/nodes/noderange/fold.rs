@@ -1,10 +1,7 @@
 //! Folding returns the short noderange for a set of names, in Confluent's form.
 
-use super::spelling::split_numbers;
+use super::spelling::{DIGITS_MAX, split_numbers};
 use crate::nodes::name::natural_cmp;
-
-/// Maximum number of digits in a number that is folded. Longer ones stay unchanged.
-const DIGITS_MAX: usize = 18;
 
 /// Returns the short noderange for these names: `n[1:3,5],r1u[01:10]`.
 ///

@@ -7,7 +7,7 @@ use crate::nodes::name::NODE_NAME_BYTES_MAX;
 use NoderangeProblem::TooMany;
 
 /// Maximum number of digits in a number.
-const DIGITS_MAX: usize = 18;
+pub(super) const DIGITS_MAX: usize = 18;
 /// Maximum length of a range in bytes: two names and the separator.
 const RANGE_BYTES_MAX: usize = 2 * NODE_NAME_BYTES_MAX + 2;
 

@@ -11,7 +11,7 @@ use crate::nodes::schema;
 /// The prefix of these attributes.
 const HASHED: &str = "crypted.";
 /// The attribute whose hash is for GRUB.
-const GRUB: &str = "crypted.grubpassword";
+pub const GRUB: &str = "crypted.grubpassword";
 /// The beginning of a GRUB hash.
 const GRUB_MARK: &str = "grub.pbkdf2.sha512.";
 /// The number of rounds of a GRUB hash, as in `grub-mkpasswd-pbkdf2`.

@@ -14,6 +14,7 @@ use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_n
 use crate::nodes::attributes::{self, Assignment, Owner, Source};
 use crate::nodes::count::count;
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
+use crate::nodes::schema::MANAGER;
 use crate::nodes::{schema, secrets};
 use crate::proto::api::lookups::{place, unserved};
 use crate::proto::api::refusals::refuse_attribute;
@@ -183,10 +184,8 @@ impl Parts<'_> {
     fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
         let target = self.member_named(to)?;
         let owners = self.select_nodes(nodes)?.owners();
-        let assignment = Assignment::Set {
-            attribute: AttributeName::new("collective.manager").expect("a valid name"),
-            value: to.to_string(),
-        };
+        let assignment =
+            Assignment::Set { attribute: AttributeName::new(MANAGER).expect("a valid name"), value: to.to_string() };
         let will = if ask.dry_run { "would" } else { "to" };
         let mut plan = self.plan_of(
             attributes::plan(&self.data.documents.ahead(), &owners, std::slice::from_ref(&assignment))

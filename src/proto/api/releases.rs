@@ -3,6 +3,7 @@
 
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::name::{NAME_BYTES_MAX, NodeName};
+use crate::nodes::schema::CANDIDATES;
 use crate::proto::document::{Entity, PRESENT, Put};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal};
@@ -56,7 +57,7 @@ impl Parts<'_> {
         if puts.iter().filter(is_new).any(|put| matches!(&put.entity, Entity::Node(node) if is_long(node))) {
             self.all_are_able("read node names of more than 63 bytes")?;
         }
-        let candidates = puts.iter().filter(|put| &*put.attribute == "collective.managercandidates");
+        let candidates = puts.iter().filter(|put| &*put.attribute == CANDIDATES);
         match candidates.filter_map(|put| put.value.as_deref()).find(|text| !is_plain(text)) {
             Some(text) => self.all_are_able(&format!("read the candidates {text}")),
             None => Ok(()),

@@ -20,7 +20,7 @@ use crate::proto::ownership::balance::{BalancePlan, Place, Places};
 use crate::proto::time::Instant;
 
 /// How long this member must have had quorum, and the next manager been available, before a node moves by itself.
-const STABLE_FOR: Duration = Duration::from_secs(60);
+pub(crate) const STABLE_FOR: Duration = Duration::from_secs(60);
 /// The interval at which a part of the nodes moves.
 const EVERY: Duration = Duration::from_secs(60);
 /// How often to check whether nodes may move.

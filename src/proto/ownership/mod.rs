@@ -5,7 +5,7 @@ pub(crate) mod actions;
 pub(crate) mod balance;
 pub(crate) mod candidates;
 mod claims;
-mod failback;
+pub(crate) mod failback;
 mod keeping;
 pub(crate) mod managers;
 mod parts;

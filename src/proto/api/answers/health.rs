@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::nodes::name::{MemberName, NodeName};
+use crate::nodes::schema::{CANDIDATES, MANAGER};
 use crate::nodes::{attributes, noderange};
 use crate::proto::election::Expressions;
 use crate::proto::facts;
@@ -315,7 +316,7 @@ impl Parts<'_> {
         // A blank value says that no member should manage the node.
         let is_on_purpose = |node: &&NodeName| {
             let of = |name| attributes::effective(&self.data.documents, node, name).map(|found| found.value);
-            of("collective.managercandidates") == Some("") && of("collective.manager").is_none_or(str::is_empty)
+            of(CANDIDATES) == Some("") && of(MANAGER).is_none_or(str::is_empty)
         };
         let without =
             || self.data.documents.nodes().take(NODES_LOOKED_AT).filter(|node| self.manager_of(node).is_none());
@@ -330,7 +331,7 @@ impl Parts<'_> {
         let (cause, hint) = match status {
             None => ("a manager is elected and takes them over".to_owned(), "collective managers".to_owned()),
             Some(status) => {
-                let is_set = ["collective.manager", "collective.managercandidates"]
+                let is_set = [MANAGER, CANDIDATES]
                     .iter()
                     .any(|name| attributes::effective(&self.data.documents, &status.node, name).is_some());
                 let members = noderange::fold(self.cx.roster.members().map(|member| member.name.as_str()));

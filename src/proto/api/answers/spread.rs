@@ -1,15 +1,12 @@
 //! The finding that some members manage far more nodes than others, although the candidates of the nodes would allow an
 //! even spread.
 
-use std::time::Duration;
-
 use super::health::{INFO, finding};
 use crate::nodes::count::count;
+use crate::proto::ownership::failback::STABLE_FOR;
 use crate::proto::parts::Parts;
 use crate::proto::request::{Health, Standing};
 
-/// How long nothing must have changed before the spread is judged. After a failure, nodes may still move by themselves.
-const STABLE_FOR: Duration = Duration::from_secs(60);
 /// A smaller difference is not worth a word: chance alone spreads a few nodes as unevenly.
 const DIFFERENCE_MIN: usize = 4;
 
@@ -18,6 +15,7 @@ impl Parts<'_> {
     /// that this is at least half of the nodes that it has or would have.
     pub(super) fn uneven_spread(&self) -> Option<Health> {
         let now = self.cx.now.boot;
+        // After a failure, nodes may still move by themselves.
         if self.leases.standing != Standing::Seated || self.ownership.last_news() + STABLE_FOR > now {
             return None;
         }

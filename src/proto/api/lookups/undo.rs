@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
 use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::schema;
+use crate::nodes::schema::{self, CANDIDATES, MANAGER};
 use crate::nodes::secrets::{self, sealed_with};
 use crate::proto::api::lookups::fold;
 use crate::proto::api::lookups::history::{EntityHistory, Entry, MovedNode, UNDO, full_label, label, label_of, lists};
@@ -346,10 +346,7 @@ fn is_by_member(writing: &Writing) -> bool {
             key(before).is_some() && key(value).is_some() && key(before) != key(value)
         }
         None => false,
-        Some(requester) => {
-            requester.command == RENAME_MEMBER
-                && matches!(attribute.as_str(), "collective.manager" | "collective.managercandidates")
-        }
+        Some(requester) => requester.command == RENAME_MEMBER && matches!(attribute.as_str(), MANAGER | CANDIDATES),
     }
 }
 

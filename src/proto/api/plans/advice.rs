@@ -1,10 +1,9 @@
 //! Notes on changes that do something else than they may seem to.
 
 use crate::nodes::attributes::{Assignment, Origin, Owner, Source, effective};
+use crate::nodes::schema::{CANDIDATES, MANAGER};
 use crate::proto::request::Target;
 
-const CANDIDATES: &str = "collective.managercandidates";
-const MANAGER: &str = "collective.manager";
 /// Maximum number of nodes that are checked for a note.
 const CHECKED_MAX: usize = 500;
 

@@ -9,10 +9,8 @@ use crate::proto::api::plans::count;
 use crate::proto::api::refusals::refuse_range;
 use crate::proto::document::{Entity, Put};
 use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal};
+use crate::proto::request::{ErrorCode, NODES_UNASKED_MAX, Refusal};
 
-/// Maximum number of nodes that one write may change without confirmation.
-const NODES_UNASKED_MAX: usize = 500;
 /// Maximum number of names that a request for confirmation lists.
 const LISTED_MAX: usize = 5;
 /// Marks a node that is gone and whose name would now select others.

@@ -7,7 +7,7 @@ use crate::nodes::attributes::{EVERYTHING, Owner, Source};
 use crate::nodes::count::count;
 use crate::nodes::inventory::{self, Replace};
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
-use crate::nodes::schema;
+use crate::nodes::schema::{self, MANAGER};
 use crate::proto::api::plans::{PlannedWrite, describe};
 use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::api::releases::is_long;
@@ -282,11 +282,7 @@ impl Core {
             plan.notes.push(format!("{secrets} {verb} left out: sealed by another collective, whose key is not here"));
         }
         for ((attribute, value), owners) in unknown_managers {
-            let why = if attribute.as_str() == "collective.manager" {
-                "there is no such member"
-            } else {
-                "it cannot be read"
-            };
+            let why = if attribute.as_str() == MANAGER { "there is no such member" } else { "it cannot be read" };
             let more = owners.len().saturating_sub(OWNERS_LISTED_MAX);
             let more = if more > 0 { format!(" and {more} more") } else { String::new() };
             let owners = owners[..owners.len().min(OWNERS_LISTED_MAX)].join(", ");

@@ -11,6 +11,7 @@
 use std::collections::BTreeSet;
 
 use crate::nodes::name::MemberName;
+use crate::nodes::schema::{CANDIDATES, MANAGER};
 use crate::proto::core::Core;
 use crate::proto::data::records::record_ahead;
 use crate::proto::data::writes::OnConfirmed;
@@ -21,9 +22,6 @@ use crate::proto::membership::changes::{Origin, Renaming, refuse_change};
 use crate::proto::request::{Done, ErrorCode, Refusal, Response, Wait};
 use crate::proto::roster::{Change, RosterError};
 
-/// The attributes that name members.
-const MANAGER: &str = "collective.manager";
-const CANDIDATES: &str = "collective.managercandidates";
 /// Maximum number of groups and nodes that a note lists.
 const LISTED_MAX: usize = 5;
 
