@@ -162,11 +162,6 @@ impl Outcome {
         self.status == Status::Exited(0) && self.stopped.is_none()
     }
 
-    /// Returns whether the job was stopped because of its deadline or its timeout.
-    pub fn timed_out(&self) -> bool {
-        matches!(self.stopped, Some(Stop::Deadline | Stop::Timeout))
-    }
-
     fn not_started(reason: impl Into<String>, stopped: Option<Stop>) -> Self {
         Self { status: Status::NotStarted(reason.into()), stopped, truncated: false, survived: false }
     }

@@ -53,13 +53,6 @@ struct Inner {
 /// The node that a job acts for, and the job's number.
 type Place = (Option<NodeName>, u64);
 
-impl Default for Runner {
-    /// Returns a runner of eight jobs at a time, which limits the load when many nodes are taken over, and 1,000 waiting.
-    fn default() -> Self {
-        Self::new(8, 1_000)
-    }
-}
-
 impl Runner {
     /// Creates a runner of at most `concurrent` jobs at a time and `queued` waiting ones.
     pub fn new(concurrent: usize, queued: usize) -> Self {

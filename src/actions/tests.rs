@@ -13,6 +13,14 @@ use crate::proto::request::{EventKind, LoggedEvent};
 /// Longer than any test takes.
 const LONG: Duration = Duration::from_secs(60);
 
+fn runner() -> Runner {
+    Runner::new(8, 1_000)
+}
+
+fn timed_out(outcome: &Outcome) -> bool {
+    matches!(outcome.stopped, Some(Stop::Deadline | Stop::Timeout))
+}
+
 /// Creates a job that runs /bin/sh. The shell is the command under test; jobs themselves run without one.
 fn shell(script: &str, arguments: &[&str], deadline: Instant) -> Job {
     let mut argv: Vec<_> = ["/bin/sh", "-c", script, "sh"].map(str::to_owned).to_vec();
@@ -40,7 +48,7 @@ fn authority(deadline: Instant) -> Authority {
 
 async fn run(job: Job) -> (Outcome, Vec<String>) {
     let mut lines = Vec::new();
-    let outcome = Runner::default().run(job, |_, line| lines.push(line.to_owned())).await.expect("not busy");
+    let outcome = runner().run(job, |_, line| lines.push(line.to_owned())).await.expect("not busy");
     (outcome, lines)
 }
 
@@ -79,7 +87,7 @@ async fn nothing_of_a_job_runs_past_its_deadline_not_even_what_hides() {
     let (outcome, lines) = run(shell(script, &[], deadline)).await;
     let returned = now();
     assert_eq!((&outcome.status, outcome.stopped), (&Status::Signaled(9), Some(Stop::Deadline)));
-    assert!(outcome.timed_out() && !outcome.survived && !outcome.is_success());
+    assert!(timed_out(&outcome) && !outcome.survived && !outcome.is_success());
     let pids = pids(&lines);
     assert_eq!(pids.len(), 3, "{lines:?}");
     assert!(pids.iter().all(|pid| is_gone(pid)), "{pids:?}");
@@ -109,7 +117,7 @@ async fn a_job_is_told_before_it_is_killed() {
 
 #[tokio::test]
 async fn a_renewed_job_runs_on_and_one_that_is_not_renewed_any_more_ends() {
-    let runner = Runner::default();
+    let runner = runner();
     let first_deadline = now() + Duration::from_millis(1_200);
     let (task, mut lines) =
         started(&runner, shell("echo up; while :; do sleep 0.05; echo tick; done", &[], first_deadline)).await;
@@ -215,7 +223,7 @@ async fn a_job_whose_deadline_passes_while_it_waits_is_never_started() {
     let (task, _lines) = started(&runner, shell("echo up; exec sleep 1000", &[], now() + LONG)).await;
     let outcome = runner.run(shell("echo no", &[], now() + Duration::from_millis(500)), |_, _| panic!("it ran")).await;
     let outcome = outcome.expect("may wait");
-    assert!(matches!(outcome.status, Status::NotStarted(_)) && outcome.timed_out(), "{outcome:?}");
+    assert!(matches!(outcome.status, Status::NotStarted(_)) && timed_out(&outcome), "{outcome:?}");
     runner.cancel_all();
     assert!(task.await.expect("no panic").is_ok());
 }
@@ -224,7 +232,7 @@ async fn a_job_whose_deadline_passes_while_it_waits_is_never_started() {
 async fn a_job_whose_deadline_is_near_is_never_started() {
     for deadline in [Instant::ZERO, now(), now() + TERM_BEFORE] {
         let (outcome, lines) = run(shell("echo no", &[], deadline)).await;
-        assert!(matches!(outcome.status, Status::NotStarted(_)) && outcome.timed_out(), "{outcome:?}");
+        assert!(matches!(outcome.status, Status::NotStarted(_)) && timed_out(&outcome), "{outcome:?}");
         assert!(lines.is_empty());
     }
 }
@@ -243,7 +251,7 @@ async fn what_a_job_leaves_in_the_background_ends_with_it() {
 
 #[tokio::test]
 async fn a_job_that_is_dropped_is_killed() {
-    let runner = Runner::default();
+    let runner = runner();
     let (task, mut lines) = started(&runner, shell("echo pid $$; exec sleep 1000", &[], now() + LONG)).await;
     let line = lines.recv().await.expect("a line");
     task.abort();
@@ -299,7 +307,7 @@ async fn a_flood_of_output_is_cut_and_the_job_is_not_held_up() {
 async fn both_outputs_are_told_apart() {
     let mut lines = Vec::new();
     let job = shell("echo out; echo err >&2", &[], now() + LONG);
-    let outcome = Runner::default().run(job, |stream, line| lines.push((stream, line.to_owned()))).await;
+    let outcome = runner().run(job, |stream, line| lines.push((stream, line.to_owned()))).await;
     assert!(outcome.expect("not busy").is_success());
     lines.sort_by(|a, b| a.1.cmp(&b.1));
     assert_eq!(lines, [(Stream::Stderr, "err".to_owned()), (Stream::Stdout, "out".to_owned())]);

@@ -172,11 +172,6 @@ impl InviteToken {
             _ => Err(defect(&bytes)),
         }
     }
-
-    /// Returns whether the invitation has expired at that wall-clock time.
-    pub fn is_expired(&self, wall: WallTime) -> bool {
-        wall >= self.expires
-    }
 }
 
 /// Returns what is wrong with bytes whose checksum does not match.
@@ -327,13 +322,6 @@ mod tests {
         assert_eq!(InviteToken::parse(&sealed(&longer)), Err(TokenError::Malformed));
         assert_eq!(InviteToken::parse(&sealed(&body(&good)[..60])), Err(TokenError::Malformed));
         assert_eq!(InviteToken::parse(&sealed(&[])), Err(TokenError::NotAToken));
-    }
-
-    #[test]
-    fn a_token_expires_at_its_time() {
-        let token = token("mgt2", &[]);
-        assert!(!token.is_expired(WallTime(token.expires.0 - 1)));
-        assert!(token.is_expired(token.expires));
     }
 
     #[test]
