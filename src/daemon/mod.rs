@@ -21,10 +21,12 @@ mod monitoring;
 mod notes;
 mod passwords;
 pub mod persist;
+mod recording;
 pub mod recover;
 mod seeds;
 mod service;
 mod state;
+mod tidying;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -103,7 +105,9 @@ async fn serve(
     if let Some(service) = service {
         tokio::spawn(service::tell_status(service.clone(), inner.clone()));
     }
-    monitoring::start(inner.clone(), config.state_dir.clone());
+    monitoring::start(inner.clone());
+    recording::start(inner.clone());
+    tidying::start(inner.clone(), config.state_dir.clone());
     seeds::start(config, &state, inner, joining.clone());
     let admin = ServerThread::start(sockets, handler)?;
     let stop = async {

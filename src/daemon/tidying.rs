@@ -1,0 +1,37 @@
+//! Deletes databases that were set aside long ago.
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::handler::{Asked, ask};
+use super::monitoring::ANSWER_WITHIN;
+use crate::proto::request::{Request, Response};
+use crate::store::drop_aside;
+
+/// How often to look for them.
+const EVERY: Duration = Duration::from_secs(3_600);
+
+/// Starts to look for them; ends with the daemon. They stay as long as this member lacks data.
+pub(super) fn start(requests: mpsc::Sender<Asked>, state_dir: PathBuf) {
+    tokio::spawn(async move {
+        loop {
+            sleep(EVERY).await;
+            match ask(&requests, Request::Status, ANSWER_WITHIN).await {
+                Some(Response::Status(status)) if status.has_all_data() => tidy(state_dir.clone()).await,
+                Some(_) => {}
+                None => return,
+            }
+        }
+    });
+}
+
+async fn tidy(state_dir: PathBuf) {
+    let dropped = spawn_blocking(move || drop_aside(&state_dir, SystemTime::now())).await;
+    for aside in dropped.ok().and_then(Result::ok).into_iter().flatten() {
+        tracing::info!(file = %aside.path.display(), bytes = aside.bytes, "deleted a database that was set aside a week ago");
+    }
+}
