@@ -467,7 +467,7 @@ impl Driver {
         self.past_watch.stop();
         self.gossip.shutdown().await;
         self.net.shutdown(CloseCode::Shutdown, b"the daemon ended").await;
-        let (home, saver) = self.storage.take().context("a life ends once")?;
+        let (home, saver) = self.storage.take().context("a session ends once")?;
         let store = saver.stop().context("the store's thread died")?;
         Ok((home, store))
     }

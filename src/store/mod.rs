@@ -61,7 +61,7 @@ pub type Actor = [u8; 16];
 pub enum StoredRecord {
     /// The incarnation of this member, raised at every start and every refutation. R9.
     Incarnation(u64),
-    /// An upper limit of the sequence of this member's lease requests, raised in steps. R9.
+    /// The number of safety-critical saves of this member. R9.
     Sequence(u64),
     /// The decided roster in force, encoded. R1.
     Roster(Vec<u8>),

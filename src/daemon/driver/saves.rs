@@ -104,7 +104,7 @@ mod tests {
         let state = State::open(&config, machine.as_ref()).expect("a new member");
         let mut driver = Driver::begin(&config, machine, state, Joining::default()).await.expect("a new life");
         let asked = Asked::default();
-        let (home, _) = driver.storage.take().expect("a life has its ground");
+        let (home, _) = driver.storage.take().expect("a session has its storage");
         driver.storage = Some((home, Box::new(asked.clone())));
         driver.unsaved.clear();
         let submitted = || std::mem::take(&mut *asked.0.lock().expect("one thread"));
