@@ -16,8 +16,10 @@
 //! The answer is one line on standard output, or one line for each sensor, event or part. If something goes wrong, standard
 //! error says why. `console` connects standard input and output with the serial console until the input ends.
 
+mod controller;
 mod ipmi;
-mod reading;
+#[allow(dead_code, unused_imports)]
+mod model;
 mod redfish;
 mod task;
 

@@ -2,84 +2,20 @@
 
 use std::time::Instant;
 
-use super::reading::{self, Sensor};
+use super::controller::{Boot, Controller, Device, Light, Mode, Power};
+use super::model;
 use super::{Answer, BmcError, Patience, lines};
 
-/// What to do with the power.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Power {
-    Off,
-    On,
-    Reset,
-    Diagnose,
-    ShutDown,
-}
-
-impl Power {
-    /// Returns whether the machine is on afterwards; none if it stays as it is.
-    pub(super) const fn wanted(self) -> Option<bool> {
-        match self {
-            Self::On => Some(true),
-            Self::Off | Self::ShutDown => Some(false),
-            Self::Reset | Self::Diagnose => None,
-        }
-    }
-}
-
-/// A device to boot from.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Device {
-    Default,
-    Network,
-    Disk,
-    Cd,
-    Setup,
-    Floppy,
-}
-
-const DEVICES: [(&str, Device); 6] = [
+const DEVICES: [(&str, Device); 8] = [
     ("default", Device::Default),
     ("network", Device::Network),
     ("hd", Device::Disk),
     ("cd", Device::Cd),
     ("setup", Device::Setup),
     ("floppy", Device::Floppy),
+    ("usb", Device::Usb),
+    ("http", Device::Http),
 ];
-
-/// What a machine starts from next.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Boot {
-    pub(super) device: Device,
-    /// For every start, not only for the next one.
-    pub(super) persistent: bool,
-    pub(super) bios: bool,
-}
-
-/// A controller, whatever it speaks.
-pub(super) trait Controller {
-    fn is_on(&mut self) -> Result<bool, BmcError>;
-    /// Sends a command for the power. The machine may follow later.
-    fn switch(&mut self, power: Power) -> Result<(), BmcError>;
-    /// Returns whether it can reset a machine without switching it off first.
-    fn can_reset(&mut self) -> Result<bool, BmcError> {
-        Ok(true)
-    }
-    /// Returns what the machine starts from next; none for a device that has no word here.
-    fn device(&mut self) -> Result<Option<Device>, BmcError>;
-    fn set_device(&mut self, boot: Boot) -> Result<(), BmcError>;
-    fn identify(&mut self, lit: bool) -> Result<(), BmcError>;
-    fn sensors(&mut self) -> Result<Vec<Sensor>, BmcError>;
-    /// Returns everything that has a state.
-    fn health(&mut self) -> Result<Vec<Sensor>, BmcError> {
-        self.sensors()
-    }
-    /// Returns the event log, a line for each event.
-    fn events(&mut self) -> Result<Vec<String>, BmcError>;
-    fn clear_events(&mut self) -> Result<(), BmcError>;
-    fn restart(&mut self) -> Result<(), BmcError>;
-    /// Returns what the machine is, as names and values.
-    fn inventory(&mut self) -> Result<Vec<(&'static str, String)>, BmcError>;
-}
 
 /// One thing to ask of a controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +26,7 @@ pub(super) enum Task {
     Boot,
     ShowDevice,
     SetDevice(Boot),
-    Identify(bool),
+    Identify(Light),
     Sensors,
     Health,
     Events,
@@ -114,10 +50,15 @@ impl Task {
             ["bootdev", device, options @ ..] => Self::SetDevice(Boot {
                 device: DEVICES.iter().find(|(name, _)| name == device)?.1,
                 persistent: options.contains(&"persistent"),
-                bios: options.contains(&"bios"),
+                mode: match options {
+                    _ if options.contains(&"bios") => Mode::Bios,
+                    _ if options.contains(&"uefi") => Mode::Uefi,
+                    _ => Mode::AsShown,
+                },
             }),
-            ["identify", "on"] => Self::Identify(true),
-            ["identify", "off"] => Self::Identify(false),
+            ["identify", "on"] => Self::Identify(Light::On),
+            ["identify", "blink"] => Self::Identify(Light::Blink),
+            ["identify", "off"] => Self::Identify(Light::Off),
             ["sensors"] => Self::Sensors,
             ["health"] => Self::Health,
             ["events"] => Self::Events,
@@ -137,24 +78,20 @@ impl Task {
             Self::Boot => switch(controller, Power::On, patience),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),
             Self::SetDevice(boot) => controller.set_device(boot).and_then(|()| done(name_of(boot.device))),
-            Self::Identify(lit) => controller.identify(lit).and_then(|()| done(on_or_off(lit))),
-            Self::Sensors => Ok((lines(controller.sensors()?.iter().map(ToString::to_string)), 0)),
+            Self::Identify(light) => controller.identify(light).and_then(|()| done(on_or_off(light != Light::Off))),
+            Self::Sensors => Ok((lines(controller.sensors()?.lines()), 0)),
             Self::Health => match controller.health() {
-                Err(BmcError::Refused(why)) => Ok(reading::unknown(&why)),
-                sensors => Ok(reading::health(&sensors?)),
+                Err(BmcError::Refused(why)) => Ok(model::unknown(&why)),
+                picture => Ok(picture?.health()),
             },
-            Self::Events => Ok((lines(controller.events()?), 0)),
+            Self::Events => Ok((lines(controller.events()?.lines()), 0)),
             Self::ClearEvents => controller.clear_events().and_then(|()| done("cleared")),
             Self::Restart => match controller.restart() {
                 // Many restart before they answer.
                 Err(error) if error != BmcError::unknown_outcome() => Err(error),
                 _ => done("restarting"),
             },
-            Self::Inventory => {
-                let facts = controller.inventory()?.into_iter().map(|(name, value)| (name, value.trim().to_owned()));
-                let known = facts.filter(|(_, value)| !value.is_empty());
-                Ok((lines(known.map(|(name, value)| format!("{name}: {value}"))), 0))
-            }
+            Self::Inventory => Ok((lines(controller.inventory()?.lines()), 0)),
         }
     }
 }

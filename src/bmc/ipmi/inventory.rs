@@ -3,6 +3,7 @@
 use super::APP;
 use super::session::Session;
 use crate::bmc::BmcError;
+use crate::bmc::model::{Fact, Inventory, Uuid};
 
 const STORAGE: u8 = 0x0a;
 
@@ -12,25 +13,26 @@ const RECORD_BYTES_MAX: usize = 4_096;
 const PART_BYTES: usize = 16;
 
 /// Reads what the controller knows. What it refuses is left out.
-pub(super) fn read(session: &mut Session) -> Result<Vec<(&'static str, String)>, BmcError> {
+pub(super) fn read(session: &mut Session) -> Result<Inventory, BmcError> {
     let record = known(record(session))?.unwrap_or_default();
     let board = fields(&record, 3, 6);
     let product = fields(&record, 4, 3);
     let chassis = fields(&record, 2, 3);
     let either = |first: Option<&String>, second: Option<&String>| {
-        first.into_iter().chain(second).find(|text| !text.is_empty()).cloned().unwrap_or_default()
+        first.into_iter().chain(second).find_map(|text| Fact::new(text))
     };
     let uuid = known(session.call(APP, 0x37, &[]))?.and_then(|guid| Some(uuid(guid.get(..16)?.try_into().ok()?)));
     let firmware = known(session.call(APP, 0x01, &[]))?.and_then(|id| Some((*id.get(2)? & 0x7f, *id.get(3)?)));
-    Ok(vec![
-        ("manufacturer", either(product.first(), board.first())),
-        ("model", either(product.get(1), board.get(1))),
-        ("part number", either(product.get(2), board.get(3))),
-        ("serial", either(product.get(4), chassis.get(1))),
-        ("uuid", uuid.unwrap_or_default()),
+    Ok(Inventory {
+        manufacturer: either(product.first(), board.first()),
+        model: either(product.get(1), board.get(1)),
+        part_number: either(product.get(2), board.get(3)),
+        serial: either(product.get(4), chassis.get(1)),
+        uuid: uuid.and_then(|uuid| Uuid::parse(&uuid)),
         // The part after the point is written in decimal digits of four bits each.
-        ("bmc", firmware.map(|(major, minor)| format!("{major}.{minor:02x}")).unwrap_or_default()),
-    ])
+        bmc: firmware.and_then(|(major, minor)| Fact::new(&format!("{major}.{minor:02x}"))),
+        ..Inventory::default()
+    })
 }
 
 /// Turns a refusal into nothing: not every controller knows everything.

@@ -9,8 +9,8 @@ mod session;
 mod tests;
 
 use super::BmcError;
-use super::reading::Sensor;
-use super::task::{Boot, Controller, Device, Power};
+use super::controller::{Boot, Controller, Device, Light, Mode, Power};
+use super::model::{Inventory, Log, Picture};
 
 pub(super) use console::relay;
 pub(super) use session::Session;
@@ -28,13 +28,14 @@ const fn number_of(power: Power) -> u8 {
     }
 }
 
-const DEVICES: [(u8, Device); 6] = [
+const DEVICES: [(u8, Device); 7] = [
     (0, Device::Default),
     (1, Device::Network),
     (2, Device::Disk),
     (5, Device::Cd),
     (6, Device::Setup),
     (15, Device::Floppy),
+    (15, Device::Usb),
 ];
 
 impl Controller for Session {
@@ -54,26 +55,30 @@ impl Controller for Session {
     }
 
     fn set_device(&mut self, boot: Boot) -> Result<(), BmcError> {
+        if boot.device == Device::Http {
+            return Err(BmcError::Refused("IPMI cannot start a machine from HTTP".to_owned()));
+        }
         // Otherwise the controller forgets the device if the machine starts more than a minute later. Some do not know this
         // setting.
         let _ = self.call(CHASSIS, 0x08, &[3, 0x08]);
         let is_set = boot.device != Device::Default;
-        let flags = u8::from(is_set) << 7 | u8::from(boot.persistent) << 6 | u8::from(!boot.bios) << 5;
+        let flags = u8::from(is_set) << 7 | u8::from(boot.persistent) << 6 | u8::from(boot.mode != Mode::Bios) << 5;
         let flags = if is_set { flags } else { 0 };
         let number = DEVICES.iter().find(|(_, known)| *known == boot.device).map_or(0, |(number, _)| *number);
         self.call(CHASSIS, 0x08, &[5, flags, number << 2, 0, 0, 0]).map(drop)
     }
 
-    fn identify(&mut self, lit: bool) -> Result<(), BmcError> {
+    fn identify(&mut self, light: Light) -> Result<(), BmcError> {
+        let lit = light != Light::Off;
         let forever: &[u8] = if lit { &[0, 1] } else { &[0] };
         self.call(CHASSIS, 0x04, forever).map(drop)
     }
 
-    fn sensors(&mut self) -> Result<Vec<Sensor>, BmcError> {
+    fn sensors(&mut self) -> Result<Picture, BmcError> {
         sensors::read_all(self)
     }
 
-    fn events(&mut self) -> Result<Vec<String>, BmcError> {
+    fn events(&mut self) -> Result<Log, BmcError> {
         sensors::events(self)
     }
 
@@ -85,7 +90,7 @@ impl Controller for Session {
         self.call_once(APP, 0x02, &[]).map(drop)
     }
 
-    fn inventory(&mut self) -> Result<Vec<(&'static str, String)>, BmcError> {
+    fn inventory(&mut self) -> Result<Inventory, BmcError> {
         inventory::read(self)
     }
 }

@@ -2,8 +2,7 @@
 
 use super::session::Session;
 use crate::bmc::BmcError;
-use crate::bmc::reading::{Sensor, State, tell_apart};
-use crate::proto::time::{WallTime, time_text};
+use crate::bmc::model::{Event, Kind, Log, Part, Picture, Severity, State, When};
 
 const STORAGE: u8 = 0x0a;
 const SENSOR: u8 = 0x04;
@@ -16,7 +15,7 @@ const PART_BYTES: usize = 16;
 const LAST: [u8; 2] = [0xff, 0xff];
 
 /// Reads all sensors that measure something.
-pub(super) fn read_all(session: &mut Session) -> Result<Vec<Sensor>, BmcError> {
+pub(super) fn read_all(session: &mut Session) -> Result<Picture, BmcError> {
     let mut sensors = Vec::new();
     let mut id = [0, 0];
     for _ in 0..RECORDS_MAX {
@@ -27,8 +26,7 @@ pub(super) fn read_all(session: &mut Session) -> Result<Vec<Sensor>, BmcError> {
         }
         id = next;
     }
-    tell_apart(&mut sensors);
-    Ok(sensors)
+    Ok(Picture { parts: sensors, unread: Vec::new() })
 }
 
 /// Reads a record of the sensors' descriptions, and the ID of the next one.
@@ -52,7 +50,7 @@ fn record(session: &mut Session, id: [u8; 2]) -> Result<([u8; 2], Vec<u8>), BmcE
 }
 
 /// Reads the sensor that a record describes; none if it measures nothing.
-fn read(session: &mut Session, record: &[u8]) -> Result<Option<Sensor>, BmcError> {
+fn read(session: &mut Session, record: &[u8]) -> Result<Option<Part>, BmcError> {
     const FULL: u8 = 1;
     let (Some(&FULL), Some(name)) = (record.get(3), record.get(48..)) else { return Ok(None) };
     let reading = match session.call(SENSOR, 0x2d, &[record[7]]) {
@@ -72,17 +70,14 @@ fn read(session: &mut Session, record: &[u8]) -> Result<Option<Sensor>, BmcError
     let value = (factor * raw + offset * 10_f64.powf(exponent)) * 10_f64.powf(result);
     // Lower and upper thresholds: non-critical, critical, non-recoverable.
     let state = match reading.get(2).copied().unwrap_or_default() {
-        crossed if crossed & 0b11_0110 != 0 => State::Critical,
-        crossed if crossed & 0b00_1001 != 0 => State::Warning,
-        _ => State::Good,
+        crossed if crossed & 0b11_0110 != 0 => Severity::Critical,
+        crossed if crossed & 0b00_1001 != 0 => Severity::Warning,
+        _ => Severity::Good,
     };
     let has_reading = flags & 0x20 == 0;
-    Ok(Some(Sensor {
-        name: String::from_utf8_lossy(name).trim_matches(['\0', ' ']).to_owned(),
-        value: has_reading.then_some(value),
-        unit: unit(record[21]),
-        state: if has_reading { state } else { State::Good },
-    }))
+    let state = if has_reading { State::Rated(state) } else { State::Unrated };
+    let part = Part::new(Kind::Sensor, &String::from_utf8_lossy(name), state);
+    Ok(Some(Part { reading: has_reading.then_some(value), unit: unit(record[21]).to_owned(), ..part }))
 }
 
 const fn unit(number: u8) -> &'static str {
@@ -100,7 +95,7 @@ const fn unit(number: u8) -> &'static str {
 }
 
 /// Reads the event log, a line for each event.
-pub(super) fn events(session: &mut Session) -> Result<Vec<String>, BmcError> {
+pub(super) fn events(session: &mut Session) -> Result<Log, BmcError> {
     let mut events = Vec::new();
     let mut id = [0, 0];
     for _ in 0..RECORDS_MAX {
@@ -117,15 +112,15 @@ pub(super) fn events(session: &mut Session) -> Result<Vec<String>, BmcError> {
         }
         id = *next;
     }
-    Ok(events)
+    Ok(Log { events, unread: Vec::new() })
 }
 
-fn event(entry: &[u8]) -> Option<String> {
+fn event(entry: &[u8]) -> Option<Event> {
     const SYSTEM_EVENT: u8 = 2;
     let time = u32::from_le_bytes(entry.get(3..7)?.try_into().ok()?);
-    let time = time_text(WallTime(u64::from(time) * 1_000));
+    let event = |text| Some(Event { when: When::from_clock(time.into()), severity: Severity::Good, text });
     if entry.get(2) != Some(&SYSTEM_EVENT) {
-        return Some(format!("{time} record of the manufacturer"));
+        return event("record of the manufacturer".to_owned());
     }
     let (kind, number, how, data) = (entry.get(10)?, entry.get(11)?, entry.get(12)?, entry.get(13..16)?);
     let over = if how & 0x80 == 0 { "" } else { ", over" };
@@ -133,7 +128,7 @@ fn event(entry: &[u8]) -> Option<String> {
         (1, at) => ["below", "above"][usize::from(at >= 6)].to_owned() + " a threshold",
         (_, state) => format!("state {state}"),
     };
-    Some(format!("{time} {} {number:#04x}: {what}{over}", sensor_kind(*kind)))
+    event(format!("{} {number:#04x}: {what}{over}", sensor_kind(*kind)))
 }
 
 const fn sensor_kind(number: u8) -> &'static str {

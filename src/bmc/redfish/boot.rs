@@ -4,16 +4,18 @@ use serde_json::{Value, json};
 
 use super::service::{Reply, Resource};
 use super::{Machine, texts};
-use crate::bmc::task::{Boot, Device};
+use crate::bmc::controller::{Boot, Device, Mode};
 use crate::bmc::{BmcError, printable};
 
-const DEVICES: [(&str, Device); 6] = [
+const DEVICES: [(&str, Device); 8] = [
     ("None", Device::Default),
     ("Pxe", Device::Network),
     ("Hdd", Device::Disk),
     ("Cd", Device::Cd),
     ("BiosSetup", Device::Setup),
     ("Floppy", Device::Floppy),
+    ("Usb", Device::Usb),
+    ("UefiHttp", Device::Http),
 ];
 
 /// Returns the document that has the boot device. Some controllers have one for changes that wait for the next start.
@@ -48,7 +50,7 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError>
     };
     let short = json!({ "BootSourceOverrideEnabled": enabled, "BootSourceOverrideTarget": target });
     let mut long = short.clone();
-    long["BootSourceOverrideMode"] = Value::from(if boot.bios { "Legacy" } else { "UEFI" });
+    long["BootSourceOverrideMode"] = Value::from(if boot.mode == Mode::Bios { "Legacy" } else { "UEFI" });
     // Some controllers want the mode with each change, others refuse it, and not all say which they are.
     let shows_mode = document.at("/Boot/BootSourceOverrideMode").is_some();
     let [first, second] = if shows_mode { [long, short] } else { [short, long] };

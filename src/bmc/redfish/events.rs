@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use super::service::{Resource, link_of};
 use super::{Machine, target};
 use crate::bmc::BmcError;
-use crate::proto::time::{WallTime, time_text};
+use crate::bmc::model::{Event, Log, Severity, When};
+use crate::proto::time::WallTime;
 
 /// The names of event logs, the best first. Controllers have other logs, too: of logins, or of their own program.
 const NAMES: [&str; 6] = ["sel", "iml", "eventlog", "event", "log1", "log"];
@@ -29,14 +30,15 @@ fn log(machine: &mut Machine<'_>) -> Result<Resource, BmcError> {
 }
 
 /// Reads all events, the oldest first.
-pub(super) fn read_all(machine: &mut Machine<'_>) -> Result<Vec<String>, BmcError> {
+pub(super) fn read_all(machine: &mut Machine<'_>) -> Result<Log, BmcError> {
     let log = log(machine)?;
     let mut events = Vec::new();
     for entry in machine.service.members_at(&log, "/Entries")? {
-        events.extend(machine.service.resolve(entry)?.map(|entry| (time(&entry), line(&entry))));
+        events.extend(machine.service.resolve(entry)?.map(|entry| event(&entry)));
     }
-    events.sort_by_key(|(time, _)| *time);
-    Ok(events.into_iter().map(|(time, line)| format!("{} {line}", time_text(time))).collect())
+    let mut log = Log { events, unread: Vec::new() };
+    log.sort();
+    Ok(log)
 }
 
 /// Returns when an event happened. Services write `2026-01-02T03:04:05Z`, or the local time with its distance from that.
@@ -55,13 +57,14 @@ fn time(entry: &Value) -> WallTime {
     WallTime(u64::try_from(since.as_millis()).unwrap_or(0))
 }
 
-fn line(entry: &Value) -> String {
+fn event(entry: &Value) -> Event {
     let text = ["Message", "MessageId", "Name"].into_iter().find_map(|field| entry[field].as_str()).unwrap_or("event");
-    match entry["Severity"].as_str() {
-        Some("Warning") => format!("{text} (warning)"),
-        Some("Critical") => format!("{text} (critical)"),
-        _ => text.to_owned(),
-    }
+    let severity = match entry["Severity"].as_str() {
+        Some("Warning") => Severity::Warning,
+        Some("Critical") => Severity::Critical,
+        _ => Severity::Good,
+    };
+    Event { when: When::from_clock(time(entry).0 / 1_000), severity, text: text.to_owned() }
 }
 
 pub(super) fn clear(machine: &mut Machine<'_>) -> Result<(), BmcError> {
@@ -72,6 +75,7 @@ pub(super) fn clear(machine: &mut Machine<'_>) -> Result<(), BmcError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::proto::time::time_text;
 
     #[test]
     fn times_are_shown_as_utc() {

@@ -16,8 +16,8 @@ mod tests;
 
 use serde_json::{Value, json};
 
-use super::reading::Sensor;
-use super::task::{Boot, Controller, Device, Power};
+use super::controller::{Boot, Controller, Device, Light, Power};
+use super::model::{Inventory, Log, Picture};
 use super::{Access, Answer, BmcError, printable};
 use service::{Reply, Resource, Service, link_of};
 
@@ -107,7 +107,8 @@ impl Controller for Machine<'_> {
         boot::set(self, boot)
     }
 
-    fn identify(&mut self, lit: bool) -> Result<(), BmcError> {
+    fn identify(&mut self, light: Light) -> Result<(), BmcError> {
+        let lit = light != Light::Off;
         // The light may belong to the system or to its chassis.
         let mut places = vec![self.system()?];
         if !has_light(&places[0]) {
@@ -129,15 +130,15 @@ impl Controller for Machine<'_> {
         }
     }
 
-    fn sensors(&mut self) -> Result<Vec<Sensor>, BmcError> {
+    fn sensors(&mut self) -> Result<Picture, BmcError> {
         sensors::read_all(self)
     }
 
-    fn health(&mut self) -> Result<Vec<Sensor>, BmcError> {
+    fn health(&mut self) -> Result<Picture, BmcError> {
         sensors::health(self)
     }
 
-    fn events(&mut self) -> Result<Vec<String>, BmcError> {
+    fn events(&mut self) -> Result<Log, BmcError> {
         events::read_all(self)
     }
 
@@ -155,7 +156,7 @@ impl Controller for Machine<'_> {
         self.service.post(&target, &json!({ "ResetType": kind }))?.done()
     }
 
-    fn inventory(&mut self) -> Result<Vec<(&'static str, String)>, BmcError> {
+    fn inventory(&mut self) -> Result<Inventory, BmcError> {
         inventory::read(self)
     }
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::service::{Reply, Resource, Service};
 use super::{Machine, target, texts};
-use crate::bmc::task::Power;
+use crate::bmc::controller::Power;
 use crate::bmc::{BmcError, printable};
 
 /// What resets a machine that is on.

@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::Machine;
 use super::service::Resource;
 use crate::bmc::BmcError;
-use crate::bmc::reading::{Sensor, State, tell_apart};
+use crate::bmc::model::{Kind, Part, Picture, Severity, State};
 
 /// Where older services list their sensors: the document, the list in it, the readings that a sensor may have, and their unit.
 const LISTS: [(&str, &str, &[&str], &str); 5] = [
@@ -17,7 +17,7 @@ const LISTS: [(&str, &str, &[&str], &str); 5] = [
 ];
 
 /// Reads the sensors of the machine's chassis.
-pub(super) fn read_all(machine: &mut Machine<'_>) -> Result<Vec<Sensor>, BmcError> {
+pub(super) fn read_all(machine: &mut Machine<'_>) -> Result<Picture, BmcError> {
     let mut sensors = Vec::new();
     for chassis in machine.chassis()? {
         let before = sensors.len();
@@ -36,12 +36,11 @@ pub(super) fn read_all(machine: &mut Machine<'_>) -> Result<Vec<Sensor>, BmcErro
             }
         }
     }
-    tell_apart(&mut sensors);
-    Ok(sensors)
+    Ok(Picture { parts: sensors, unread: Vec::new() })
 }
 
 /// Reads a sensor; none if its part is not there.
-fn read(sensor: &Value, readings: &[&str], unit: &'static str) -> Option<Sensor> {
+fn read(sensor: &Value, readings: &[&str], unit: &'static str) -> Option<Part> {
     let state = sensor.pointer("/Status/State").and_then(Value::as_str);
     if state == Some("Absent") {
         return None;
@@ -60,33 +59,30 @@ fn read(sensor: &Value, readings: &[&str], unit: &'static str) -> Option<Sensor>
         _ => unit,
     };
     let value = readings.iter().find_map(|reading| sensor[reading].as_f64());
-    Some(Sensor {
-        name: name.to_owned(),
-        value: value.filter(|_| state != Some("Disabled")),
-        unit,
-        state: health_of(sensor.pointer("/Status/Health")).unwrap_or(State::Good),
-    })
+    let reading = value.filter(|_| state != Some("Disabled"));
+    let state = health_of(sensor.pointer("/Status/Health")).map_or(State::Unrated, State::Rated);
+    Some(Part { reading, unit: unit.to_owned(), ..Part::new(Kind::Sensor, name, state) })
 }
 
 /// Returns the states of all sensors and of the machine as a whole, which includes memory, disks and other parts.
-pub(super) fn health(machine: &mut Machine<'_>) -> Result<Vec<Sensor>, BmcError> {
+pub(super) fn health(machine: &mut Machine<'_>) -> Result<Picture, BmcError> {
     let system = machine.system()?;
     let mut parts = read_all(machine)?;
-    parts.extend(whole(&system));
+    parts.parts.extend(whole(&system));
     Ok(parts)
 }
 
-fn whole(system: &Resource) -> Option<Sensor> {
+fn whole(system: &Resource) -> Option<Part> {
     let states = ["/Status/HealthRollup", "/Status/Health"].into_iter();
     let state = states.filter_map(|place| health_of(system.at(place))).max()?;
-    Some(Sensor { name: "System".to_owned(), value: None, unit: "", state })
+    Some(Part::new(Kind::Chassis, "System", State::Rated(state)))
 }
 
-fn health_of(value: Option<&Value>) -> Option<State> {
+fn health_of(value: Option<&Value>) -> Option<Severity> {
     match value?.as_str()? {
-        "OK" => Some(State::Good),
-        "Warning" => Some(State::Warning),
-        "Critical" => Some(State::Critical),
+        "OK" => Some(Severity::Good),
+        "Warning" => Some(Severity::Warning),
+        "Critical" => Some(Severity::Critical),
         _ => None,
     }
 }

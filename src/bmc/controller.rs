@@ -1,0 +1,90 @@
+//! What every protocol can do for the commands, and the words for it.
+
+use super::BmcError;
+use super::model::{Inventory, Log, Picture};
+
+/// What to do with the power.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Power {
+    Off,
+    On,
+    Reset,
+    Diagnose,
+    ShutDown,
+}
+
+impl Power {
+    /// Returns whether the machine is on afterwards; none if it stays as it is.
+    pub(super) const fn wanted(self) -> Option<bool> {
+        match self {
+            Self::On => Some(true),
+            Self::Off | Self::ShutDown => Some(false),
+            Self::Reset | Self::Diagnose => None,
+        }
+    }
+}
+
+/// A device to boot from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Device {
+    Default,
+    Network,
+    Disk,
+    Cd,
+    Setup,
+    Floppy,
+    Usb,
+    Http,
+}
+
+/// The kind of firmware that starts a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Bios,
+    Uefi,
+    /// The one that the machine shows. An installed system starts in only one of them.
+    AsShown,
+}
+
+/// What a machine starts from next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Boot {
+    pub(super) device: Device,
+    /// For every start, not only for the next one.
+    pub(super) persistent: bool,
+    pub(super) mode: Mode,
+}
+
+/// What the identification light does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Light {
+    Off,
+    On,
+    /// Blinks if the controller has the choice, and is on otherwise.
+    Blink,
+}
+
+/// A controller, whatever it speaks.
+pub(super) trait Controller {
+    fn is_on(&mut self) -> Result<bool, BmcError>;
+    /// Sends a command for the power. The machine may follow later.
+    fn switch(&mut self, power: Power) -> Result<(), BmcError>;
+    /// Returns whether it can reset a machine without switching it off first.
+    fn can_reset(&mut self) -> Result<bool, BmcError> {
+        Ok(true)
+    }
+    /// Returns what the machine starts from next; none for a device that has no word here.
+    fn device(&mut self) -> Result<Option<Device>, BmcError>;
+    fn set_device(&mut self, boot: Boot) -> Result<(), BmcError>;
+    fn identify(&mut self, light: Light) -> Result<(), BmcError>;
+    /// Returns the sensors, fans and power supplies.
+    fn sensors(&mut self) -> Result<Picture, BmcError>;
+    /// Returns everything that has a state.
+    fn health(&mut self) -> Result<Picture, BmcError> {
+        self.sensors()
+    }
+    fn events(&mut self) -> Result<Log, BmcError>;
+    fn clear_events(&mut self) -> Result<(), BmcError>;
+    fn restart(&mut self) -> Result<(), BmcError>;
+    fn inventory(&mut self) -> Result<Inventory, BmcError>;
+}

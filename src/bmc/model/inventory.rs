@@ -1,0 +1,172 @@
+//! What a machine is. Values that nobody has filled in cannot be put into these types.
+
+use std::fmt;
+
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+
+use super::{Unread, not_read, one_line, rounded};
+
+/// What factories leave in a field, in small letters, and without anything but letters and digits.
+const PLACEHOLDERS: [&str; 27] = [
+    "0123456789",
+    "123456789",
+    "1234567890",
+    "baseboardserialnumber",
+    "chassisserialnumber",
+    "default",
+    "defaultstring",
+    "empty",
+    "invalid",
+    "na",
+    "nil",
+    "none",
+    "notapplicable",
+    "notavailable",
+    "notdefined",
+    "notpresent",
+    "notprovided",
+    "notspecified",
+    "null",
+    "oem",
+    "systemmanufacturer",
+    "systemproductname",
+    "systemserialnumber",
+    "tbd",
+    "tobefilledbyoem",
+    "undefined",
+    "unknown",
+];
+
+/// A name or number that somebody has filled in.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::bmc) struct Fact(String);
+
+impl Fact {
+    /// Returns none for what is empty or a placeholder, such as `0000000` and `To be filled by O.E.M.`.
+    pub(in crate::bmc) fn new(text: &str) -> Option<Self> {
+        let bare = text.chars().filter(|letter| letter.is_alphanumeric()).collect::<String>().to_lowercase();
+        let is_row = |of: char| bare.chars().all(|letter| letter == of);
+        // Memory that was never written has all bits set.
+        let is_blank = is_row('0') || is_row('ÿ') || bare.len() > 3 && (is_row('x') || is_row('f'));
+        (!is_blank && !PLACEHOLDERS.contains(&bare.as_str())).then(|| Self(one_line(text)))
+    }
+}
+
+impl fmt::Display for Fact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// Reads hexadecimal digits, with or without signs between them.
+fn bytes_of<const N: usize>(text: &str) -> Option<[u8; N]> {
+    let digits = text.trim().replace([':', '-', '.', '{', '}'], "");
+    HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?.try_into().ok()
+}
+
+fn is_set(bytes: &[u8]) -> bool {
+    bytes.iter().any(|byte| *byte != 0) && bytes.iter().any(|byte| *byte != 0xff)
+}
+
+/// The UUID of a machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bmc) struct Uuid([u8; 16]);
+
+impl Uuid {
+    /// Takes the bytes in the order in which they are printed; none if they are all 0 or all 255.
+    pub(in crate::bmc) fn new(bytes: [u8; 16]) -> Option<Self> {
+        is_set(&bytes).then_some(Self(bytes))
+    }
+
+    pub(in crate::bmc) fn parse(text: &str) -> Option<Self> {
+        Self::new(bytes_of(text)?)
+    }
+}
+
+impl fmt::Display for Uuid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let groups = [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| HEXLOWER.encode(&self.0[group]));
+        f.write_str(&groups.join("-"))
+    }
+}
+
+/// The address of a network card.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::bmc) struct Mac(Vec<u8>);
+
+impl Mac {
+    /// Reads six bytes, or the eight of InfiniBand; none if they are all 0 or all 255.
+    pub(in crate::bmc) fn parse(text: &str) -> Option<Self> {
+        let bytes = bytes_of::<6>(text).map(Vec::from).or_else(|| bytes_of::<8>(text).map(Vec::from))?;
+        is_set(&bytes).then_some(Self(bytes))
+    }
+}
+
+impl fmt::Display for Mac {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":"))
+    }
+}
+
+/// What a machine is, as far as its controller knows.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(in crate::bmc) struct Inventory {
+    pub(in crate::bmc) manufacturer: Option<Fact>,
+    pub(in crate::bmc) model: Option<Fact>,
+    pub(in crate::bmc) part_number: Option<Fact>,
+    /// The number on the label of the machine.
+    pub(in crate::bmc) serial: Option<Fact>,
+    pub(in crate::bmc) uuid: Option<Uuid>,
+    /// The version of the controller's firmware.
+    pub(in crate::bmc) bmc: Option<Fact>,
+    pub(in crate::bmc) bios: Option<Fact>,
+    /// The model of each processor, if it is known.
+    pub(in crate::bmc) processors: Vec<Option<Fact>>,
+    pub(in crate::bmc) accelerators: Vec<Option<Fact>>,
+    pub(in crate::bmc) memory_gib: Option<f64>,
+    /// The machine's own addresses, not those of its controller. One may be here twice.
+    pub(in crate::bmc) macs: Vec<Mac>,
+    pub(in crate::bmc) unread: Vec<Unread>,
+}
+
+impl Inventory {
+    /// Returns what is known, as names and values. `mac` may come several times.
+    pub(in crate::bmc) fn facts(&self) -> Vec<(&'static str, String)> {
+        let text = |fact: &Option<Fact>| fact.as_ref().map(ToString::to_string);
+        let memory = self.memory_gib.map(|size| rounded(size, 1)).filter(|size| *size > 0.0);
+        let facts = [
+            ("manufacturer", text(&self.manufacturer)),
+            ("model", text(&self.model)),
+            ("part number", text(&self.part_number)),
+            ("serial", text(&self.serial)),
+            ("uuid", self.uuid.map(|uuid| uuid.to_string())),
+            ("bmc", text(&self.bmc)),
+            ("bios", text(&self.bios)),
+            ("processors", counted(&self.processors)),
+            ("accelerators", counted(&self.accelerators)),
+            ("memory", memory.map(|size| format!("{size} GiB"))),
+        ];
+        let macs = distinct(&self.macs).map(|mac| ("mac", mac.to_string()));
+        facts.into_iter().filter_map(|(name, value)| Some((name, value?))).chain(macs).collect()
+    }
+
+    /// Returns a line for each fact, and one for what could not be read.
+    pub(in crate::bmc) fn lines(&self) -> Vec<String> {
+        let facts = self.facts().into_iter().map(|(name, value)| format!("{name}: {value}"));
+        facts.chain(not_read(&self.unread)).collect()
+    }
+}
+
+/// Returns each value where it comes first.
+fn distinct<T: PartialEq>(values: &[T]) -> impl Iterator<Item = &T> {
+    values.iter().enumerate().filter(|(at, value)| !values[..*at].contains(value)).map(|(_, value)| value)
+}
+
+/// Returns such as `2 x Z80, 1 x 6502`, or only the number if the model is not known.
+fn counted(models: &[Option<Fact>]) -> Option<String> {
+    let groups = distinct(models).map(|model| {
+        let count = models.iter().filter(|other| *other == model).count();
+        model.as_ref().map_or_else(|| count.to_string(), |model| format!("{count} x {model}"))
+    });
+    (!models.is_empty()).then(|| groups.collect::<Vec<_>>().join(", "))
+}

@@ -1,0 +1,92 @@
+//! One picture of a machine. The protocols fill it and judge nothing; what is printed is decided here.
+
+mod events;
+mod inventory;
+mod parts;
+
+use std::fmt;
+
+pub(super) use events::{Event, Log, When};
+pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
+pub(super) use parts::{Kind, Limits, Part, Picture, Quantity, State, unknown};
+
+/// How bad a state or an event is. The number is the exit code of `health`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Severity {
+    Good = 0,
+    Warning = 1,
+    Critical = 2,
+}
+
+impl Severity {
+    /// Returns what follows a line about something that is this bad.
+    const fn mark(self) -> &'static str {
+        match self {
+            Self::Good => "",
+            Self::Warning => " (warning)",
+            Self::Critical => " (critical)",
+        }
+    }
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Good => "ok",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        })
+    }
+}
+
+/// Something that the controller names, and that could not be read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Unread {
+    what: String,
+    /// What went wrong; none if the controller does not have it after all.
+    failure: Option<String>,
+}
+
+impl Unread {
+    /// The controller does not give it, and will not the next time. It is named, and does not change an exit code.
+    pub(super) fn missing(what: impl Into<String>) -> Self {
+        Self { what: what.into(), failure: None }
+    }
+
+    /// Reading it went wrong. A fault may hide there, so the machine is not called ok.
+    pub(super) fn failed(what: impl Into<String>, why: impl fmt::Display) -> Self {
+        Self { what: what.into(), failure: Some(why.to_string()) }
+    }
+}
+
+impl fmt::Display for Unread {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.what)?;
+        self.failure.as_ref().map_or(Ok(()), |why| write!(f, " ({why})"))
+    }
+}
+
+/// Returns `not read: ...` with the first few, failures first; none if everything was read.
+pub(super) fn not_read(unread: &[Unread]) -> Option<String> {
+    const NAMED_MAX: usize = 3;
+    let mut unread: Vec<_> = unread.iter().collect();
+    unread.sort_by_key(|unread| unread.failure.is_none());
+    unread.dedup();
+    let named: Vec<_> = unread.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    let more = unread.len() - named.len();
+    let more = if more == 0 { String::new() } else { format!(" and {more} more") };
+    (!named.is_empty()).then(|| format!("not read: {}{more}", named.join(", ")))
+}
+
+/// Returns a text on one line, with single spaces between its words.
+fn one_line(text: &str) -> String {
+    let words = text.split(|letter: char| letter.is_whitespace() || letter == '\0').filter(|word| !word.is_empty());
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// Returns a number with at most that many decimals.
+fn rounded(value: f64, decimals: i32) -> f64 {
+    let scale = 10_f64.powi(decimals);
+    // Adding zero turns -0 into 0.
+    if value.abs() < 1e12 { (value * scale).round() / scale + 0.0 } else { value }
+}

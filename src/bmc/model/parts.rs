@@ -1,0 +1,215 @@
+//! The parts of a machine, their states, and what `sensors` and `health` say about them.
+
+use std::collections::BTreeMap;
+
+use super::{Severity, Unread, not_read, one_line, rounded};
+use crate::bmc::{Answer, lines};
+
+/// The exit code of `health` if the controller says nothing about it.
+const UNKNOWN: u8 = 3;
+
+/// What a part is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bmc) enum Kind {
+    Supply,
+    Fan,
+    Disk,
+    Memory,
+    Processor,
+    /// The machine as a whole, an enclosure or a board.
+    Chassis,
+    Sensor,
+}
+
+/// What a reading measures.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bmc) enum Quantity {
+    Temperature,
+    FanSpeed,
+    Voltage,
+    Current,
+    Power,
+    Energy,
+    Other,
+}
+
+/// How a part is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::bmc) enum State {
+    /// The controller says how well it is.
+    Rated(Severity),
+    /// The controller does not say. A reading is compared with the limits.
+    Unrated,
+    /// Its place is empty.
+    Absent,
+    /// It has no power, as when the machine is off.
+    Off,
+    /// It is disabled, or a spare.
+    NotInUse,
+    /// The controller lists it, but does not answer questions about it.
+    Unreadable,
+}
+
+/// The readings at which a part is no longer well, in the unit of the reading.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(in crate::bmc) struct Limits {
+    pub(in crate::bmc) low_critical: Option<f64>,
+    pub(in crate::bmc) low_warning: Option<f64>,
+    pub(in crate::bmc) high_warning: Option<f64>,
+    pub(in crate::bmc) high_critical: Option<f64>,
+}
+
+impl Limits {
+    /// Returns how bad a reading is. Firmware writes 0 or less for an upper limit that it does not have.
+    fn rate(self, reading: f64) -> Severity {
+        let beyond = |low: Option<f64>, high: Option<f64>| {
+            low.is_some_and(|low| reading < low) || high.is_some_and(|high| high > 0.0 && reading > high)
+        };
+        if beyond(self.low_critical.filter(|low| *low != 0.0), self.high_critical) {
+            Severity::Critical
+        } else if beyond(self.low_warning.filter(|low| *low != 0.0), self.high_warning) {
+            Severity::Warning
+        } else {
+            Severity::Good
+        }
+    }
+}
+
+/// A sensor, or a part that has a state.
+#[derive(Clone, Debug, PartialEq)]
+pub(in crate::bmc) struct Part {
+    pub(in crate::bmc) kind: Kind,
+    pub(in crate::bmc) name: String,
+    /// Where it is, such as `bay 3`. It is shown if another part has the same name.
+    pub(in crate::bmc) place: Option<String>,
+    pub(in crate::bmc) reading: Option<f64>,
+    /// Such as `degrees C`; empty if there is none.
+    pub(in crate::bmc) unit: String,
+    pub(in crate::bmc) limits: Limits,
+    pub(in crate::bmc) state: State,
+    /// Its state in words, such as `present` and `input lost`. Beside a reading they are shown only if it is not well.
+    pub(in crate::bmc) words: Vec<String>,
+}
+
+impl Part {
+    /// Creates a part of which nothing else is known.
+    pub(in crate::bmc) fn new(kind: Kind, name: &str, state: State) -> Self {
+        let (unit, limits, words) = Default::default();
+        Self { kind, name: one_line(name), place: None, reading: None, unit, limits, state, words }
+    }
+
+    /// Returns what the part measures.
+    pub(in crate::bmc) fn quantity(&self) -> Quantity {
+        match self.unit.as_str() {
+            "degrees C" | "degrees F" | "degrees K" => Quantity::Temperature,
+            "V" => Quantity::Voltage,
+            "A" => Quantity::Current,
+            "W" => Quantity::Power,
+            "J" | "Wh" | "kWh" => Quantity::Energy,
+            "RPM" => Quantity::FanSpeed,
+            _ if self.kind == Kind::Fan => Quantity::FanSpeed,
+            _ => Quantity::Other,
+        }
+    }
+
+    /// Returns the reading, to three decimals. What is off or not in use has none, whatever number the controller gives.
+    pub(in crate::bmc) fn value(&self) -> Option<f64> {
+        let is_working = matches!(self.state, State::Rated(_) | State::Unrated);
+        self.reading.filter(|reading| is_working && reading.is_finite()).map(|reading| rounded(reading, 3))
+    }
+
+    /// Returns how well it is; none if nothing is known. What is absent, off or not in use has not failed.
+    pub(in crate::bmc) fn severity(&self) -> Option<Severity> {
+        match self.state {
+            State::Rated(severity) => Some(severity),
+            State::Unrated => self.value().map(|value| self.limits.rate(value)),
+            State::Absent | State::Off | State::NotInUse | State::Unreadable => None,
+        }
+    }
+
+    /// Returns the line for it, such as `Inlet: 45 degrees C (warning)`.
+    pub(in crate::bmc) fn line(&self) -> String {
+        let severity = self.severity().unwrap_or(Severity::Good);
+        let mut said: Vec<_> = self.value().map(|value| format!("{value} {}", self.unit)).into_iter().collect();
+        if said.is_empty() || severity > Severity::Good {
+            said.extend(self.words.iter().cloned());
+        }
+        let said: Vec<_> = said.iter().map(|words| one_line(words)).collect();
+        let said = match self.state {
+            _ if !said.is_empty() => &said.join(", "),
+            State::Rated(Severity::Good) => "ok",
+            State::Rated(_) => return format!("{}{}", self.name, severity.mark()),
+            State::Unrated | State::Unreadable => "no reading",
+            State::Absent => "absent",
+            State::Off => "off",
+            State::NotInUse => "not in use",
+        };
+        format!("{}: {said}{}", self.name, severity.mark())
+    }
+}
+
+/// What was read of a machine's parts, and what was not.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(in crate::bmc) struct Picture {
+    /// In the order of the controller, with those that are absent: they keep the numbers of the others right.
+    pub(in crate::bmc) parts: Vec<Part>,
+    pub(in crate::bmc) unread: Vec<Unread>,
+}
+
+impl Picture {
+    /// Returns the parts to show, each with a name of its own. An empty place is shown only if there are words for it.
+    ///
+    /// Parts with one name get their place. Where that does not help, they get their number among those of that name.
+    pub(in crate::bmc) fn shown(&self) -> Vec<Part> {
+        let mut places = BTreeMap::<_, Vec<_>>::new();
+        for part in &self.parts {
+            places.entry(&part.name).or_default().push(&part.place);
+        }
+        places.retain(|_, places| places.iter().any(|place| Some(place) != places.first()));
+        let mut counts = BTreeMap::new();
+        let mut parts = self.parts.clone();
+        for part in &mut parts {
+            if let Some(place) = part.place.as_ref().filter(|_| places.contains_key(&part.name)) {
+                part.name = format!("{} ({})", part.name, one_line(place));
+            }
+            let count = counts.entry(part.name.clone()).or_insert(0_usize);
+            *count += 1;
+            if *count > 1 {
+                part.name = format!("{} ({count})", part.name);
+            }
+        }
+        parts.retain(|part| part.state != State::Absent || !part.words.is_empty());
+        parts
+    }
+
+    /// Returns a line for each part, and one for what could not be read.
+    pub(in crate::bmc) fn lines(&self) -> Vec<String> {
+        self.shown().iter().map(Part::line).chain(not_read(&self.unread)).collect()
+    }
+
+    /// Returns the worst state, with the parts that cause it, the worst first, and what could not be read.
+    pub(in crate::bmc) fn health(&self) -> Answer {
+        let mut parts = self.shown();
+        let unreadable = parts.iter().filter(|part| part.state == State::Unreadable);
+        let unread: Vec<_> =
+            self.unread.iter().cloned().chain(unreadable.map(|part| Unread::missing(&part.name))).collect();
+        let gaps = not_read(&unread);
+        let has_failed = unread.iter().any(|unread| unread.failure.is_some());
+        let worst = parts.iter().filter_map(Part::severity).max();
+        let Some(worst) = worst.filter(|worst| *worst > Severity::Good || !has_failed) else {
+            let nothing = if parts.is_empty() { "the controller has no sensors" } else { "no sensor has a reading" };
+            return unknown(gaps.as_deref().unwrap_or(nothing));
+        };
+        parts.retain(|part| part.severity() > Some(Severity::Good));
+        parts.sort_by_key(|part| std::cmp::Reverse(part.severity()));
+        let causes: Vec<_> = parts.iter().map(Part::line).collect();
+        let causes = if causes.is_empty() { String::new() } else { format!(": {}", causes.join(", ")) };
+        let gaps = gaps.map(|gaps| format!("; {gaps}")).unwrap_or_default();
+        (lines([format!("{worst}{causes}{gaps}")]), worst as u8)
+    }
+}
+
+/// Returns the answer of `health` when a machine does not say how it is.
+pub(in crate::bmc) fn unknown(why: &str) -> Answer {
+    (lines([format!("unknown: {why}")]), UNKNOWN)
+}
