@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `BMC_HOST`, `BMC_PORT` | its address; port 623 for IPMI and 443 for Redfish if not set |
 //! | `BMC_USER`, `BMC_PASSWORD` | the user |
+//! | `BMC_KG` | IPMI: the key K_G, if the controller has one |
 //! | `BMC_METHOD` | `ipmi`, which is also meant if it is not set, or `redfish` |
 //! | `BMC_PIN` | Redfish: the fingerprint of its certificate |
 //! | `BMC_SYSTEM` | Redfish: which machine is meant, if the controller has several |
@@ -35,7 +36,7 @@ usage: bmc power [status|on|off|shutdown|reset|boot|diag]
        bmc sensors | health | inventory | restart | certificate
        bmc events [clear]
        bmc console
-The controller is in BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_METHOD, BMC_PIN and BMC_SYSTEM.";
+The controller is in BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_KG, BMC_METHOD, BMC_PIN and BMC_SYSTEM.";
 
 /// Why a controller did not do what it was asked for.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -124,6 +125,8 @@ struct Access {
     port: u16,
     user: String,
     password: String,
+    /// The key K_G of IPMI, as it was typed.
+    key: Option<String>,
     pin: Option<String>,
     system: Option<String>,
     console: Option<String>,
@@ -147,6 +150,7 @@ impl Access {
             port: port.unwrap_or(Ok(own_port.unwrap_or(usual_port)))?,
             user: text("BMC_USER").unwrap_or_default(),
             password: variable("BMC_PASSWORD").unwrap_or_default(),
+            key: text("BMC_KG"),
             pin: text("BMC_PIN"),
             system: text("BMC_SYSTEM"),
             console: text("BMC_CONSOLE"),
