@@ -50,6 +50,9 @@ pub enum BmcError {
     /// User or password are wrong.
     #[error("wrong user or password")]
     Login,
+    /// The password is right, and the key K_G of IPMI is wrong or missing.
+    #[error("the password is right, but not the controller's key K_G: collective attrib NODE -p secret.ipmikg")]
+    Key,
     /// No user is set, and the controller wants one.
     #[error("no user is set for the controller: collective attrib NODE bmcuser=NAME, and -p bmcpass")]
     NoUser,
@@ -83,7 +86,7 @@ impl BmcError {
             Self::Refused(_) => 1,
             Self::Usage(_) => 64,
             Self::Silent(_) => 69,
-            Self::Login | Self::NoUser => 104,
+            Self::Login | Self::Key | Self::NoUser => 104,
         }
     }
 }

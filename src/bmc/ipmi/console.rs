@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::{APP, Session};
+use super::Session;
+use super::message::APP;
+use super::packet::MESSAGE;
 use crate::bmc::BmcError;
 
 /// The kind of payload that carries a console.
@@ -27,6 +29,7 @@ const ACTIVATIONS_MAX: u32 = 3;
 
 // The state that a controller sends with each packet.
 const REFUSED: u8 = 0x40;
+const MACHINE_OFF: u8 = 0x20;
 const ENDED: u8 = 0x10;
 
 /// The bytes before the text of a packet.
@@ -45,7 +48,10 @@ const SILENT_AFTER: Duration = Duration::from_secs(40);
 struct Typed {
     number: u8,
     text: Vec<u8>,
+    /// How often it was sent again without an answer.
     tries: u32,
+    /// How often the controller has answered that it takes none of it.
+    refusals: u32,
 }
 
 /// Connects a console with an input and an output, until the input ends.
@@ -58,12 +64,10 @@ pub(in crate::bmc) fn relay(
     output: &mut dyn Write,
 ) -> Result<(), BmcError> {
     let room = activate(session)?;
-    session.wait_for_nothing(true)?;
     let ended = exchange(session, room, input, output);
-    session.wait_for_nothing(false)?;
     // If it was taken by somebody else, it is theirs.
     if ended.is_ok() {
-        let _ = session.ask(APP, DEACTIVATE, &[CONSOLE, 1, 0, 0, 0, 0], true);
+        let _ = session.ask(APP, DEACTIVATE, &[CONSOLE, 1, 0, 0, 0, 0]);
     }
     ended
 }
@@ -71,17 +75,17 @@ pub(in crate::bmc) fn relay(
 /// Opens the console, and returns how much text a packet takes. The manager before this one may not have closed it, and if an
 /// answer is lost, this session itself has it.
 fn activate(session: &mut Session) -> Result<usize, BmcError> {
-    let mut answer = session.ask(APP, ACTIVATE, &WANTED, true)?;
+    let mut answer = session.ask(APP, ACTIVATE, &WANTED)?;
     for _ in 0..ACTIVATIONS_MAX {
-        if answer.0 != IN_USE {
+        if answer.status != IN_USE {
             break;
         }
-        session.ask(APP, DEACTIVATE, &[CONSOLE, 1, 0, 0, 0, 0], true)?;
-        answer = session.ask(APP, ACTIVATE, &WANTED, true)?;
+        session.ask(APP, DEACTIVATE, &[CONSOLE, 1, 0, 0, 0, 0])?;
+        answer = session.ask(APP, ACTIVATE, &WANTED)?;
     }
-    let why = match answer.0 {
+    let why = match answer.status {
         0 => {
-            let size = answer.1.get(4..6).map_or(0, |size| usize::from(u16::from_le_bytes([size[0], size[1]])));
+            let size = answer.data.get(4..6).map_or(0, |size| usize::from(u16::from_le_bytes([size[0], size[1]])));
             return Ok(size.saturating_sub(HEAD_BYTES).clamp(TEXT_BYTES.0, TEXT_BYTES.1));
         }
         IN_USE => "somebody else has the console, and the controller does not end that",
@@ -95,7 +99,7 @@ fn activate(session: &mut Session) -> Result<usize, BmcError> {
 }
 
 fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &mut dyn Write) -> Result<(), BmcError> {
-    let mut typed = Typed::default();
+    let (mut typed, mut has_told) = (Typed::default(), false);
     let (mut printed, mut heard, mut sent, mut asked) = ((0, 0), Instant::now(), Instant::now(), Instant::now());
     loop {
         let is_free = typed.text.is_empty();
@@ -106,11 +110,11 @@ fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &
                 return Ok(());
             }
             text.truncate(length);
-            typed = Typed { number: typed.number % 15 + 1, text, tries: 0 };
+            typed = Typed { number: typed.number % 15 + 1, text, tries: 0, refusals: 0 };
             session.post(CONSOLE, &packet_of(&typed))?;
             sent = Instant::now();
         }
-        while let Some((kind, packet)) = session.take() {
+        while let Some((kind, packet)) = session.link.take(&[CONSOLE, MESSAGE]) {
             heard = Instant::now();
             let (CONSOLE, [number, confirmed, accepted, state, text @ ..]) = (kind, &packet[..]) else { continue };
             if state & ENDED != 0 {
@@ -123,9 +127,18 @@ fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &
             if *confirmed != 0 && *confirmed == typed.number && !typed.text.is_empty() {
                 let accepted = usize::from(*accepted).min(typed.text.len());
                 typed.text.drain(..accepted);
+                (typed.tries, typed.refusals) = (0, if accepted == 0 { typed.refusals + 1 } else { 0 });
+                has_told &= accepted == 0;
+                if let Some(why) = why_dropped(&typed, *state) {
+                    // Kept for later, it would be typed into whatever runs then.
+                    typed.text.clear();
+                    if !std::mem::replace(&mut has_told, true) {
+                        write(output, format!("\r\n[{why}]\r\n").as_bytes())?;
+                    }
+                }
                 // What did not fit goes with the next number, at once unless the controller is busy.
                 if !typed.text.is_empty() && accepted > 0 {
-                    (typed.number, typed.tries) = (typed.number % 15 + 1, 0);
+                    typed.number = typed.number % 15 + 1;
                     if state & REFUSED == 0 {
                         session.post(CONSOLE, &packet_of(&typed))?;
                     }
@@ -151,9 +164,20 @@ fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &
     }
 }
 
+/// Returns why the rest of what was typed cannot be delivered, if so.
+fn why_dropped(typed: &Typed, state: u8) -> Option<&'static str> {
+    if typed.text.is_empty() {
+        None
+    } else if state & MACHINE_OFF != 0 {
+        Some("the machine is off")
+    } else {
+        (typed.refusals > TRIES_MAX).then_some("the machine does not take what is typed")
+    }
+}
+
 /// Waits until a packet has arrived or something was typed, and returns whether it was typed.
 fn wait(session: &Session, input: Option<BorrowedFd<'_>>, longest: Duration) -> Result<bool, BmcError> {
-    let mut sources = vec![PollFd::new(session, PollFlags::IN)];
+    let mut sources = vec![PollFd::new(&session.link, PollFlags::IN)];
     sources.extend(input.map(|input| PollFd::from_borrowed_fd(input, PollFlags::IN)));
     let longest = Timespec::try_from(longest).map_err(|_| BmcError::silent())?;
     match poll(&mut sources, Some(&longest)) {
@@ -174,5 +198,9 @@ fn print(output: &mut dyn Write, printed: &mut (u8, usize), number: u8, text: &[
     }
     let new = text.get(printed.1..).unwrap_or_default();
     printed.1 = printed.1.max(text.len());
-    output.write_all(new).and_then(|()| output.flush()).map_err(|error| BmcError::Refused(error.to_string()))
+    write(output, new)
+}
+
+fn write(output: &mut dyn Write, text: &[u8]) -> Result<(), BmcError> {
+    output.write_all(text).and_then(|()| output.flush()).map_err(|error| BmcError::Refused(error.to_string()))
 }

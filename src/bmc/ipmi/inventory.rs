@@ -1,104 +1,135 @@
 //! What the machine is: the record of the main board (FRU 0), its UUID and the controller's firmware.
 
-use super::APP;
-use super::session::Session;
+use std::ops::Range;
+
+use super::message::{APP, NOT_PRESENT, Reply, Request, STORAGE, Source, UNKNOWN_COMMAND, reason};
+use super::text;
 use crate::bmc::BmcError;
-use crate::bmc::model::{Fact, Inventory, Uuid};
+use crate::bmc::model::{Fact, Inventory, Unread, Uuid};
 
-const STORAGE: u8 = 0x0a;
+const DEVICE_ID: u8 = 0x01;
+const SYSTEM_GUID: u8 = 0x37;
+const RECORD_SIZE: u8 = 0x10;
+const READ_RECORD: u8 = 0x11;
 
-/// Records are some hundred bytes long. This is enough for the largest that tools write.
-const RECORD_BYTES_MAX: usize = 4_096;
 /// How many bytes are read at once. Small buffers are common.
-const PART_BYTES: usize = 16;
+const PIECE_BYTES: usize = 16;
+/// The record counts places and lengths in this many bytes, and its header is that long.
+const BLOCK_BYTES: usize = 8;
 
-/// Reads what the controller knows. What it refuses is left out.
-pub(super) fn read(session: &mut Session) -> Result<Inventory, BmcError> {
-    let record = known(record(session))?.unwrap_or_default();
-    let board = fields(&record, 3, 6);
-    let product = fields(&record, 4, 3);
-    let chassis = fields(&record, 2, 3);
-    let either = |first: Option<&String>, second: Option<&String>| {
-        first.into_iter().chain(second).find_map(|text| Fact::new(text))
-    };
-    let uuid = known(session.call(APP, 0x37, &[]))?.and_then(|guid| Some(uuid(guid.get(..16)?.try_into().ok()?)));
-    let firmware = known(session.call(APP, 0x01, &[]))?.and_then(|id| Some((*id.get(2)? & 0x7f, *id.get(3)?)));
+/// The areas with texts: the byte of the header that says where one begins, and the number of bytes before its first text.
+const CHASSIS: (usize, usize) = (2, 3);
+const BOARD: (usize, usize) = (3, 6);
+const PRODUCT: (usize, usize) = (4, 3);
+
+/// Reads what the controller knows.
+pub(super) fn read(source: &mut impl Source) -> Result<Inventory, BmcError> {
+    let [size, guid, device] = source.read([
+        Request::new(STORAGE, RECORD_SIZE, &[0]),
+        Request::new(APP, SYSTEM_GUID, &[]),
+        Request::new(APP, DEVICE_ID, &[]),
+    ])?;
+    let mut record = Record::new(source, &size);
+    let header = record.read(0..BLOCK_BYTES)?;
+    let (product, board, chassis) =
+        (record.texts(&header, PRODUCT)?, record.texts(&header, BOARD)?, record.texts(&header, CHASSIS)?);
+    let first = |texts: &[Option<&String>]| texts.iter().flatten().find_map(|text| Fact::new(text));
+    let firmware = device.good().and_then(|id| Some((id.get(2)? & 0x7f, id.get(3)?)));
+    let unread = record.refusal.map(|status| match status {
+        UNKNOWN_COMMAND | NOT_PRESENT => Unread::missing("the record of the board"),
+        _ => Unread::failed("the record of the board", reason(status)),
+    });
     Ok(Inventory {
-        manufacturer: either(product.first(), board.first()),
-        model: either(product.get(1), board.get(1)),
-        part_number: either(product.get(2), board.get(3)),
-        serial: either(product.get(4), chassis.get(1)),
-        uuid: uuid.and_then(|uuid| Uuid::parse(&uuid)),
+        manufacturer: first(&[product.first(), board.first()]),
+        model: first(&[product.get(1), board.get(1)]),
+        part_number: first(&[product.get(2), board.get(3)]),
+        serial: first(&[product.get(4), chassis.get(1), board.get(2)]),
+        uuid: guid.good().and_then(<[u8]>::first_chunk).and_then(|bytes| Uuid::new(in_order(*bytes))),
         // The part after the point is written in decimal digits of four bits each.
         bmc: firmware.and_then(|(major, minor)| Fact::new(&format!("{major}.{minor:02x}"))),
+        unread: unread.into_iter().collect(),
         ..Inventory::default()
     })
 }
 
-/// Turns a refusal into nothing: not every controller knows everything.
-fn known<T>(answer: Result<T, BmcError>) -> Result<Option<T>, BmcError> {
-    match answer {
-        Ok(answer) => Ok(Some(answer)),
-        Err(BmcError::Refused(_)) => Ok(None),
-        Err(error) => Err(error),
-    }
+/// The record of the main board, of which only the areas with texts are read.
+struct Record<'a, S> {
+    source: &'a mut S,
+    bytes: usize,
+    /// How many bytes the controller counts as one.
+    word_bytes: usize,
+    /// The status with which the controller refused a part of it.
+    refusal: Option<u8>,
 }
 
-fn record(session: &mut Session) -> Result<Vec<u8>, BmcError> {
-    let size = session.call(STORAGE, 0x10, &[0])?;
-    let size = size.first_chunk().map(|size| usize::from(u16::from_le_bytes(*size))).ok_or_else(BmcError::cut_short)?;
-    let mut record = Vec::new();
-    while record.len() < size.min(RECORD_BYTES_MAX) {
-        let [low, high] = (record.len() as u16).to_le_bytes();
-        let part = session.call(STORAGE, 0x11, &[0, low, high, PART_BYTES.min(size - record.len()) as u8])?;
-        match part.get(1..) {
-            Some(part) if !part.is_empty() => record.extend(part),
-            _ => break,
+impl<'a, S: Source> Record<'a, S> {
+    fn new(source: &'a mut S, size: &Reply) -> Self {
+        let byte = |at: usize| size.good().and_then(|data| data.get(at)).map_or(0, |byte| usize::from(*byte));
+        let refusal = Some(size.status).filter(|status| *status != 0);
+        Self { source, bytes: byte(1) << 8 | byte(0), word_bytes: 1 + (byte(2) & 1), refusal }
+    }
+
+    /// Returns these bytes, as far as the controller gives them.
+    fn read(&mut self, range: Range<usize>) -> Result<Vec<u8>, BmcError> {
+        let (mut bytes, mut piece_bytes, end) = (Vec::new(), PIECE_BYTES, range.end.min(self.bytes));
+        while range.start + bytes.len() < end {
+            let (before, word) = (bytes.len(), self.word_bytes);
+            let starts = (range.start + before..end).step_by(piece_bytes);
+            let requests = starts.clone().map(|at| {
+                let [low, high] = ((at / word) as u16).to_le_bytes();
+                Request::new(STORAGE, READ_RECORD, &[0, low, high, piece_bytes.min(end - at).div_ceil(word) as u8])
+            });
+            let replies = self.source.read_all(&requests.collect::<Vec<_>>())?;
+            for (at, reply) in starts.zip(&replies) {
+                if at == range.start + bytes.len() {
+                    bytes.extend(reply.good().and_then(|data| data.get(1..)).unwrap_or_default());
+                }
+            }
+            if bytes.len() == before && piece_bytes == BLOCK_BYTES {
+                self.refusal = replies.first().map(|reply| reply.status);
+                break;
+            } else if bytes.len() == before {
+                piece_bytes = BLOCK_BYTES;
+            }
         }
+        Ok(bytes)
     }
-    Ok(record)
+
+    /// Returns the texts of an area; none if the record does not have it.
+    fn texts(&mut self, header: &[u8], (area, head): (usize, usize)) -> Result<Vec<String>, BmcError> {
+        // Memory that was never written has all bits set.
+        let Some(begin) = header.get(area).filter(|begin| ![0, 0xff].contains(*begin)) else { return Ok(Vec::new()) };
+        let begin = usize::from(*begin) * BLOCK_BYTES;
+        let mut bytes = self.read(begin..begin + PIECE_BYTES)?;
+        if let Some(blocks) = bytes.get(1).filter(|_| bytes.len() == PIECE_BYTES) {
+            bytes.extend(self.read(begin + PIECE_BYTES..begin + usize::from(*blocks) * BLOCK_BYTES)?);
+        }
+        Ok(fields(bytes.get(head..).unwrap_or_default()))
+    }
 }
 
-/// Returns the texts of an area of the record. `area` is the byte of the header that says where it begins, `head` the number
-/// of bytes before its first text.
-fn fields(record: &[u8], area: usize, head: usize) -> Vec<String> {
+/// Returns the texts that follow the head of an area.
+fn fields(mut rest: &[u8]) -> Vec<String> {
     const END: u8 = 0xc1;
     let mut fields = Vec::new();
-    let begin = record.get(area).map_or(0, |begin| usize::from(*begin) * 8);
-    let mut rest = record.get(begin + head..).filter(|_| begin > 0).unwrap_or_default();
     while let Some((&kind, after)) = rest.split_first().filter(|(kind, _)| **kind != END) {
         let Some((bytes, after)) = after.split_at_checked(usize::from(kind & 0x3f)) else { break };
-        fields.push(text(kind >> 6, bytes));
+        fields.push(text::decode(kind, bytes, text::hex));
         rest = after;
     }
     fields
 }
 
-/// Decodes a text: in bytes, in decimal digits, in letters of six bits, or in Latin-1.
-fn text(encoding: u8, bytes: &[u8]) -> String {
-    let text: String = match encoding {
-        0 => bytes.iter().map(|byte| format!("{byte:02x}")).collect(),
-        1 => {
-            let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-            digits.map(|digit| char::from(b"0123456789 -.   "[usize::from(digit)])).collect()
-        }
-        2 => {
-            let letters = bytes.chunks(3).flat_map(|group| {
-                let bits = group.iter().rev().fold(0, |bits, byte| bits << 8 | u32::from(*byte));
-                (0..group.len() * 8 / 6).map(move |at| char::from((bits >> (6 * at) & 0x3f) as u8 + b' '))
-            });
-            letters.collect()
-        }
-        _ => bytes.iter().copied().map(char::from).collect(),
-    };
-    text.trim_matches(['\0', ' ']).to_owned()
-}
-
-/// Returns the UUID as the machine's own tools print it: the first three parts arrive with their lowest byte first.
-fn uuid(bytes: [u8; 16]) -> String {
-    let [a, b, c, d, e, f, g, h, rest @ ..] = bytes;
-    let hex = data_encoding::HEXLOWER.encode(&[&[d, c, b, a, f, e, h, g][..], &rest].concat());
-    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..]].join("-")
+/// Returns the bytes of a UUID in the order in which they are printed.
+///
+/// Controllers send them as SMBIOS does, with the first three parts turned round; as IPMI says, all turned round; or as they
+/// are printed. It is the order in which the digits for version and variant are valid, or else the most common one.
+fn in_order(bytes: [u8; 16]) -> [u8; 16] {
+    let (mut smbios, mut ipmi) = (bytes, bytes);
+    [0..4, 4..6, 6..8].into_iter().for_each(|part| smbios[part].reverse());
+    ipmi.reverse();
+    let is_valid = |uuid: &[u8; 16]| (1..=7).contains(&(uuid[6] >> 4)) && uuid[8] >> 6 == 2;
+    [smbios, ipmi, bytes].into_iter().find(is_valid).unwrap_or(smbios)
 }
 
 #[cfg(test)]
@@ -106,31 +137,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn texts_have_four_encodings() {
-        assert_eq!(text(0, &[0x12, 0xab]), "12ab");
-        assert_eq!(text(1, &[0x12, 0xc3]), "12.3");
-        assert_eq!(text(2, &[0x29, 0xdc, 0xa6]), "IPMI");
-        assert_eq!(text(3, b"Acme\0 "), "Acme");
+    fn an_area_that_is_cut_anywhere_is_read_as_far_as_it_goes() {
+        let area = b"\xc4Acme\xc2X1\xc0\xc4S123\xc1\xc2no";
+        assert_eq!(fields(area), ["Acme", "X1", "", "S123"]);
+        for length in 0..area.len() {
+            assert!(fields(area).starts_with(&fields(&area[..length])));
+        }
     }
 
     #[test]
-    fn a_record_that_is_cut_anywhere_is_read_as_far_as_it_goes() {
-        let mut record = vec![1, 0, 0, 0, 1, 0, 0, 0xfe, 1, 3, 25];
-        for text in ["Acme", "X1", "p/n", "", "S123"] {
-            record.push(0xc0 | text.len() as u8);
-            record.extend(text.as_bytes());
-        }
-        record.push(0xc1);
-        assert_eq!(fields(&record, 4, 3), ["Acme", "X1", "p/n", "", "S123"]);
-        for length in 0..record.len() {
-            assert!(fields(&record[..length], 4, 3).len() <= 5);
-        }
-        assert_eq!(fields(&record, 3, 6), Vec::<String>::new(), "there is no such area");
-    }
-
-    #[test]
-    fn the_first_parts_of_a_uuid_are_turned_round() {
-        let bytes = [0x33, 0x22, 0x11, 0, 0x55, 0x44, 0x77, 0x66, 0x88, 0x99, 0xaa, 0xbb, 0xcc, 0xdd, 0xee, 0xff];
-        assert_eq!(uuid(bytes), "00112233-4455-6677-8899-aabbccddeeff");
+    fn a_uuid_is_taken_in_the_order_in_which_it_is_valid() {
+        let printed = 0x0011_2233_4455_4677_8899_aabb_ccdd_eeff_u128;
+        let smbios = 0x3322_1100_5544_7746_8899_aabb_ccdd_eeff_u128.to_be_bytes();
+        assert_eq!(in_order(smbios), printed.to_be_bytes());
+        assert_eq!(in_order(printed.to_le_bytes()), printed.to_be_bytes());
+        let plain = 0x0011_2233_4455_46f7_8899_aabb_ccdd_eeff_u128.to_be_bytes();
+        assert_eq!(in_order(plain), plain);
+        assert_eq!(in_order((1_u128 << 120).to_be_bytes()), (1_u128 << 96).to_be_bytes(), "valid in none");
     }
 }

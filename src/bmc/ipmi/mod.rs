@@ -1,22 +1,37 @@
 //! The commands of IPMI 2.0.
+//!
+//! ```text
+//! sensors, events, inventory, console     what the answers mean, with states, words, scale and text
+//! record, list                            the descriptions of sensors, and the lists that records are in
+//! session, message                        requests and their answers
+//! login, link, packet                     keys, the socket and its packets
+//! ```
 
 mod console;
+mod events;
 mod inventory;
+mod link;
+mod list;
+mod login;
+mod message;
 mod packet;
+mod record;
+mod scale;
 mod sensors;
 mod session;
+mod states;
 #[cfg(test)]
 mod tests;
+mod text;
+mod words;
 
+use self::message::{APP, CHASSIS, Request, Source};
 use super::BmcError;
 use super::controller::{Boot, Controller, Device, Light, Mode, Power};
 use super::model::{Inventory, Log, Picture};
 
 pub(super) use console::relay;
 pub(super) use session::Session;
-
-const CHASSIS: u8 = 0x00;
-const APP: u8 = 0x06;
 
 const fn number_of(power: Power) -> u8 {
     match power {
@@ -40,7 +55,8 @@ const DEVICES: [(u8, Device); 7] = [
 
 impl Controller for Session {
     fn is_on(&mut self) -> Result<bool, BmcError> {
-        self.call(CHASSIS, 0x01, &[])?.first().map(|state| state & 1 == 1).ok_or_else(BmcError::cut_short)
+        let [status] = self.read([Request::new(CHASSIS, 0x01, &[])])?;
+        status.accepted()?.first().map(|state| state & 1 == 1).ok_or_else(BmcError::cut_short)
     }
 
     fn switch(&mut self, power: Power) -> Result<(), BmcError> {
@@ -79,11 +95,11 @@ impl Controller for Session {
     }
 
     fn events(&mut self) -> Result<Log, BmcError> {
-        sensors::events(self)
+        events::read_all(self)
     }
 
     fn clear_events(&mut self) -> Result<(), BmcError> {
-        sensors::clear_events(self)
+        events::clear(self)
     }
 
     fn restart(&mut self) -> Result<(), BmcError> {

@@ -12,6 +12,9 @@ const RMCP_PLUS: u8 = 6;
 const SEALED: u8 = 0xc0;
 const BLOCK_BYTES: usize = 16;
 
+/// The kind of payload that carries commands and their answers.
+pub(super) const MESSAGE: u8 = 0;
+
 /// A cipher suite: the algorithms of a session. All of them encrypt with AES-128.
 #[derive(Debug)]
 pub(super) struct Suite {
@@ -30,6 +33,11 @@ pub(super) const SUITES: [Suite; 2] = [
 ];
 
 impl Suite {
+    /// Returns the numbers of its algorithms for authentication, integrity and encryption.
+    pub(super) const fn algorithms(&self) -> [u8; 3] {
+        [self.authentication, self.integrity, 1]
+    }
+
     /// Returns the authentication code of a text in several parts.
     pub(super) fn code(&self, key: &[u8], parts: &[&[u8]]) -> Vec<u8> {
         let mut context = hmac::Context::with_key(&hmac::Key::new(self.hmac, key));

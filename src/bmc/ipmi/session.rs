@@ -1,296 +1,271 @@
-//! A session with one controller: it proves that both sides know the password, and carries commands.
+//! A session with one controller: it carries requests, several at once, and sends again what is lost.
 
-use std::net::UdpSocket;
-use std::os::fd::{AsFd, BorrowedFd};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use ring::rand::{SecureRandom, SystemRandom};
-
-use super::console::CONSOLE;
-use super::packet::{Keys, SUITES, Suite, decode, encode};
+use super::link::Link;
+use super::login::{Login, OPERATOR, log_in};
+use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, tag_of};
+use super::packet::MESSAGE;
 use crate::bmc::{Access, BmcError};
 
-// Kinds of payloads.
-const IPMI: u8 = 0;
-const OPEN: u8 = 0x10;
-const RAKP_1: u8 = 0x12;
-const RAKP_3: u8 = 0x14;
+const SET_LEVEL: u8 = 0x3b;
 
-/// The privilege levels that are asked for: administrator, then operator, which is enough for power.
-const LEVELS: [u8; 2] = [4, 3];
-/// The longest password that IPMI knows. Controllers cut longer ones without a word.
-const PASSWORD_BYTES_MAX: usize = 20;
-const USER_BYTES_MAX: usize = 16;
-/// How long a controller may take for its first answer, and for the answer to one command.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(4);
-/// After how long a packet is sent again. The pause doubles each time.
-const AGAIN_AFTER: Duration = Duration::from_millis(400);
-/// How long a controller that says it is busy is asked again.
-const BUSY_MAX: Duration = Duration::from_secs(8);
+/// How many tags there are to tell answers apart.
+const TAGS: u8 = 64;
+/// How many requests are under way at most: a controller keeps track of that many numbers of packets.
+const WIDTH_MAX: usize = 32;
+/// How many of them may be for another controller. The bus to it is slow.
+const WIDTH_BEHIND: usize = 4;
+/// One more request is under way for each such time that an answer takes, so a quick controller is not flooded.
+const DELAY_A_REQUEST: Duration = Duration::from_millis(8);
+/// How far a packet's number may be ahead of the last that the controller got.
+const AHEAD_MAX: u32 = 15;
 
-/// The status of an answer that asks to try again: busy, out of space, too many sessions.
-const BUSY: [u8; 3] = [0xc0, 0xc4, 0xcf];
+/// After how much silence a request is sent again, at first and at most. The pause doubles each time.
+const PAUSE_MIN: Duration = Duration::from_millis(400);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How many pauses in a row a controller may be silent, if one request is lost and if many are.
+const SILENCES_MAX: (u32, u32) = (4, 7);
+/// How long the answer to a command that is sent only once may take.
+const ONCE_WITHIN: Duration = Duration::from_secs(4);
+/// How long a controller that says it is busy is asked again: if it answers nothing else, and if it does.
+const BUSY_MAX: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(1));
 
 /// A session with a controller. It ends when it is dropped.
 pub(in crate::bmc) struct Session {
-    socket: UdpSocket,
-    id: u32,
-    keys: Option<Keys>,
-    sequence: u32,
-    request: u8,
+    pub(super) link: Link,
+    /// The privilege level that is still to be taken. A session begins with the right to read.
+    level: Option<u8>,
+    /// How many requests may be under way.
+    pub(super) width: usize,
+    /// After how much silence a request is sent again.
+    pause: Duration,
+    /// The tags that no answer is expected for, the longest unused first.
+    free: VecDeque<u8>,
+    /// The others, the oldest first. They are used last, because their answers may still come.
+    taken: VecDeque<u8>,
+    /// The highest number of a packet that is known to have arrived.
+    arrived: u32,
+}
+
+/// The requests of one call, by their index.
+#[derive(Default)]
+struct Batch {
+    unsent: VecDeque<usize>,
+    under_way: BTreeSet<usize>,
+    /// Those that the controller has promised to answer.
+    promised: BTreeSet<usize>,
+    /// Those that it was too busy for.
+    put_off: BTreeMap<usize, Reply>,
+    replies: BTreeMap<usize, Reply>,
+    /// The request and the number of the packet that each tag was sent with.
+    tags: BTreeMap<u8, (usize, u32)>,
+    /// The most that were under way at once.
+    widest: usize,
+    /// How many pauses have passed since the last answer.
+    silences: u32,
+    /// The highest number of a packet that was sent.
+    highest: u32,
 }
 
 impl Session {
     /// Logs in.
     pub(in crate::bmc) fn open(access: &Access, port: u16) -> Result<Self, BmcError> {
-        if access.password.len() > PASSWORD_BYTES_MAX || access.user.len() > USER_BYTES_MAX {
-            let what = format!(
-                "IPMI takes {USER_BYTES_MAX} bytes for a user and {PASSWORD_BYTES_MAX} for a password, and these are longer"
-            );
-            return Err(BmcError::Refused(what));
-        }
-        let mut refused = BmcError::Refused("the controller knows neither cipher suite 17 nor 3".to_owned());
-        for suite in &SUITES {
-            for level in LEVELS {
-                match Self::try_open(access, port, suite, level) {
-                    Err(Step::OtherSuite) => break,
-                    Err(Step::OtherLevel) => refused = BmcError::Refused("the user may not be an operator".to_owned()),
-                    Err(Step::Failed(error)) => return Err(error),
-                    Ok(session) => return Ok(session),
-                }
-            }
-        }
-        Err(refused)
-    }
-
-    fn try_open(access: &Access, port: u16, suite: &'static Suite, level: u8) -> Result<Self, Step> {
-        let unreachable = |error: std::io::Error| BmcError::Silent(format!("{}: {error}", access.host));
-        let address = (access.host.as_str(), port);
-        let any = if access.host.contains(':') { "[::]:0" } else { "0.0.0.0:0" };
-        let socket = UdpSocket::bind(any).and_then(|socket| socket.connect(address).map(|()| socket));
-        let mut session = Self { socket: socket.map_err(unreachable)?, id: 0, keys: None, sequence: 0, request: 0 };
-        let (user, password) = (access.user.as_bytes(), access.password.as_bytes());
-
-        let ours: [u8; 4] = random()?;
-        let algorithms =
-            [0, 0, 0, 8, suite.authentication, 0, 0, 0, 1, 0, 0, 8, suite.integrity, 0, 0, 0, 2, 0, 0, 8, 1, 0, 0, 0];
-        let answer = session.exchange(OPEN, &[&[0, level, 0, 0], &ours[..], &algorithms].concat(), true)?;
-        match answer.get(1) {
-            Some(0) => {}
-            Some(0x09) => return Err(Step::OtherLevel),
-            Some(status) if !BUSY_TO_OPEN.contains(status) => return Err(Step::OtherSuite),
-            _ => return Err(BmcError::Refused("the controller has no session left".to_owned()).into()),
-        }
-        let theirs: [u8; 4] = part(&answer, 8)?;
-
-        let (ours_random, role) = (random::<16>()?, [level | 0x10, user.len() as u8]);
-        let hello = [&[0, 0, 0, 0], &theirs[..], &ours_random, &[role[0], 0, 0, role[1]], user].concat();
-        let answer = session.exchange(RAKP_1, &hello, true)?;
-        match answer.get(1) {
-            Some(0) => {}
-            Some(0x09 | 0x0a) => return Err(Step::OtherLevel),
-            _ => return Err(BmcError::Login.into()),
-        }
-        let (their_random, guid) = (part::<16>(&answer, 8)?, part::<16>(&answer, 24)?);
-        let proof = suite.code(password, &[&ours, &theirs, &ours_random, &their_random, &guid, &role, user]);
-        if answer.get(40..) != Some(&proof[..]) {
-            return Err(BmcError::Login.into());
-        }
-        let key = suite.code(password, &[&ours_random, &their_random, &role, user]);
-        let proof = suite.code(password, &[&their_random, &ours, &role, user]);
-        let answer = session.exchange(RAKP_3, &[&[0, 0, 0, 0], &theirs[..], &proof].concat(), true)?;
-        let proof = suite.code(&key, &[&ours_random, &theirs, &guid]);
-        if answer.get(1) != Some(&0) || answer.get(8..) != proof.get(..suite.code_bytes) {
-            return Err(BmcError::Login.into());
-        }
-        session.id = u32::from_le_bytes(theirs);
-        session.keys = Some(Keys::new(suite, &key));
-        match session.call(0x06, 0x3b, &[level]) {
-            Err(BmcError::Refused(_)) => Err(Step::OtherLevel),
-            answer => Ok(answer.map(|_| session)?),
-        }
-    }
-
-    /// Sends a packet and waits for its answer, of the next kind. `repeats` sends it again if none comes.
-    fn exchange(&mut self, kind: u8, payload: &[u8], repeats: bool) -> Result<Vec<u8>, BmcError> {
-        let expected = if kind == IPMI { IPMI } else { kind + 1 };
-        let (began, mut pause) = (Instant::now(), AGAIN_AFTER);
-        let mut buffer = [0; 1_024];
-        while began.elapsed() < ANSWERS_WITHIN {
-            if self.keys.is_some() {
-                self.sequence += 1;
-            }
-            let packet = encode(kind, (self.id, self.sequence), payload, self.keys.as_ref(), random()?);
-            // An unreachable host shows as an error of the next call, and may be reachable in a moment.
-            let _ = self.socket.send(&packet);
-            let until = if repeats { Instant::now() + pause } else { began + ANSWERS_WITHIN };
-            while let Some(left) = until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero()) {
-                self.socket.set_read_timeout(Some(left)).map_err(|_| BmcError::silent())?;
-                let Ok(length) = self.socket.recv(&mut buffer) else { continue };
-                let answer = decode(&buffer[..length], expected, self.keys.as_ref());
-                // An answer to an earlier request may arrive late.
-                let is_this = |answer: &Vec<u8>| kind != IPMI || answer.get(4..6) == payload.get(4..6);
-                if let Some(answer) = answer.filter(is_this) {
-                    return Ok(answer);
-                }
-            }
-            pause *= 2;
-        }
-        Err(BmcError::silent())
+        let Login { link, level, delay } = log_in(access, port)?;
+        Ok(Self {
+            link,
+            level: Some(level),
+            width: (delay.div_duration_f32(DELAY_A_REQUEST) as usize).clamp(1, WIDTH_MAX),
+            pause: (delay * 2).clamp(PAUSE_MIN, PAUSE_MAX),
+            free: (0..TAGS).collect(),
+            taken: VecDeque::new(),
+            arrived: 0,
+        })
     }
 
     /// Sends a command that may arrive twice without harm, and returns the data of its answer.
     pub(super) fn call(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, BmcError> {
-        self.send(function, command, data, true)
+        self.ask(function, command, data)?.accepted()
+    }
+
+    /// Sends a command that may arrive twice without harm, and returns its answer.
+    pub(super) fn ask(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Reply, BmcError> {
+        self.take_level()?;
+        self.exchange_one(Request::new(function, command, data), true)
     }
 
     /// Sends a command that must not arrive twice. If no answer comes, nobody knows whether it was carried out.
     pub(super) fn call_once(&mut self, function: u8, command: u8, data: &[u8]) -> Result<Vec<u8>, BmcError> {
-        self.send(function, command, data, false).map_err(|error| match error {
-            BmcError::Silent(_) => BmcError::unknown_outcome(),
-            error => error,
-        })
-    }
-
-    fn send(&mut self, function: u8, command: u8, data: &[u8], repeats: bool) -> Result<Vec<u8>, BmcError> {
-        match self.ask(function, command, data, repeats)? {
-            (0, answer) => Ok(answer),
-            (status, _) => Err(BmcError::Refused(reason(status))),
-        }
-    }
-
-    /// Sends a command and returns the status and the data of its answer. A controller that is busy is asked again.
-    pub(super) fn ask(
-        &mut self,
-        function: u8,
-        command: u8,
-        data: &[u8],
-        repeats: bool,
-    ) -> Result<(u8, Vec<u8>), BmcError> {
-        let began = Instant::now();
-        loop {
-            let message = self.message(function, command, data);
-            let answer = self.exchange(IPMI, &message, repeats)?;
-            match answer.get(6) {
-                Some(status) if BUSY.contains(status) && began.elapsed() < BUSY_MAX => {
-                    std::thread::sleep(Duration::from_millis(500));
-                }
-                Some(status) => return Ok((*status, answer.get(7..answer.len() - 1).unwrap_or_default().to_vec())),
-                None => return Err(BmcError::cut_short()),
-            }
-        }
-    }
-
-    fn message(&mut self, function: u8, command: u8, data: &[u8]) -> Vec<u8> {
-        self.request = (self.request + 1) % 64;
-        let mut message = vec![0x20, function << 2];
-        message.push(sum(&message));
-        message.extend([0x81, self.request << 2, command]);
-        message.extend(data);
-        message.push(sum(&message[3..]));
-        message
+        self.take_level()?;
+        self.exchange_one(Request::new(function, command, data), false)?.accepted()
     }
 
     /// Sends a packet without waiting for an answer.
     pub(super) fn post(&mut self, kind: u8, payload: &[u8]) -> Result<(), BmcError> {
-        self.sequence += 1;
-        let packet = encode(kind, (self.id, self.sequence), payload, self.keys.as_ref(), random()?);
-        // What is lost is sent again.
-        let _ = self.socket.send(&packet);
+        self.link.send(kind, payload)?;
+        // Nothing will tell, and its number must not be used again.
+        self.arrived = self.link.sequence;
         Ok(())
     }
 
     /// Sends a command without waiting for its answer.
     pub(super) fn post_command(&mut self, function: u8, command: u8) -> Result<(), BmcError> {
-        let message = self.message(function, command, &[]);
-        self.post(IPMI, &message)
+        let tag = self.take_tag();
+        self.post(MESSAGE, &Request::new(function, command, &[]).encode(tag))
     }
 
-    /// Returns the next packet that has arrived, with its kind; none if there is none.
-    pub(super) fn take(&mut self) -> Option<(u8, Vec<u8>)> {
-        let mut buffer = [0; 1_024];
+    /// Takes the highest privilege level that the user has, unless that was done.
+    fn take_level(&mut self) -> Result<(), BmcError> {
+        let Some(highest) = self.level.take() else { return Ok(()) };
+        for level in (OPERATOR..=highest).rev() {
+            if self.exchange_one(Request::new(APP, SET_LEVEL, &[level]), true)?.status == 0 {
+                break;
+            }
+        }
+        // Without either, the controller refuses what the user may not do, and says so.
+        Ok(())
+    }
+
+    fn exchange_one(&mut self, request: Request, repeats: bool) -> Result<Reply, BmcError> {
+        self.exchange(&[request], repeats)?.pop().ok_or_else(BmcError::cut_short)
+    }
+
+    /// Sends requests and returns their answers. `repeats` sends them again if none comes.
+    fn exchange(&mut self, requests: &[Request], repeats: bool) -> Result<Vec<Reply>, BmcError> {
+        let mut batch = Batch { unsent: (0..requests.len()).collect(), ..Batch::default() };
+        let mut answered = Instant::now();
+        while batch.replies.len() < requests.len() {
+            self.send_more(requests, &mut batch)?;
+            if batch.under_way.is_empty() {
+                if answered.elapsed() > if batch.replies.is_empty() { BUSY_MAX.0 } else { BUSY_MAX.1 } {
+                    batch.replies.append(&mut batch.put_off);
+                } else {
+                    std::thread::sleep(PAUSE_MIN);
+                    batch.unsent.extend(std::mem::take(&mut batch.put_off).into_keys());
+                }
+                continue;
+            }
+            let pause = if repeats { PAUSE_MAX.min(self.pause * (1 << batch.silences)) } else { ONCE_WITHIN };
+            match self.receive(requests, &mut batch, Instant::now() + pause) {
+                Some((index, reply)) if reply.is_busy() => {
+                    // It may be busy with our other requests.
+                    if !batch.under_way.is_empty() {
+                        self.width = (self.width - 1).max(1);
+                    }
+                    batch.put_off.insert(index, reply);
+                }
+                Some((index, reply)) => {
+                    batch.replies.insert(index, reply);
+                    answered = Instant::now();
+                }
+                None if repeats => self.recover(requests, &mut batch)?,
+                None => return Err(BmcError::unknown_outcome()),
+            }
+        }
+        Ok(batch.replies.into_values().collect())
+    }
+
+    /// Sends as many requests as may be under way: one, while the controller is silent.
+    fn send_more(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), BmcError> {
+        while let Some((&index, request)) = batch.unsent.front().and_then(|index| Some((index, requests.get(*index)?)))
+        {
+            let width = if request.owner.is_behind() { self.width.min(WIDTH_BEHIND) } else { self.width };
+            if batch.under_way.len() >= if batch.silences > 0 { 1 } else { width } {
+                break;
+            }
+            let tag = self.take_tag();
+            self.link.send(MESSAGE, &request.encode(tag))?;
+            batch.unsent.pop_front();
+            batch.under_way.insert(index);
+            batch.tags.insert(tag, (index, self.link.sequence));
+            batch.widest = batch.widest.max(batch.under_way.len());
+            batch.highest = batch.highest.max(self.link.sequence);
+        }
+        Ok(())
+    }
+
+    fn take_tag(&mut self) -> u8 {
+        let tag = self.free.pop_front().or_else(|| self.taken.pop_front()).unwrap_or_default();
+        self.taken.push_back(tag);
+        tag
+    }
+
+    /// Waits for the answer to a request that has none yet; none if the time is up.
+    fn receive(&mut self, requests: &[Request], batch: &mut Batch, until: Instant) -> Option<(usize, Reply)> {
         loop {
-            let length = self.socket.recv(&mut buffer).ok()?;
-            let of_kind = |kind| Some((kind, decode(&buffer[..length], kind, self.keys.as_ref())?));
-            if let Some(found) = of_kind(CONSOLE).or_else(|| of_kind(IPMI)) {
-                return Some(found);
+            let message = self.link.receive(until)?;
+            let Some((tag, &(index, sequence))) = tag_of(&message).and_then(|tag| Some((tag, batch.tags.get(&tag)?)))
+            else {
+                continue;
+            };
+            let Some(heard) = requests.get(index).and_then(|request| request.hear(&message)) else { continue };
+            self.arrived = self.arrived.max(sequence);
+            self.link.sequence = self.link.sequence.max(sequence);
+            let Heard::Reply(reply) = heard else {
+                batch.promised.insert(index);
+                continue;
+            };
+            batch.tags.remove(&tag);
+            self.taken.retain(|taken| *taken != tag);
+            self.free.push_back(tag);
+            // A request that was sent twice may be answered twice.
+            if !batch.replies.contains_key(&index) {
+                batch.under_way.remove(&index);
+                batch.put_off.remove(&index);
+                batch.unsent.retain(|unsent| *unsent != index);
+                batch.silences = 0;
+                return Some((index, reply));
             }
         }
     }
 
-    /// Says whether [`Self::take`] returns at once.
-    pub(super) fn wait_for_nothing(&self, nothing: bool) -> Result<(), BmcError> {
-        self.socket.set_nonblocking(nothing).map_err(|error| BmcError::Refused(error.to_string()))
-    }
-}
-
-impl AsFd for Session {
-    fn as_fd(&self) -> BorrowedFd<'_> {
-        self.socket.as_fd()
-    }
-}
-
-impl Drop for Session {
-    fn drop(&mut self) {
-        // A controller has few sessions, and keeps one that was not closed for a minute. Nobody waits for the answer.
-        if self.keys.is_some() {
-            let close = |session: &mut Self| {
-                let id = session.id.to_le_bytes();
-                let mut message = vec![0x20, 0x06 << 2];
-                message.push(sum(&message));
-                message.extend([&[0x81, 0, 0x3c][..], &id].concat());
-                message.push(sum(&message[3..]));
-                session.post(IPMI, &message).ok()
-            };
-            close(self);
+    /// Prepares to send again what is under way, after a pause without an answer.
+    fn recover(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), BmcError> {
+        batch.silences += 1;
+        let lost = std::mem::take(&mut batch.under_way);
+        if batch.widest > 1 {
+            // The network loses one now and then. A controller drops all that it has no room for.
+            let width = if lost.len() > 2 { self.width.min(batch.widest) } else { self.width };
+            self.width = width.saturating_sub(lost.len()).max(1);
+        }
+        for index in lost.into_iter().rev() {
+            let is_behind = requests.get(index).is_some_and(|request| request.owner.is_behind());
+            if is_behind && batch.promised.contains(&index) && batch.silences > 1 {
+                // It is the other controller that is silent.
+                batch.replies.insert(index, Reply::refusal(TIMED_OUT));
+                batch.silences = 0;
+            } else {
+                batch.unsent.push_front(index);
+            }
+        }
+        // If many packets in a row were lost, the controller drops the next one for being too far ahead. If only their
+        // answers were, it drops a number that it has seen. So the numbers between both cases are tried in turn.
+        let steps = batch.highest.saturating_sub(self.arrived) / AHEAD_MAX + 1;
+        let step = batch.silences.saturating_sub(1) % steps + 1;
+        self.link.sequence = batch.highest.min(self.arrived.saturating_add(step * AHEAD_MAX - 1));
+        if batch.silences < if steps > 1 { SILENCES_MAX.1 } else { SILENCES_MAX.0 } {
+            Ok(())
+        } else {
+            Err(BmcError::silent())
         }
     }
 }
 
-/// Why a session could not be opened this way.
-enum Step {
-    /// The controller wants other algorithms.
-    OtherSuite,
-    /// The user has fewer rights.
-    OtherLevel,
-    Failed(BmcError),
-}
-
-impl From<BmcError> for Step {
-    fn from(error: BmcError) -> Self {
-        Self::Failed(error)
+impl Source for Session {
+    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, BmcError> {
+        if requests.iter().any(|request| request.owner.is_behind()) {
+            self.take_level()?;
+        }
+        let replies = self.exchange(requests, true)?;
+        if self.level.is_none() || replies.iter().all(|reply| reply.status != FORBIDDEN) {
+            return Ok(replies);
+        }
+        self.take_level()?;
+        self.exchange(requests, true)
     }
-}
 
-/// The statuses of an opening that have nothing to do with the algorithms: no resources, no slot.
-const BUSY_TO_OPEN: [u8; 2] = [0x01, 0x0b];
-
-fn random<const N: usize>() -> Result<[u8; N], BmcError> {
-    let mut bytes = [0; N];
-    let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map(|()| bytes).map_err(|_| BmcError::Refused("the system gives no random bytes".to_owned()))
-}
-
-/// Returns a part of an answer that has a fixed length.
-fn part<const N: usize>(answer: &[u8], at: usize) -> Result<[u8; N], BmcError> {
-    answer.get(at..at + N).and_then(|part| part.try_into().ok()).ok_or_else(BmcError::cut_short)
-}
-
-/// Returns the checksum of IPMI: with it, all bytes add up to zero.
-fn sum(bytes: &[u8]) -> u8 {
-    bytes.iter().fold(0, |sum, byte| sum.wrapping_sub(*byte))
-}
-
-/// Returns what a status means.
-fn reason(status: u8) -> String {
-    let known = match status {
-        0xc1 => "the controller does not know this command",
-        0xcb => "it has no such sensor or record",
-        0xcc => "the controller does not know this value",
-        0xd4 => "the user may not do this",
-        0xd5 => "not possible in the present state",
-        0xc0 | 0xc4 | 0xcf => "the controller is busy",
-        _ => return format!("the controller refuses with status {status:#04x}"),
-    };
-    known.to_owned()
+    fn width(&self) -> usize {
+        self.width
+    }
 }

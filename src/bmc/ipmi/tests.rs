@@ -1,12 +1,13 @@
 //! The client against a controller that behaves, and against ones that do not.
 
-use std::collections::BTreeMap;
-use std::io::Write;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Write};
 use std::net::UdpSocket;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 
 use super::console::CONSOLE;
+use super::message::{Request, SENSOR, Source};
 use super::packet::{Keys, SUITES, Suite, decode, encode};
 use super::{Session, relay};
 use crate::bmc::{Access, Answer, BmcError, run};
@@ -21,10 +22,24 @@ struct Fake {
     authentications: &'static [u8],
     /// The highest privilege level of the user.
     level: u8,
-    /// Every n-th answer is lost.
+    /// The algorithms that it answers every offer with.
+    imposes: Option<[u8; 3]>,
+    /// The status with which it refuses a login at a higher level; 0 if it refuses only to take that level.
+    too_high: u8,
+    /// Its key K_G.
+    key: Option<&'static str>,
+    /// The kinds of answers of which the next one is lost.
+    loses_once: Vec<u8>,
+    /// Every n-th answer of a session is lost.
     loses: Option<usize>,
-    /// How many commands are answered as busy.
-    busy: usize,
+    /// The packets of a session that it has no room for, counted from 1.
+    drops: std::ops::Range<usize>,
+    /// The statuses of its next answers.
+    statuses: Vec<u8>,
+    /// The level that the session has taken.
+    taken: u8,
+    /// Whether its console takes nothing, because the machine is off.
+    is_deaf: bool,
     /// Whether power follows a command at once.
     obeys: bool,
     is_on: bool,
@@ -42,8 +57,15 @@ impl Default for Fake {
         Self {
             authentications: &[1, 3],
             level: 4,
+            imposes: None,
+            too_high: 0,
+            key: None,
+            loses_once: Vec::new(),
             loses: None,
-            busy: 0,
+            drops: 0..0,
+            statuses: Vec::new(),
+            taken: 2,
+            is_deaf: false,
             obeys: true,
             is_on: false,
             device: [0, 0],
@@ -70,13 +92,18 @@ impl Fake {
     /// Returns the status and data that answer a command.
     fn answer(&mut self, function: u8, command: u8, data: &[u8]) -> (u8, Vec<u8>) {
         self.got.push((function, command));
-        if self.busy > 0 {
-            self.busy -= 1;
-            return (0xc0, Vec::new());
+        if let Some(status) = self.statuses.pop() {
+            return (status, Vec::new());
         }
         match (function, command) {
             (0x06, 0x3b) if data[0] > self.level => (0x81, Vec::new()),
-            (0x06, 0x3b | 0x3c) => (0, Vec::new()),
+            (0x06, 0x3b) => {
+                self.taken = data[0];
+                (0, Vec::new())
+            }
+            (0x06, 0x3c) => (0, Vec::new()),
+            (0x00, 0x02 | 0x08 | 0x09) | (0x04, 0x2d) if self.taken < 3 => (0xd4, Vec::new()),
+            (0x04, 0x2d) => (0, data.to_vec()),
             (0x00, 0x01) => (0, vec![u8::from(self.is_on), 0, 0]),
             (0x00, 0x02) => {
                 self.is_on = if self.obeys { matches!(data[0], 1 | 3) } else { self.is_on };
@@ -103,6 +130,9 @@ impl Fake {
     /// Answers a packet of the console: the first letters of a new one are taken, and printed as capitals.
     fn print(&mut self, packet: &[u8]) -> Option<Vec<u8>> {
         let (number, text) = (packet.first().filter(|number| **number > 0)?, packet.get(4..)?);
+        if self.is_deaf {
+            return Some(vec![0, *number, 0, 0x60]);
+        }
         let text = &text[..text.len().min(5)];
         if self.typed.1 != *number {
             self.typed.0.extend(text);
@@ -124,28 +154,42 @@ impl Fake {
 
 fn serve(socket: &UdpSocket, fake: &Mutex<Fake>) {
     let (mut login, mut keys): (Option<Login>, Option<Keys>) = (None, None);
-    let (mut buffer, mut count) = ([0; 1_024], 0);
+    let (mut buffer, mut count, mut seen) = ([0; 1_024], 0, BTreeSet::new());
     loop {
         let (length, client) = socket.recv_from(&mut buffer).expect("our own socket");
         let packet = &buffer[..length];
         let mut fake = fake.lock().expect("no test panics while it holds the lock");
         let password = PASSWORD.as_bytes();
+        if packet[5] & 0xc0 != 0 {
+            // As the standard says: a number counts once, and only near the highest.
+            let (number, highest) = (u32::from(packet[10]) | u32::from(packet[11]) << 8, *seen.last().unwrap_or(&0));
+            count += 1;
+            if fake.drops.contains(&count) || number > highest + 15 || number + 16 < highest || !seen.insert(number) {
+                continue;
+            }
+        }
         let (kind, answer) = if let Some(open) = decode(packet, 0x10, None) {
-            keys = None;
-            let suite = SUITES.iter().find(|suite| suite.authentication == open[12]).expect("a known suite");
+            (keys, fake.taken) = (None, 2);
+            seen.clear();
+            let agreed = fake.imposes.unwrap_or([open[12], open[20], open[28]]);
+            let suite = SUITES.iter().find(|suite| suite.authentication == agreed[0]).unwrap_or(&SUITES[1]);
+            let agreed: Vec<_> =
+                (0..).zip(agreed).flat_map(|(kind, number)| [kind, 0, 0, 8, number, 0, 0, 0]).collect();
             let client: [u8; 4] = open[4..8].try_into().expect("four bytes");
             login = Some(Login { suite, client, random: Vec::new(), role: [0; 2] });
             let status = if fake.authentications.contains(&open[12]) { 0 } else { 0x11 };
-            (0x11, [&[0, status, 0, 0], &client[..], &OURS].concat())
+            (0x11, [&[open[0], status, 0, 0], &client[..], &OURS, &agreed].concat())
         } else if let (Some(hello), Some(login)) = (decode(packet, 0x12, None), &mut login) {
             (login.random, login.role) = (hello[8..24].to_vec(), [hello[24], hello[27]]);
             let user = &hello[28..];
             let parts: [&[u8]; 7] = [&login.client, &OURS, &login.random, &RANDOM, &GUID, &login.role, user];
             let status = if user == USER.as_bytes() { 0 } else { 0x0d };
+            let status = if hello[24] & 15 > fake.level && status == 0 { fake.too_high } else { status };
             let proof = login.suite.code(password, &parts);
             (0x13, [&[0, status, 0, 0], &login.client[..], &RANDOM, &GUID, &proof].concat())
         } else if let (Some(_), Some(login)) = (decode(packet, 0x14, None), &login) {
-            let key = login.suite.code(password, &[&login.random, &RANDOM, &login.role, USER.as_bytes()]);
+            let secret = fake.key.map_or(password, str::as_bytes);
+            let key = login.suite.code(secret, &[&login.random, &RANDOM, &login.role, USER.as_bytes()]);
             let proof = login.suite.code(&key, &[&login.random, &OURS, &GUID]);
             keys = Some(Keys::new(login.suite, &key));
             (0x15, [&[0, 0, 0, 0], &login.client[..], &proof[..login.suite.code_bytes]].concat())
@@ -159,8 +203,9 @@ fn serve(socket: &UdpSocket, fake: &Mutex<Fake>) {
         } else {
             continue;
         };
-        count += 1;
-        if fake.loses.is_none_or(|every| count % every != 0) {
+        if fake.loses_once.contains(&kind) {
+            fake.loses_once.retain(|lost| *lost != kind);
+        } else if kind > CONSOLE || fake.loses.is_none_or(|every| count % every != 0) {
             let sealed = keys.as_ref().filter(|_| kind == 0 || kind == CONSOLE);
             socket.send_to(&encode(kind, (0, count as u32), &answer, sealed, [7; 16]), client).expect("loopback");
         }
@@ -180,6 +225,11 @@ fn ask_as(port: u16, password: &str, line: &str) -> Result<Answer, BmcError> {
 
 fn ask(port: u16, line: &str) -> Result<Answer, BmcError> {
     ask_as(port, PASSWORD, line)
+}
+
+fn open(port: u16) -> Session {
+    let access = Access::read(environment(port, PASSWORD)).expect("a good environment");
+    Session::open(&access, port).expect("it answers")
 }
 
 fn said(text: &str) -> Result<Answer, BmcError> {
@@ -219,7 +269,7 @@ fn the_next_boot_device_is_set_and_shown() {
 
 #[test]
 fn a_controller_may_lose_packets_be_busy_and_refuse_the_highest_level() {
-    let (port, fake) = Fake { loses: Some(3), busy: 1, level: 3, ..Fake::default() }.start();
+    let (port, fake) = Fake { loses: Some(3), statuses: vec![0xc0, 0xd2, 0xcf], level: 3, ..Fake::default() }.start();
     assert_eq!(ask(port, "power"), said("off"));
     // The answer to a command that must not be repeated may be the one that is lost.
     let switched = ask(port, "power on");
@@ -242,8 +292,7 @@ fn a_wrong_password_and_a_silent_controller_are_told_apart() {
 #[test]
 fn a_console_that_somebody_left_open_is_taken_and_nothing_is_lost_or_doubled() {
     let (port, fake) = Fake { in_use: true, loses: Some(4), ..Fake::default() }.start();
-    let access = Access::read(environment(port, PASSWORD)).expect("a good environment");
-    let mut session = Session::open(&access, port).expect("it answers");
+    let mut session = open(port);
     let (ours, theirs) = std::os::unix::net::UnixStream::pair().expect("a pair");
     let typing = std::thread::spawn(move || {
         (&ours).write_all(b"to be or not to be").expect("it reads");
@@ -258,6 +307,82 @@ fn a_console_that_somebody_left_open_is_taken_and_nothing_is_lost_or_doubled() {
     assert_eq!(String::from_utf8_lossy(&typing.join().expect("it ends")), "to be or not to be");
     // What the last packet prints may be lost with the end.
     assert!("TO BE OR NOT TO BE".starts_with(&*String::from_utf8_lossy(&printed)) && printed.len() > 8, "{printed:?}");
+}
+
+#[test]
+fn a_console_stays_open_while_the_machine_is_off() {
+    let (port, fake) = Fake { is_deaf: true, ..Fake::default() }.start();
+    let mut session = open(port);
+    let (mut ours, theirs) = std::os::unix::net::UnixStream::pair().expect("a pair");
+    let typing = std::thread::spawn(move || {
+        let mut printed = [0; 26];
+        ours.write_all(b"lost").and_then(|()| ours.read_exact(&mut printed[..24])).expect("it is open");
+        fake.lock().expect("whole").is_deaf = false;
+        ours.write_all(b"up").and_then(|()| ours.read_exact(&mut printed[24..])).expect("it is open");
+        printed
+    });
+    relay(&mut session, theirs.as_fd(), &mut &theirs).expect("the input ends");
+    assert_eq!(String::from_utf8_lossy(&typing.join().expect("it ends")), "\r\n[the machine is off]\r\nUP");
+}
+
+#[test]
+fn a_login_begins_anew_when_an_answer_is_lost() {
+    for kind in [0x11, 0x13, 0x15] {
+        let (port, _fake) = Fake { loses_once: vec![kind], ..Fake::default() }.start();
+        assert_eq!(ask(port, "power"), said("off"), "{kind:#x}");
+    }
+}
+
+#[test]
+fn the_algorithms_of_the_controller_are_taken_unless_they_protect_less() {
+    let (port, _fake) = Fake { imposes: Some([1, 1, 1]), ..Fake::default() }.start();
+    assert_eq!(ask(port, "power"), said("off"));
+    for weak in [[0, 0, 0], [1, 0, 1], [1, 1, 0]] {
+        let (port, _fake) = Fake { imposes: Some(weak), ..Fake::default() }.start();
+        assert!(ask(port, "power").is_err_and(|error| error.to_string().contains("cipher suite")), "{weak:?}");
+    }
+}
+
+#[test]
+fn an_operator_gets_in_however_the_highest_level_is_refused() {
+    for too_high in [0, 0x09, 0x0d] {
+        let (port, _fake) = Fake { level: 3, too_high, ..Fake::default() }.start();
+        assert_eq!(ask(port, "power on"), said("on"), "{too_high:#x}");
+    }
+}
+
+#[test]
+fn a_wrong_key_is_not_called_a_wrong_password() {
+    let with = |port, key: &str| {
+        let others = environment(port, PASSWORD);
+        run(&["power".to_owned()], |name| if name == "BMC_KG" { Some(key.to_owned()) } else { others(name) })
+    };
+    let (port, _fake) = Fake { key: Some("abc"), ..Fake::default() }.start();
+    assert_eq!([with(port, "abc"), with(port, "0x616263")], [said("off"), said("off")]);
+    assert_eq!([with(port, "abd"), with(port, "")], [Err(BmcError::Key), Err(BmcError::Key)]);
+    let (port, _fake) = Fake::default().start();
+    assert_eq!(with(port, "abc"), said("off"), "this controller has none");
+}
+
+#[test]
+fn many_requests_get_their_own_answers_whatever_is_lost() {
+    let requests: Vec<_> = (0..100).map(|number| Request::new(SENSOR, 0x2d, &[number])).collect();
+    for fake in [
+        Fake::default(),
+        Fake { loses: Some(23), ..Fake::default() },
+        Fake { drops: 6..38, ..Fake::default() },
+        Fake { statuses: vec![0xc0; 20], ..Fake::default() },
+    ] {
+        let (port, shared) = fake.clone().start();
+        let mut session = open(port);
+        session.width = 32;
+        let replies = session.read_all(&requests).expect("it answers");
+        let numbers: Vec<_> = replies.into_iter().flat_map(|reply| reply.data).collect();
+        assert_eq!(numbers, (0..100).collect::<Vec<_>>(), "{fake:?}");
+        let is_troubled = fake.loses.is_some() || !fake.drops.is_empty() || !fake.statuses.is_empty();
+        assert!(!is_troubled || session.width < 32, "{fake:?}");
+        assert_eq!(shared.lock().expect("whole").taken, 4, "it wants more rights for reading");
+    }
 }
 
 #[test]

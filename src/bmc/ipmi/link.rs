@@ -1,0 +1,113 @@
+//! The socket to one controller, and the numbers and keys that its packets carry.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::Instant;
+
+use ring::rand::{SecureRandom, SystemRandom};
+
+use super::message::{APP, Request};
+use super::packet::{Keys, MESSAGE, decode, encode};
+use crate::bmc::BmcError;
+
+const CLOSE_SESSION: u8 = 0x3c;
+const PACKET_BYTES_MAX: usize = 1_024;
+
+/// The way to a controller. If it has keys, their session ends when it is dropped.
+pub(super) struct Link {
+    socket: UdpSocket,
+    /// The controller's number for the session, and its keys.
+    session: Option<(u32, Keys)>,
+    /// The number of the last packet that was sent with keys.
+    pub(super) sequence: u32,
+}
+
+impl Link {
+    /// Creates a link without keys, from a port of its own.
+    pub(super) fn new(address: SocketAddr) -> std::io::Result<Self> {
+        let any: SocketAddr =
+            if address.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
+        let socket = UdpSocket::bind(any)?;
+        socket.connect(address)?;
+        Ok(Self { socket, session: None, sequence: 0 })
+    }
+
+    /// Gives it the keys of a session. Only the packets of a login go without them from now on.
+    pub(super) fn seal(&mut self, id: u32, keys: Keys) {
+        self.session = Some((id, keys));
+    }
+
+    /// Sends a packet of the login.
+    pub(super) fn send_in_clear(&self, kind: u8, payload: &[u8]) {
+        // An unreachable host shows as an error of the next call, and may be reachable in a moment.
+        let _ = self.socket.send(&encode(kind, (0, 0), payload, None, [0; 16]));
+    }
+
+    /// Sends a packet of the session. It may be lost.
+    pub(super) fn send(&mut self, kind: u8, payload: &[u8]) -> Result<(), BmcError> {
+        let Some((id, keys)) = &self.session else { return Err(BmcError::Login) };
+        self.sequence = self.sequence.wrapping_add(1).max(1);
+        let _ = self.socket.send(&encode(kind, (*id, self.sequence), payload, Some(keys), random()?));
+        Ok(())
+    }
+
+    /// Waits for a packet of the login, and returns its payload; none if the time is up.
+    pub(super) fn receive_in_clear(&self, kind: u8, until: Instant) -> Option<Vec<u8>> {
+        self.wait(until, |packet| decode(packet, kind, None))
+    }
+
+    /// Waits for a message of the session; none if the time is up.
+    pub(super) fn receive(&self, until: Instant) -> Option<Vec<u8>> {
+        self.wait(until, |packet| self.open(packet, MESSAGE))
+    }
+
+    /// Returns the next packet of these kinds that has arrived, with its kind; none if there is none.
+    pub(super) fn take(&self, kinds: &[u8]) -> Option<(u8, Vec<u8>)> {
+        let mut buffer = [0; PACKET_BYTES_MAX];
+        loop {
+            let (length, _) = rustix::net::recv(&self.socket, &mut buffer, rustix::net::RecvFlags::DONTWAIT).ok()?;
+            let found = kinds.iter().find_map(|kind| Some((*kind, self.open(buffer.get(..length)?, *kind)?)));
+            if found.is_some() {
+                return found;
+            }
+        }
+    }
+
+    fn open(&self, packet: &[u8], kind: u8) -> Option<Vec<u8>> {
+        decode(packet, kind, Some(&self.session.as_ref()?.1))
+    }
+
+    fn wait(&self, until: Instant, read: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
+        let mut buffer = [0; PACKET_BYTES_MAX];
+        loop {
+            let left = until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())?;
+            self.socket.set_read_timeout(Some(left)).ok()?;
+            let found = self.socket.recv(&mut buffer).ok().and_then(|length| read(buffer.get(..length)?));
+            if found.is_some() {
+                return found;
+            }
+        }
+    }
+}
+
+impl AsFd for Link {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.socket.as_fd()
+    }
+}
+
+impl Drop for Link {
+    fn drop(&mut self) {
+        // A controller has few sessions, and keeps one that was not closed for a minute. Nobody waits for the answer.
+        if let Some((id, _)) = self.session {
+            let _ = self.send(MESSAGE, &Request::new(APP, CLOSE_SESSION, &id.to_le_bytes()).encode(0));
+        }
+    }
+}
+
+/// Returns random bytes.
+pub(super) fn random<const N: usize>() -> Result<[u8; N], BmcError> {
+    let mut bytes = [0; N];
+    let filled = SystemRandom::new().fill(&mut bytes);
+    filled.map(|()| bytes).map_err(|_| BmcError::Refused("the system gives no random bytes".to_owned()))
+}

@@ -1,0 +1,410 @@
+//! The lists of a controller: the records that describe its sensors, and its events.
+//!
+//! Only a record tells the number of the next one. Most controllers count in even steps, so the next numbers are guessed
+//! and asked for together. A guess is used only when the list leads to it.
+//!
+//! A controller has one reservation for all its readers, and a new one ends the former. So none is made until the
+//! controller insists.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use super::message::{NOT_PRESENT, RESERVATION_LOST, Reply, Request, SENSOR, STORAGE, Source, TIMED_OUT, reason};
+use crate::bmc::BmcError;
+use crate::bmc::model::Unread;
+
+/// The numbers that ask for the first record, and that follow the last.
+const FIRST: u16 = 0;
+const END: u16 = 0xffff;
+/// How many bytes are asked for: a whole record, or its head and then pieces of one of these sizes.
+const WHOLE: u8 = 0xff;
+const HEAD_BYTES: u8 = 5;
+const PIECE_BYTES: [u8; 3] = [32, 16, 8];
+/// How often in a row a reservation may be lost.
+pub(super) const RESERVATIONS_MAX: u32 = 20;
+/// How far beyond a record that cannot be read the next one is looked for.
+const GAP_MAX: usize = 8;
+
+/// The commands of a list.
+pub(super) struct List {
+    /// What its records are called.
+    name: &'static str,
+    function: u8,
+    /// The command that tells how many records there are.
+    count: Option<u8>,
+    reserve: u8,
+    read: u8,
+    /// The length of each record; none if its head tells.
+    record_bytes: Option<usize>,
+}
+
+/// The records about the sensors of the machine (SDR repository).
+pub(super) const SENSORS: List =
+    List { name: "sensor record", function: STORAGE, count: Some(0x20), reserve: 0x22, read: 0x23, record_bytes: None };
+/// Those about the controller's own sensors, which is all that some have.
+pub(super) const OWN_SENSORS: List = List { function: SENSOR, count: None, read: 0x21, ..SENSORS };
+/// The event log.
+pub(super) const EVENTS: List =
+    List { name: "event", function: STORAGE, count: Some(0x40), reserve: 0x42, read: 0x43, record_bytes: Some(16) };
+
+/// What was read of a list.
+#[derive(Debug, Default)]
+pub(super) struct Records {
+    /// In the order of the list.
+    pub(super) whole: Vec<Vec<u8>>,
+    pub(super) unread: Vec<Unread>,
+    /// The status with which the controller refused the whole list.
+    pub(super) refusal: Option<u8>,
+}
+
+impl List {
+    /// Reads the list, or as much of it as can be had until then.
+    pub(super) fn read(&self, source: &mut impl Source, until: Option<Instant>) -> Result<Records, BmcError> {
+        let mut reader =
+            Reader { list: self, source, until, reservation: None, first_bytes: WHOLE, records: Records::default() };
+        let begun = reader.walk()?;
+        reader.complete(begun)?;
+        Ok(reader.records)
+    }
+
+    /// Makes a reservation. Controllers that have none take zero for it.
+    pub(super) fn reserve(&self, source: &mut impl Source) -> Result<[u8; 2], BmcError> {
+        let [reply] = source.read([Request::new(self.function, self.reserve, &[])])?;
+        Ok(reply.good().and_then(<[u8]>::first_chunk).copied().unwrap_or_default())
+    }
+
+    /// Returns the length of the record that begins with these bytes.
+    fn length(&self, bytes: &[u8]) -> usize {
+        let rest = bytes.get(4).copied().unwrap_or_default();
+        self.record_bytes.unwrap_or(usize::from(HEAD_BYTES) + usize::from(rest))
+    }
+}
+
+/// A record, or its beginning.
+struct Begun {
+    id: u16,
+    bytes: Vec<u8>,
+}
+
+/// Returns the number of the next record, and the bytes of this one.
+fn content(reply: &Reply) -> Option<(u16, &[u8])> {
+    let (next, bytes) = reply.good()?.split_first_chunk()?;
+    (!bytes.is_empty()).then_some((u16::from_le_bytes(*next), bytes))
+}
+
+/// How often each difference between the numbers of two neighbours was seen.
+#[derive(Default)]
+struct Steps(BTreeMap<i32, usize>);
+
+impl Steps {
+    /// Returns the numbers that are likely to follow one.
+    fn after(&self, id: u16) -> impl Iterator<Item = u16> + use<> {
+        let usual = self.0.iter().max_by_key(|(step, count)| (**step == 1, **count)).map_or(1, |(step, _)| *step);
+        let ids = (1..).map_while(move |count| u16::try_from(i32::from(id) + count * usual).ok());
+        ids.take_while(|id| ![FIRST, END].contains(id))
+    }
+
+    fn note(&mut self, id: u16, next: u16) {
+        if id != next {
+            *self.0.entry(i32::from(next) - i32::from(id)).or_default() += 1;
+        }
+    }
+}
+
+struct Reader<'a, S> {
+    list: &'a List,
+    source: &'a mut S,
+    until: Option<Instant>,
+    reservation: Option<[u8; 2]>,
+    /// How much of a record the first request for it asks for.
+    first_bytes: u8,
+    records: Records,
+}
+
+impl<S: Source> Reader<'_, S> {
+    /// Follows the list from its first record to its last.
+    fn walk(&mut self) -> Result<Vec<Begun>, BmcError> {
+        let (count, first) = self.begin()?;
+        let mut asked = BTreeMap::from([(FIRST, first)]);
+        let (mut begun, mut seen, mut steps) = (Vec::new(), BTreeSet::new(), Steps::default());
+        // Guesses that miss cost the controller time, so their number follows that of the hits.
+        let (mut id, mut hits) = (FIRST, self.source.width());
+        while id != END && seen.insert(id) {
+            if asked.contains_key(&id) {
+                hits += 1;
+            } else if self.is_late() {
+                break;
+            } else {
+                let left = count.and_then(|count| count.checked_sub(begun.len() + 1)).unwrap_or(usize::MAX);
+                let guesses = steps.after(id).take(left.min(self.source.width().saturating_sub(1)).min(hits * 2));
+                let guesses = guesses.filter(|guess| !seen.contains(guess) && !asked.contains_key(guess));
+                asked.extend(self.ask(&std::iter::once(id).chain(guesses).collect::<Vec<_>>())?);
+                hits = 1;
+            }
+            let reply = asked.remove(&id).ok_or_else(BmcError::cut_short)?;
+            let is_empty =
+                id == FIRST && content(&reply).is_none() && (reply.status == NOT_PRESENT || count == Some(0));
+            if is_empty {
+                break;
+            }
+            let reply = self.insist(id, reply)?;
+            if let Some((next, bytes)) = content(&reply) {
+                // Zero is not the first record's own number.
+                let own = bytes.first_chunk().filter(|_| id == FIRST).map_or(id, |own| u16::from_le_bytes(*own));
+                seen.insert(own);
+                steps.note(own, next);
+                begun.push(Begun { id, bytes: bytes.to_vec() });
+                id = next;
+                continue;
+            }
+            let beyond: Vec<_> = steps.after(id).take(GAP_MAX).filter(|guess| !seen.contains(guess)).collect();
+            asked.extend(self.ask(&beyond)?);
+            let next = beyond.into_iter().find(|guess| asked.get(guess).and_then(content).is_some());
+            if next.is_none() && id == FIRST {
+                self.records.refusal = Some(reply.status);
+            } else if next.is_none() && count.is_some_and(|count| count > begun.len() + self.records.unread.len() + 1) {
+                let rest = format!("{} {id:#06x} and those after it", self.list.name);
+                self.records.unread.push(Unread::failed(rest, reason(reply.status)));
+            } else {
+                self.give_up(id, &reply);
+            }
+            id = next.unwrap_or(END);
+        }
+        Ok(begun)
+    }
+
+    /// Returns how many records the controller says it has, and its answer about the first.
+    fn begin(&mut self) -> Result<(Option<usize>, Reply), BmcError> {
+        let first = self.request(FIRST, 0, WHOLE);
+        let Some(count) = self.list.count else { return self.source.read([first]).map(|[first]| (None, first)) };
+        let [count, first] = self.source.read([Request::new(self.list.function, count, &[]), first])?;
+        let count = count.good().and_then(|data| data.get(1..)?.first_chunk());
+        Ok((count.map(|count| usize::from(u16::from_le_bytes(*count))), first))
+    }
+
+    /// Asks in other ways for a record that was refused: with a reservation, and only for its head.
+    fn insist(&mut self, id: u16, mut reply: Reply) -> Result<Reply, BmcError> {
+        let before = self.first_bytes;
+        for _ in 0..RESERVATIONS_MAX {
+            if content(&reply).is_some() {
+                return Ok(reply);
+            } else if reply.status == RESERVATION_LOST || self.reservation.is_none() {
+                self.reservation = Some(self.list.reserve(self.source)?);
+            } else if self.first_bytes == WHOLE {
+                self.first_bytes = HEAD_BYTES;
+            } else {
+                break;
+            }
+            [reply] = self.source.read([self.request(id, 0, self.first_bytes)])?;
+        }
+        if content(&reply).is_none() {
+            self.first_bytes = before;
+        }
+        Ok(reply)
+    }
+
+    /// Reads the rest of the records of which only the beginning is there.
+    fn complete(&mut self, mut begun: Vec<Begun>) -> Result<(), BmcError> {
+        let mut refusals = BTreeMap::new();
+        let (mut size, mut setbacks) = (0, 0);
+        while let Some(&piece_bytes) = PIECE_BYTES.get(size).filter(|_| setbacks < RESERVATIONS_MAX && !self.is_late())
+        {
+            let open = begun.iter().enumerate().flat_map(|(index, record)| {
+                let length = self.list.length(&record.bytes);
+                // A piece cannot begin beyond byte 255.
+                let starts = (record.bytes.len()..length.min(256)).step_by(piece_bytes.into());
+                starts.map(move |at| (index, record.id, at, (length - at).min(piece_bytes.into())))
+            });
+            // Not all at once: whatever follows a lost reservation is refused.
+            let pieces: Vec<_> = open.take(self.source.width().max(GAP_MAX)).collect();
+            if pieces.is_empty() {
+                break;
+            }
+            if self.reservation.is_none() {
+                self.reservation = Some(self.list.reserve(self.source)?);
+            }
+            let requests: Vec<_> =
+                pieces.iter().map(|(_, id, at, bytes)| self.request(*id, *at, *bytes as u8)).collect();
+            let replies = self.source.read_all(&requests)?;
+            let mut has_grown = false;
+            for ((index, id, at, _), reply) in pieces.iter().zip(&replies) {
+                let Some(record) = begun.get_mut(*index).filter(|record| record.bytes.len() == *at) else { continue };
+                if let Some((_, bytes)) = content(reply) {
+                    record.bytes.extend(bytes);
+                    has_grown = true;
+                } else {
+                    refusals.insert(*id, reply.clone());
+                }
+            }
+            setbacks = if has_grown { 0 } else { setbacks + 1 };
+            if replies.iter().any(|reply| reply.status == RESERVATION_LOST) {
+                self.reservation = None;
+            }
+            if has_grown || replies.first().is_some_and(|reply| reply.status == RESERVATION_LOST) {
+                continue;
+            }
+            if size + 1 < PIECE_BYTES.len() {
+                size += 1;
+            } else {
+                // No size helps these. The others may still be read.
+                let is_refused = |id: &u16| refusals.get(id).is_some_and(|reply| reply.status != RESERVATION_LOST);
+                let hopeless: BTreeSet<_> = pieces.iter().map(|(_, id, ..)| *id).filter(is_refused).collect();
+                begun.retain(|record| !hopeless.contains(&record.id));
+                hopeless.into_iter().for_each(|id| self.give_up(id, refusals.get(&id).unwrap_or(&NOTHING)));
+                (size, setbacks) = (0, 0);
+            }
+        }
+        for Begun { id, mut bytes } in begun {
+            let length = self.list.length(&bytes);
+            if bytes.len() < length {
+                self.give_up(id, refusals.get(&id).unwrap_or(&NOTHING));
+            } else {
+                bytes.truncate(length);
+                self.records.whole.push(bytes);
+            }
+        }
+        Ok(())
+    }
+
+    fn give_up(&mut self, id: u16, reply: &Reply) {
+        let what = format!("{} {id:#06x}", self.list.name);
+        let may_pass = reply.is_busy() || [RESERVATION_LOST, TIMED_OUT].contains(&reply.status);
+        self.records.unread.push(if may_pass {
+            Unread::failed(what, reason(reply.status))
+        } else {
+            Unread::missing(what)
+        });
+    }
+
+    fn ask(&mut self, ids: &[u16]) -> Result<Vec<(u16, Reply)>, BmcError> {
+        let requests: Vec<_> = ids.iter().map(|id| self.request(*id, 0, self.first_bytes)).collect();
+        let replies = ids.iter().copied().zip(self.source.read_all(&requests)?);
+        // A guess that was refused is asked for again if the list leads to it: the reservation may be another by then.
+        Ok(replies.filter(|(id, reply)| Some(id) == ids.first() || content(reply).is_some()).collect())
+    }
+
+    fn request(&self, id: u16, at: usize, bytes: u8) -> Request {
+        let data = [self.reservation.unwrap_or_default(), id.to_le_bytes(), [at as u8, bytes]];
+        Request::new(self.list.function, self.list.read, data.as_flattened())
+    }
+
+    fn is_late(&self) -> bool {
+        self.until.is_some_and(|until| Instant::now() > until)
+    }
+}
+
+/// Stands for an answer without the bytes that were asked for.
+static NOTHING: Reply = Reply::refusal(0);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A controller with a list of records about sensors.
+    #[derive(Default)]
+    struct Shelf {
+        ids: Vec<u16>,
+        /// The most bytes that it sends at once.
+        room: Option<usize>,
+        /// The records that it refuses.
+        bad: Vec<u16>,
+        /// After how many requests somebody else makes a reservation, again and again.
+        disturbed: Option<usize>,
+        /// The number that its last record names as the next.
+        last: Option<u16>,
+        reservation: u8,
+        requests: usize,
+        rounds: usize,
+    }
+
+    fn record(id: u16) -> Vec<u8> {
+        id.to_le_bytes().into_iter().chain([0x51, 1, 55]).chain((0..55).map(|at| at ^ id as u8)).collect()
+    }
+
+    impl Shelf {
+        fn answer(&mut self, request: &Request) -> Result<Vec<u8>, u8> {
+            self.requests += 1;
+            self.reservation += u8::from(self.disturbed.is_some_and(|every| self.requests.is_multiple_of(every)));
+            let [reservation, _, low, high, at, bytes] = request.data[..] else {
+                self.reservation += u8::from(request.command == 0x22);
+                let is_count = request.command == 0x20;
+                return Ok(if is_count { vec![0x51, self.ids.len() as u8, 0] } else { vec![self.reservation, 0] });
+            };
+            let id = u16::from_le_bytes([low, high]);
+            let place = self.ids.iter().position(|known| id == FIRST || *known == id).ok_or(NOT_PRESENT)?;
+            let record = record(self.ids[place]);
+            let piece = &record[at.into()..record.len().min(usize::from(at) + usize::from(bytes))];
+            if self.bad.contains(&self.ids[place]) {
+                return Err(0xcc);
+            } else if at > 0 && reservation != self.reservation {
+                return Err(RESERVATION_LOST);
+            } else if self.room.is_some_and(|room| piece.len() > room) {
+                return Err(0xca);
+            }
+            let next = self.ids.get(place + 1).copied().or(self.last).unwrap_or(END);
+            Ok([&next.to_le_bytes(), piece].concat())
+        }
+
+        /// Checks that all good records are read in order, and returns what is said about the others.
+        fn check(&mut self) -> Vec<Unread> {
+            let records = SENSORS.read(self, None).expect("it answers");
+            let good = self.ids.iter().filter(|id| !self.bad.contains(id));
+            assert_eq!(records.whole, good.map(|id| record(*id)).collect::<Vec<_>>());
+            records.unread
+        }
+    }
+
+    impl Source for Shelf {
+        fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, BmcError> {
+            self.rounds += 1;
+            let answers = requests.iter().map(|request| self.answer(request));
+            Ok(answers.map(|answer| answer.map_or_else(Reply::refusal, |data| Reply { status: 0, data })).collect())
+        }
+
+        fn width(&self) -> usize {
+            32
+        }
+    }
+
+    #[test]
+    fn records_in_even_steps_are_read_together_and_without_a_reservation() {
+        for ids in
+            [(1..=150).collect(), (0..150).collect(), (0..150).map(|n| 4 + n * 67).collect(), (1..=150).rev().collect()]
+        {
+            let mut shelf = Shelf { ids, ..Shelf::default() };
+            assert_eq!(shelf.check(), []);
+            assert_eq!((shelf.rounds, shelf.requests, shelf.reservation), (6, 151, 0));
+        }
+    }
+
+    #[test]
+    fn few_guesses_are_spent_on_numbers_without_a_rule() {
+        let mut shelf = Shelf { ids: (1..=100).map(|n| n * n).collect(), ..Shelf::default() };
+        assert_eq!(shelf.check(), []);
+        assert!(shelf.requests < 350, "{}", shelf.requests);
+    }
+
+    #[test]
+    fn a_small_buffer_and_a_second_reader_lose_nothing() {
+        for (room, disturbed) in [(32, None), (16, Some(7)), (10, Some(11))] {
+            assert_eq!(Shelf { ids: (1..=20).collect(), room: Some(room), disturbed, ..Shelf::default() }.check(), []);
+        }
+    }
+
+    #[test]
+    fn a_bad_record_is_named_and_the_others_are_read() {
+        for (bad, name) in [(1, "0x0000"), (3, "0x0003"), (5, "0x0005")] {
+            let unread = Shelf { ids: (1..=5).collect(), bad: vec![bad], ..Shelf::default() }.check();
+            assert_eq!(unread, [Unread::missing(format!("sensor record {name}"))]);
+        }
+        let mut shelf = Shelf { ids: vec![1, 2, 500, 501], bad: vec![2], ..Shelf::default() };
+        let unread = SENSORS.read(&mut shelf, None).expect("it answers").unread;
+        assert_eq!(unread, [Unread::failed("sensor record 0x0002 and those after it", reason(0xcc))]);
+    }
+
+    #[test]
+    fn a_list_may_be_empty_or_a_circle() {
+        assert_eq!(Shelf::default().check(), []);
+        assert_eq!(Shelf { ids: vec![1, 2, 3], last: Some(1), ..Shelf::default() }.check(), []);
+    }
+}

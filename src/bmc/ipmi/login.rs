@@ -1,0 +1,282 @@
+//! The login: both sides agree on algorithms, and prove that they know the password.
+//!
+//! | we send | the controller answers with |
+//! |---|---|
+//! | Open Session: a cipher suite | the suite that it takes |
+//! | RAKP 1: the user, a random number | its own random number, and its proof of the password |
+//! | RAKP 3: our proof of the password | its proof of the session's key |
+//!
+//! Each step changes the controller's state, so a late answer is never asked for again: the login begins anew.
+
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::time::{Duration, Instant};
+
+use super::link::{Link, random};
+use super::packet::{Keys, SUITES, Suite};
+use crate::bmc::{Access, BmcError};
+
+// Kinds of payloads. Each is answered with the next one.
+const OPEN: u8 = 0x10;
+const RAKP_1: u8 = 0x12;
+const RAKP_3: u8 = 0x14;
+
+// Statuses of their answers.
+const NO_ROOM: [u8; 2] = [0x01, 0x0b];
+const NO_SUCH_SESSION: [u8; 2] = [0x02, 0x08];
+const LEVEL_REFUSED: [u8; 2] = [0x09, 0x0a];
+const NAME_REFUSED: u8 = 0x0d;
+const WRONG_PROOF: u8 = 0x0f;
+
+/// The privilege levels that are asked for. An operator may switch the power.
+const ADMINISTRATOR: u8 = 4;
+pub(super) const OPERATOR: u8 = 3;
+/// The longest password and key that IPMI knows. Controllers cut longer ones without a word.
+const PASSWORD_BYTES_MAX: usize = 20;
+const USER_BYTES_MAX: usize = 16;
+/// How long the first login waits for an answer. Each that begins anew waits twice as long, up to the second time.
+const WAIT_FIRST: Duration = Duration::from_secs(1);
+const WAIT_MAX: Duration = Duration::from_secs(4);
+/// How often it begins anew.
+const LATE_MAX: u32 = 3;
+/// How long a controller without a free session is asked again.
+const FULL_MAX: Duration = Duration::from_secs(4);
+
+/// A login that has succeeded.
+pub(super) struct Login {
+    pub(super) link: Link,
+    /// The highest privilege level that the session may take.
+    pub(super) level: u8,
+    /// How long the quickest answer took.
+    pub(super) delay: Duration,
+}
+
+/// Why a login did not succeed this way.
+enum Setback {
+    /// An answer did not come in time.
+    Late,
+    /// The controller has no session left.
+    Full,
+    /// The controller wants other algorithms.
+    OtherSuite,
+    /// The user has fewer rights.
+    OtherLevel,
+    Failed(BmcError),
+}
+
+impl From<BmcError> for Setback {
+    fn from(error: BmcError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// Logs in, at the first address of the host that answers.
+pub(super) fn log_in(access: &Access, port: u16) -> Result<Login, BmcError> {
+    if access.password.len() > PASSWORD_BYTES_MAX || access.user.len() > USER_BYTES_MAX {
+        let what = format!(
+            "IPMI takes {USER_BYTES_MAX} bytes for a user and {PASSWORD_BYTES_MAX} for a password, and these are longer"
+        );
+        return Err(BmcError::Refused(what));
+    }
+    let key = access.key.as_deref().map(read_key).transpose()?.flatten();
+    let found = (access.host.as_str(), port).to_socket_addrs().map_err(|error| unreachable(access, &error))?;
+    let mut outcome = Err(BmcError::silent());
+    for address in one_of_each_family(found) {
+        outcome = log_in_at(address, access, key.as_deref());
+        if !matches!(outcome, Err(BmcError::Silent(_))) {
+            break;
+        }
+    }
+    outcome
+}
+
+/// Returns the addresses to try. IPv4 comes first: many controllers that have both speak IPMI only there.
+fn one_of_each_family(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
+    let mut addresses: Vec<_> = addresses.collect();
+    addresses.sort_by_key(SocketAddr::is_ipv6);
+    addresses.dedup_by_key(|address| address.is_ipv6());
+    addresses
+}
+
+fn unreachable(access: &Access, error: &std::io::Error) -> BmcError {
+    BmcError::Silent(format!("{}: {error}", access.host))
+}
+
+/// Reads the key K_G, as text or in hexadecimal digits after `0x`. A key of zeros is none.
+fn read_key(text: &str) -> Result<Option<Vec<u8>>, BmcError> {
+    let key = match text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")) {
+        Some(digits) => data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok(),
+        None => Some(text.as_bytes().to_vec()),
+    };
+    let key = key.filter(|key| key.len() <= PASSWORD_BYTES_MAX).ok_or_else(|| {
+        BmcError::Refused(format!(
+            "the key K_G has at most {PASSWORD_BYTES_MAX} bytes: text, or 0x and two hexadecimal digits for each"
+        ))
+    })?;
+    Ok(key.iter().any(|byte| *byte != 0).then_some(key))
+}
+
+fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result<Login, BmcError> {
+    let mut refused = "the controller knows neither cipher suite 17 nor 3";
+    let (began, mut late, mut tag) = (Instant::now(), 0, 0);
+    for suite in &SUITES {
+        let mut level = ADMINISTRATOR;
+        loop {
+            // From a port of its own, so that the answers to an earlier attempt do not arrive.
+            let link = Link::new(address).map_err(|error| unreachable(access, &error))?;
+            let wait = WAIT_MAX.min(WAIT_FIRST * (1 << late));
+            match (Attempt { link, level, wait, delay: wait, tag: &mut tag }).run(suite, access, key) {
+                Ok(login) => return Ok(login),
+                Err(Setback::Late) if late < LATE_MAX => late += 1,
+                Err(Setback::Late) => return Err(BmcError::silent()),
+                Err(Setback::Full) if began.elapsed() < FULL_MAX => std::thread::sleep(access.patience.pause),
+                Err(Setback::Full) => return Err(BmcError::Refused("the controller has no session left".to_owned())),
+                Err(Setback::OtherSuite) => break,
+                Err(Setback::OtherLevel) if level > OPERATOR => level = OPERATOR,
+                Err(Setback::OtherLevel) => {
+                    // Each suite has a highest level of its own.
+                    refused = "the user may not be an operator";
+                    break;
+                }
+                Err(Setback::Failed(error)) => return Err(error),
+            }
+        }
+    }
+    Err(BmcError::Refused(refused.to_owned()))
+}
+
+/// One pass through the three steps.
+struct Attempt<'a> {
+    link: Link,
+    level: u8,
+    /// How long an answer may take.
+    wait: Duration,
+    /// How long the quickest one took.
+    delay: Duration,
+    /// The number of the last message, which its answer repeats.
+    tag: &'a mut u8,
+}
+
+impl Attempt<'_> {
+    fn run(mut self, offer: &'static Suite, access: &Access, key: Option<&[u8]>) -> Result<Login, Setback> {
+        let (user, password) = (access.user.as_bytes(), access.password.as_bytes());
+        // Zero is no number for a session.
+        let ours = (u32::from_le_bytes(random()?) | 1).to_le_bytes();
+        let (theirs, suite) = self.open(offer, ours)?;
+
+        let (our_random, role) = (random::<16>()?, [self.level | 0x10, user.len() as u8]);
+        let hello = [&[0, 0, 0], &theirs[..], &our_random, &[role[0], 0, 0, role[1]], user].concat();
+        let answer = self.exchange(RAKP_1, &hello)?;
+        match status(&answer)? {
+            0 => {}
+            // Many say this of a user who has fewer rights, too.
+            NAME_REFUSED if self.level > OPERATOR => return Err(Setback::OtherLevel),
+            _ => return Err(BmcError::Login.into()),
+        }
+        let (their_random, guid) = (part::<16>(&answer, 8)?, part::<16>(&answer, 24)?);
+        let proof = suite.code(password, &[&ours, &theirs, &our_random, &their_random, &guid, &role, user]);
+        let their_proof = answer.get(40..40 + proof.len()).ok_or(Setback::OtherSuite)?;
+        if their_proof != proof {
+            // Otherwise the controller keeps the session until its time is up.
+            self.send(RAKP_3, &[&[WRONG_PROOF, 0, 0], &theirs[..]].concat());
+            return Err(BmcError::Login.into());
+        }
+
+        // A key may be set for a group in which not all controllers have one.
+        let secrets = [key.unwrap_or(password), password];
+        let keys = secrets.map(|secret| suite.code(secret, &[&our_random, &their_random, &role, user]));
+        // If only the last answer is lost, there is a session to close.
+        self.link.seal(u32::from_le_bytes(theirs), Keys::new(suite, &keys[0]));
+        let proof = suite.code(password, &[&their_random, &ours, &role, user]);
+        let answer = self.exchange(RAKP_3, &[&[0, 0, 0], &theirs[..], &proof].concat())?;
+        if status(&answer)? != 0 {
+            return Err(BmcError::Login.into());
+        }
+        let their_proof = answer.get(8..8 + suite.code_bytes).ok_or_else(BmcError::cut_short)?;
+        let proven = keys.iter().find(|key| suite.code(key, &[&our_random, &theirs, &guid]).starts_with(their_proof));
+        self.link.seal(u32::from_le_bytes(theirs), Keys::new(suite, proven.ok_or(BmcError::Key)?));
+        Ok(Login { link: self.link, level: self.level, delay: self.delay })
+    }
+
+    /// Offers a suite. Returns the controller's number for the session, and the suite that it has agreed to.
+    fn open(&mut self, offer: &'static Suite, ours: [u8; 4]) -> Result<([u8; 4], &'static Suite), Setback> {
+        let algorithms = offer.algorithms().into_iter().zip(0..).flat_map(|(it, kind)| [kind, 0, 0, 8, it, 0, 0, 0]);
+        let request: Vec<_> = [self.level, 0, 0].into_iter().chain(ours).chain(algorithms).collect();
+        let until = Instant::now() + WAIT_MAX;
+        // Only this step may be repeated: it begins a new session each time.
+        let answer = loop {
+            match self.exchange(OPEN, &request) {
+                Err(Setback::Late) if Instant::now() < until => {}
+                Err(Setback::Late) => return Err(BmcError::silent().into()),
+                answer => break answer?,
+            }
+        };
+        if status(&answer)? != 0 {
+            return Err(Setback::OtherSuite);
+        }
+        let suite = match [16, 24, 32].map(|at| answer.get(at).map(|algorithm| algorithm & 0x3f)) {
+            // Anybody can send this answer, so it never leads to a session without authentication or encryption.
+            [Some(a), Some(b), Some(c)] => SUITES.iter().find(|suite| suite.algorithms() == [a, b, c]),
+            _ => Some(offer),
+        };
+        Ok((part(&answer, 8)?, suite.ok_or(Setback::OtherSuite)?))
+    }
+
+    fn send(&mut self, kind: u8, payload: &[u8]) {
+        *self.tag = self.tag.wrapping_add(1);
+        self.link.send_in_clear(kind, &[&[*self.tag], payload].concat());
+    }
+
+    /// Sends a message once, and waits for its answer.
+    fn exchange(&mut self, kind: u8, payload: &[u8]) -> Result<Vec<u8>, Setback> {
+        let began = Instant::now();
+        self.send(kind, payload);
+        loop {
+            let answer = self.link.receive_in_clear(kind + 1, began + self.wait).ok_or(Setback::Late)?;
+            // Only the first step is sent twice from one port. Not all controllers repeat the tag.
+            if kind != OPEN || answer.first().is_some_and(|tag| [*self.tag, 0].contains(tag)) {
+                self.delay = self.delay.min(began.elapsed());
+                return Ok(answer);
+            }
+            // The answer to an earlier offer: the controller is there, and slow.
+            self.wait = WAIT_MAX;
+        }
+    }
+}
+
+/// Returns the status of an answer, unless it means the same in each step.
+fn status(answer: &[u8]) -> Result<u8, Setback> {
+    match answer.get(1) {
+        Some(status) if NO_ROOM.contains(status) => Err(Setback::Full),
+        Some(status) if NO_SUCH_SESSION.contains(status) => Err(Setback::Late),
+        Some(status) if LEVEL_REFUSED.contains(status) => Err(Setback::OtherLevel),
+        Some(status) => Ok(*status),
+        None => Err(BmcError::cut_short().into()),
+    }
+}
+
+/// Returns a part of an answer that has a fixed length.
+fn part<const N: usize>(answer: &[u8], at: usize) -> Result<[u8; N], BmcError> {
+    answer.get(at..at + N).and_then(|part| part.try_into().ok()).ok_or_else(BmcError::cut_short)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_is_text_or_hexadecimal() {
+        assert_eq!(read_key("abc"), Ok(Some(b"abc".to_vec())));
+        assert_eq!(read_key("0x00aB"), Ok(Some(vec![0, 0xab])));
+        assert_eq!(read_key("0x0000"), Ok(None));
+        for wrong in ["0xabc", "0xzz", "more than twenty bytes"] {
+            assert!(read_key(wrong).is_err_and(|error| !error.to_string().contains(wrong)), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn each_family_of_addresses_is_tried_once() {
+        let [a, b, c] = ["[::1]:1", "127.0.0.1:1", "127.0.0.2:1"].map(|text| text.parse().expect("an address"));
+        assert_eq!(one_of_each_family([a, b, c].into_iter()), [b, a]);
+        assert_eq!(one_of_each_family([a].into_iter()), [a]);
+    }
+}

@@ -1,0 +1,210 @@
+//! The commands that a session carries, and their answers.
+
+use crate::bmc::BmcError;
+
+// The groups of commands (network functions).
+pub(super) const CHASSIS: u8 = 0x00;
+pub(super) const SENSOR: u8 = 0x04;
+pub(super) const APP: u8 = 0x06;
+pub(super) const STORAGE: u8 = 0x0a;
+
+// The statuses of an answer that callers act on.
+pub(super) const UNKNOWN_COMMAND: u8 = 0xc1;
+pub(super) const TIMED_OUT: u8 = 0xc3;
+pub(super) const RESERVATION_LOST: u8 = 0xc5;
+pub(super) const NOT_PRESENT: u8 = 0xcb;
+pub(super) const FORBIDDEN: u8 = 0xd4;
+
+/// The address of the controller that is asked, on the bus of its machine.
+pub(super) const CONTROLLER: u8 = 0x20;
+/// The address of a program that asks over the network.
+const PROGRAM: u8 = 0x81;
+/// The command that passes a request on, and its flag for "bring the answer back".
+const SEND_MESSAGE: u8 = 0x34;
+const TRACKED: u8 = 0x40;
+
+/// Who answers a request: the controller or another one behind it, and one of its four logical units.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Owner {
+    pub(super) address: u8,
+    pub(super) channel: u8,
+    pub(super) unit: u8,
+}
+
+impl Owner {
+    /// Reads the two bytes with which records and events name an owner.
+    pub(super) const fn read(address: u8, more: u8) -> Self {
+        Self { address, channel: if address == CONTROLLER { 0 } else { more >> 4 }, unit: more & 3 }
+    }
+
+    /// Returns whether requests for it have to be passed on.
+    pub(super) const fn is_behind(self) -> bool {
+        self.address != CONTROLLER
+    }
+
+    /// Returns whether it is a program of the machine, such as its firmware. Those report events and answer nothing.
+    pub(super) const fn is_software(self) -> bool {
+        self.address & 1 == 1
+    }
+}
+
+/// A command with its data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Request {
+    pub(super) owner: Owner,
+    pub(super) function: u8,
+    pub(super) command: u8,
+    pub(super) data: Vec<u8>,
+}
+
+/// What a message says about a request.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Heard {
+    Reply(Reply),
+    /// The request has arrived, and its answer will follow.
+    Later,
+}
+
+impl Request {
+    /// Creates a request for the controller itself.
+    pub(super) fn new(function: u8, command: u8, data: &[u8]) -> Self {
+        Self { owner: Owner::read(CONTROLLER, 0), function, command, data: data.to_vec() }
+    }
+
+    /// Returns its message. The answer repeats the `tag`, which has six bits.
+    pub(super) fn encode(&self, tag: u8) -> Vec<u8> {
+        if !self.owner.is_behind() {
+            return self.encode_from(PROGRAM, tag);
+        }
+        let inner = [&[TRACKED | self.owner.channel][..], &self.encode_from(CONTROLLER, tag)].concat();
+        Self::new(APP, SEND_MESSAGE, &inner).encode_from(PROGRAM, tag)
+    }
+
+    fn encode_from(&self, sender: u8, tag: u8) -> Vec<u8> {
+        let head = [self.owner.address, self.function << 2 | self.owner.unit];
+        let body = [&[sender, tag << 2, self.command][..], &self.data].concat();
+        [&head[..], &[sum(&head)], &body, &[sum(&body)]].concat()
+    }
+
+    /// Reads a message that has this request's tag; none if it is about something else.
+    pub(super) fn hear(&self, message: &[u8]) -> Option<Heard> {
+        const DUPLICATE: u8 = 0xcf;
+        let (mut about, mut reply) = split(message)?;
+        if self.owner.is_behind() && about == (APP + 1, SEND_MESSAGE) {
+            // The other controller's answer is in this message, or comes in one of its own.
+            match split(&reply.data) {
+                _ if reply.status != 0 => about = (self.function + 1, self.command),
+                Some(inner) => (about, reply) = inner,
+                None => return Some(Heard::Later),
+            }
+        }
+        let heard = if reply.status == DUPLICATE { Heard::Later } else { Heard::Reply(reply) };
+        (about == (self.function + 1, self.command)).then_some(heard)
+    }
+}
+
+/// Returns the tag of a message.
+pub(super) fn tag_of(message: &[u8]) -> Option<u8> {
+    message.get(4).map(|tag| tag >> 2)
+}
+
+/// Returns the function and the command that a message answers, and the answer.
+fn split(message: &[u8]) -> Option<((u8, u8), Reply)> {
+    let [_, function, _, _, _, command, status, data @ .., _] = message else { return None };
+    Some(((function >> 2, *command), Reply { status: *status, data: data.to_vec() }))
+}
+
+/// Returns the checksum of IPMI: with it, all bytes add up to zero.
+fn sum(bytes: &[u8]) -> u8 {
+    bytes.iter().fold(0, |sum, byte| sum.wrapping_sub(*byte))
+}
+
+/// The answer to a request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Reply {
+    /// Zero, or why it was refused.
+    pub(super) status: u8,
+    pub(super) data: Vec<u8>,
+}
+
+impl Reply {
+    /// Creates a refusal.
+    pub(super) const fn refusal(status: u8) -> Self {
+        Self { status, data: Vec::new() }
+    }
+
+    /// Returns whether it asks to try again: busy, out of space, or starting.
+    pub(super) const fn is_busy(&self) -> bool {
+        matches!(self.status, 0xc0 | 0xc4 | 0xd2)
+    }
+
+    /// Returns its data; none if it is a refusal.
+    pub(super) fn good(&self) -> Option<&[u8]> {
+        (self.status == 0).then_some(&self.data)
+    }
+
+    /// Returns its data, or the refusal as an error.
+    pub(super) fn accepted(self) -> Result<Vec<u8>, BmcError> {
+        if self.status == 0 { Ok(self.data) } else { Err(BmcError::Refused(reason(self.status))) }
+    }
+}
+
+/// Returns what a status means.
+pub(super) fn reason(status: u8) -> String {
+    let known = match status {
+        0 => return BmcError::cut_short().to_string(),
+        UNKNOWN_COMMAND => "the controller does not know this command",
+        TIMED_OUT => "the controller got no answer from the part",
+        RESERVATION_LOST => "another program keeps interrupting it",
+        NOT_PRESENT => "it has no such sensor or record",
+        0xcc => "the controller does not know this value",
+        FORBIDDEN => "the user may not do this",
+        0xd5 => "not possible in the present state",
+        0xc0 | 0xc4 => "the controller is busy",
+        0xd0 | 0xd1 => "the controller is being updated",
+        0xd2 => "the controller is starting",
+        _ => return format!("the controller refuses with status {status:#04x}"),
+    };
+    known.to_owned()
+}
+
+/// Whoever answers requests that only read.
+pub(super) trait Source {
+    /// Returns an answer for each request, in their order. Requests may arrive twice, and in any order.
+    fn read_all(&mut self, requests: &[Request]) -> Result<Vec<Reply>, BmcError>;
+
+    /// Returns how many requests take no longer than one.
+    fn width(&self) -> usize;
+
+    /// Returns the answers to some requests.
+    fn read<const N: usize>(&mut self, requests: [Request; N]) -> Result<[Reply; N], BmcError> {
+        self.read_all(&requests)?.try_into().map_err(|_| BmcError::cut_short())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn behind() -> Request {
+        Request { owner: Owner::read(0x2c, 0x61), ..Request::new(SENSOR, 0x2d, &[8]) }
+    }
+
+    #[test]
+    fn a_request_for_another_controller_is_wrapped() {
+        let inner = [0x2c, 0x11, 0xc3, 0x20, 0x14, 0x2d, 8, 0x97];
+        assert_eq!(behind().encode(5), [&[0x20, 0x18, 0xc8, 0x81, 0x14, 0x34, 0x46][..], &inner, &[0xf1]].concat());
+    }
+
+    #[test]
+    fn the_answer_of_another_controller_comes_wrapped_or_by_itself() {
+        let inner = [0x20, 0x14, 0, 0x2c, 0x15, 0x2d, 0, 41, 0xc0, 0];
+        let wrapped = |status: u8, inner: &[u8]| [&[0x81, 0x1c, 0, 0x20, 0x14, 0x34, status], inner, &[0]].concat();
+        let value = Some(Heard::Reply(Reply { status: 0, data: vec![41, 0xc0] }));
+        assert_eq!(behind().hear(&inner), value);
+        assert_eq!(behind().hear(&wrapped(0, &inner)), value);
+        assert_eq!(behind().hear(&wrapped(0, &[])), Some(Heard::Later));
+        assert_eq!(behind().hear(&wrapped(0x83, &[])), Some(Heard::Reply(Reply::refusal(0x83))));
+        assert_eq!(Request::new(SENSOR, 0x27, &[8]).hear(&inner), None);
+    }
+}
