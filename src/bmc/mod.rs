@@ -9,6 +9,7 @@
 //! | `BMC_HOST`, `BMC_PORT` | its address; port 623 for IPMI and 443 for Redfish if not set |
 //! | `BMC_USER`, `BMC_PASSWORD` | the user |
 //! | `BMC_KG` | IPMI: the key K_G, if the controller has one |
+//! | `BMC_CACHE` | IPMI: where the descriptions of sensors are kept; `~/.cache/collective` if not set |
 //! | `BMC_METHOD` | `ipmi`, which is also meant if it is not set, or `redfish` |
 //! | `BMC_PIN` | Redfish: the fingerprint of its certificate |
 //! | `BMC_SYSTEM` | Redfish: which machine is meant, if the controller has several |
@@ -25,6 +26,7 @@ mod redfish;
 mod task;
 
 use std::fmt::Write as _;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use task::Task;
@@ -130,6 +132,8 @@ struct Access {
     password: String,
     /// The key K_G of IPMI, as it was typed.
     key: Option<String>,
+    /// The directory for what need not be read each time.
+    cache: Option<PathBuf>,
     pin: Option<String>,
     system: Option<String>,
     console: Option<String>,
@@ -154,6 +158,7 @@ impl Access {
             user: text("BMC_USER").unwrap_or_default(),
             password: variable("BMC_PASSWORD").unwrap_or_default(),
             key: text("BMC_KG"),
+            cache: text("BMC_CACHE").or_else(|| Some(text("HOME")? + "/.cache/collective")).map(PathBuf::from),
             pin: text("BMC_PIN"),
             system: text("BMC_SYSTEM"),
             console: text("BMC_CONSOLE"),

@@ -10,6 +10,7 @@ mod consoles;
 mod damage;
 mod data;
 mod imports;
+mod ipmi;
 mod joining;
 mod lab;
 mod layers;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::Session;
-use super::message::APP;
+use super::message::{APP, DEVICE_ID};
 use super::packet::MESSAGE;
 use crate::bmc::BmcError;
 
@@ -17,7 +17,6 @@ use crate::bmc::BmcError;
 pub(super) const CONSOLE: u8 = 1;
 const ACTIVATE: u8 = 0x48;
 const DEACTIVATE: u8 = 0x49;
-const DEVICE_ID: u8 = 0x01;
 
 /// The first console, with encryption and authentication; alerts wait until it ends.
 const WANTED: [u8; 6] = [CONSOLE, 1, 0xc6, 0, 0, 0];

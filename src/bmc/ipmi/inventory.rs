@@ -2,13 +2,13 @@
 
 use std::ops::Range;
 
-use super::message::{APP, NOT_PRESENT, Reply, Request, STORAGE, Source, UNKNOWN_COMMAND, reason};
+use super::message::{
+    APP, DEVICE_ID, NOT_PRESENT, Reply, Request, STORAGE, SYSTEM_GUID, Source, UNKNOWN_COMMAND, reason,
+};
 use super::text;
 use crate::bmc::BmcError;
 use crate::bmc::model::{Fact, Inventory, Unread, Uuid};
 
-const DEVICE_ID: u8 = 0x01;
-const SYSTEM_GUID: u8 = 0x37;
 const RECORD_SIZE: u8 = 0x10;
 const READ_RECORD: u8 = 0x11;
 

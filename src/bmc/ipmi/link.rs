@@ -1,5 +1,6 @@
 //! The socket to one controller, and the numbers and keys that its packets carry.
 
+use std::collections::VecDeque;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Instant;
@@ -12,6 +13,8 @@ use crate::bmc::BmcError;
 
 const CLOSE_SESSION: u8 = 0x3c;
 const PACKET_BYTES_MAX: usize = 1_024;
+/// How many packets are remembered, to know one that the network has doubled.
+const REMEMBERED: usize = 128;
 
 /// The way to a controller. If it has keys, their session ends when it is dropped.
 pub(super) struct Link {
@@ -20,6 +23,8 @@ pub(super) struct Link {
     session: Option<(u32, Keys)>,
     /// The number of the last packet that was sent with keys.
     pub(super) sequence: u32,
+    /// The last messages that have arrived, as their packets.
+    seen: VecDeque<Vec<u8>>,
 }
 
 impl Link {
@@ -29,7 +34,7 @@ impl Link {
             if address.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
         let socket = UdpSocket::bind(any)?;
         socket.connect(address)?;
-        Ok(Self { socket, session: None, sequence: 0 })
+        Ok(Self { socket, session: None, sequence: 0, seen: VecDeque::new() })
     }
 
     /// Gives it the keys of a session. Only the packets of a login go without them from now on.
@@ -57,8 +62,14 @@ impl Link {
     }
 
     /// Waits for a message of the session; none if the time is up.
-    pub(super) fn receive(&self, until: Instant) -> Option<Vec<u8>> {
-        self.wait(until, |packet| self.open(packet, MESSAGE))
+    pub(super) fn receive(&mut self, until: Instant) -> Option<Vec<u8>> {
+        // The tag of a doubled answer may belong to another request by now, and a reading does not name its sensor.
+        let is_new = |packet: &[u8]| self.seen.iter().all(|seen| seen != packet);
+        let read = |packet: &[u8]| Some((self.open(packet, MESSAGE).filter(|_| is_new(packet))?, packet.to_vec()));
+        let (message, packet) = self.wait(until, read)?;
+        self.seen.truncate(REMEMBERED - 1);
+        self.seen.push_front(packet);
+        Some(message)
     }
 
     /// Returns the next packet of these kinds that has arrived, with its kind; none if there is none.
@@ -77,7 +88,7 @@ impl Link {
         decode(packet, kind, Some(&self.session.as_ref()?.1))
     }
 
-    fn wait(&self, until: Instant, read: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
+    fn wait<T>(&self, until: Instant, read: impl Fn(&[u8]) -> Option<T>) -> Option<T> {
         let mut buffer = [0; PACKET_BYTES_MAX];
         loop {
             let left = until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())?;

@@ -9,16 +9,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
-use super::message::{NOT_PRESENT, RESERVATION_LOST, Reply, Request, SENSOR, STORAGE, Source, TIMED_OUT, reason};
+use super::message::{
+    APP, DEVICE_ID, NOT_PRESENT, RESERVATION_LOST, Reply, Request, SENSOR, STORAGE, SYSTEM_GUID, Source, TIMED_OUT,
+    reason,
+};
 use crate::bmc::BmcError;
 use crate::bmc::model::Unread;
 
 /// The numbers that ask for the first record, and that follow the last.
 const FIRST: u16 = 0;
 const END: u16 = 0xffff;
-/// How many bytes are asked for: a whole record, or its head and then pieces of one of these sizes.
-const WHOLE: u8 = 0xff;
+/// The beginning of a record, which tells its length.
 const HEAD_BYTES: u8 = 5;
+/// How many bytes of a record are asked for at first, where 255 means all, and how many at a time after that. Many controllers
+/// have small buffers, so the sizes are tried in turn.
+const FIRST_BYTES: [u8; 3] = [0xff, 32, HEAD_BYTES];
 const PIECE_BYTES: [u8; 3] = [32, 16, 8];
 /// How often in a row a reservation may be lost.
 pub(super) const RESERVATIONS_MAX: u32 = 20;
@@ -36,16 +41,32 @@ pub(super) struct List {
     read: u8,
     /// The length of each record; none if its head tells.
     record_bytes: Option<usize>,
+    /// Whether it changes so seldom that it is kept for the next time.
+    is_kept: bool,
 }
 
 /// The records about the sensors of the machine (SDR repository).
-pub(super) const SENSORS: List =
-    List { name: "sensor record", function: STORAGE, count: Some(0x20), reserve: 0x22, read: 0x23, record_bytes: None };
+pub(super) const SENSORS: List = List {
+    name: "sensor record",
+    function: STORAGE,
+    count: Some(0x20),
+    reserve: 0x22,
+    read: 0x23,
+    record_bytes: None,
+    is_kept: true,
+};
 /// Those about the controller's own sensors, which is all that some have.
-pub(super) const OWN_SENSORS: List = List { function: SENSOR, count: None, read: 0x21, ..SENSORS };
+pub(super) const OWN_SENSORS: List = List { function: SENSOR, count: None, read: 0x21, is_kept: false, ..SENSORS };
 /// The event log.
-pub(super) const EVENTS: List =
-    List { name: "event", function: STORAGE, count: Some(0x40), reserve: 0x42, read: 0x43, record_bytes: Some(16) };
+pub(super) const EVENTS: List = List {
+    name: "event",
+    function: STORAGE,
+    count: Some(0x40),
+    reserve: 0x42,
+    read: 0x43,
+    record_bytes: Some(16),
+    is_kept: false,
+};
 
 /// What was read of a list.
 #[derive(Debug, Default)]
@@ -60,10 +81,21 @@ pub(super) struct Records {
 impl List {
     /// Reads the list, or as much of it as can be had until then.
     pub(super) fn read(&self, source: &mut impl Source, until: Option<Instant>) -> Result<Records, BmcError> {
+        let cache = source.cache().filter(|_| self.is_kept).cloned();
         let mut reader =
-            Reader { list: self, source, until, reservation: None, first_bytes: WHOLE, records: Records::default() };
-        let begun = reader.walk()?;
+            Reader { list: self, source, until, reservation: None, first_size: 0, records: Records::default() };
+        let began = Instant::now();
+        let Beginning { count, first, stamp } = reader.begin(cache.is_some())?;
+        let cache = cache.zip(stamp);
+        if let Some(whole) = cache.as_ref().and_then(|(cache, stamp)| cache.load(stamp)) {
+            return Ok(Records { whole, ..Records::default() });
+        }
+        let begun = reader.walk(count, first)?;
         reader.complete(begun)?;
+        let is_all = reader.records.unread.is_empty() && count == Some(reader.records.whole.len()) && !reader.is_late();
+        if let Some((cache, stamp)) = cache.filter(|(cache, _)| is_all && began.elapsed() >= cache.worthwhile) {
+            let _ = cache.store(&stamp, &reader.records.whole);
+        }
         Ok(reader.records)
     }
 
@@ -78,6 +110,15 @@ impl List {
         let rest = bytes.get(4).copied().unwrap_or_default();
         self.record_bytes.unwrap_or(usize::from(HEAD_BYTES) + usize::from(rest))
     }
+}
+
+/// What the first answers say about a list.
+struct Beginning {
+    /// How many records it has, if the controller tells.
+    count: Option<usize>,
+    first: Reply,
+    /// Bytes that change with the list, the firmware and the machine; none if the controller does not tell of changes.
+    stamp: Option<Vec<u8>>,
 }
 
 /// A record, or its beginning.
@@ -116,15 +157,14 @@ struct Reader<'a, S> {
     source: &'a mut S,
     until: Option<Instant>,
     reservation: Option<[u8; 2]>,
-    /// How much of a record the first request for it asks for.
-    first_bytes: u8,
+    /// The index of the size in [`FIRST_BYTES`] that the controller takes.
+    first_size: usize,
     records: Records,
 }
 
 impl<S: Source> Reader<'_, S> {
     /// Follows the list from its first record to its last.
-    fn walk(&mut self) -> Result<Vec<Begun>, BmcError> {
-        let (count, first) = self.begin()?;
+    fn walk(&mut self, count: Option<usize>, first: Reply) -> Result<Vec<Begun>, BmcError> {
         let mut asked = BTreeMap::from([(FIRST, first)]);
         let (mut begun, mut seen, mut steps) = (Vec::new(), BTreeSet::new(), Steps::default());
         // Guesses that miss cost the controller time, so their number follows that of the hits.
@@ -173,34 +213,52 @@ impl<S: Source> Reader<'_, S> {
         Ok(begun)
     }
 
-    /// Returns how many records the controller says it has, and its answer about the first.
-    fn begin(&mut self) -> Result<(Option<usize>, Reply), BmcError> {
-        let first = self.request(FIRST, 0, WHOLE);
-        let Some(count) = self.list.count else { return self.source.read([first]).map(|[first]| (None, first)) };
-        let [count, first] = self.source.read([Request::new(self.list.function, count, &[]), first])?;
-        let count = count.good().and_then(|data| data.get(1..)?.first_chunk());
-        Ok((count.map(|count| usize::from(u16::from_le_bytes(*count))), first))
+    /// Asks for the first record, and at the same time for what the controller says about the list and itself.
+    fn begin(&mut self, wants_stamp: bool) -> Result<Beginning, BmcError> {
+        let mut requests = vec![self.request(FIRST, 0, FIRST_BYTES[0]), self.request(FIRST, 0, FIRST_BYTES[1])];
+        requests.extend(self.list.count.map(|count| Request::new(self.list.function, count, &[])));
+        if wants_stamp {
+            requests.extend([DEVICE_ID, SYSTEM_GUID].map(|command| Request::new(APP, command, &[])));
+        }
+        let replies = self.source.read_all(&requests)?;
+        let [whole, piece, others @ ..] = &replies[..] else { return Err(BmcError::cut_short()) };
+        self.first_size = usize::from(content(whole).is_none() && content(piece).is_some());
+        let about = others.first().and_then(Reply::good).unwrap_or_default();
+        let count = about.get(1..).and_then(<[u8]>::first_chunk).map(|count| usize::from(u16::from_le_bytes(*count)));
+        // When a record was last added, and when one was removed.
+        let has_times = about.get(5..13).is_some_and(|times| times.iter().any(|byte| ![0, 0xff].contains(byte)));
+        let stamp = has_times.then(|| replies.iter().filter_map(Reply::good).flatten().copied().collect());
+        Ok(Beginning { count, first: if self.first_size == 0 { whole } else { piece }.clone(), stamp })
     }
 
-    /// Asks in other ways for a record that was refused: with a reservation, and only for its head.
+    /// Asks in other ways for a record that was refused: for less of it, and with a reservation.
     fn insist(&mut self, id: u16, mut reply: Reply) -> Result<Reply, BmcError> {
-        let before = self.first_bytes;
+        let before = (self.first_size, self.reservation);
         for _ in 0..RESERVATIONS_MAX {
             if content(&reply).is_some() {
-                return Ok(reply);
-            } else if reply.status == RESERVATION_LOST || self.reservation.is_none() {
-                self.reservation = Some(self.list.reserve(self.source)?);
-            } else if self.first_bytes == WHOLE {
-                self.first_bytes = HEAD_BYTES;
+                break;
+            } else if reply.status == RESERVATION_LOST {
+                self.reserve()?;
+            } else if self.first_size + 1 < FIRST_BYTES.len() {
+                self.first_size += 1;
+            } else if self.reservation.is_none() {
+                self.reserve()?;
+                self.first_size = before.0;
             } else {
                 break;
             }
-            [reply] = self.source.read([self.request(id, 0, self.first_bytes)])?;
+            [reply] = self.source.read([self.request(id, 0, FIRST_BYTES[self.first_size])])?;
         }
         if content(&reply).is_none() {
-            self.first_bytes = before;
+            // It is the record, not the way of asking.
+            (self.first_size, self.reservation) = before;
         }
         Ok(reply)
+    }
+
+    fn reserve(&mut self) -> Result<(), BmcError> {
+        self.reservation = Some(self.list.reserve(self.source)?);
+        Ok(())
     }
 
     /// Reads the rest of the records of which only the beginning is there.
@@ -220,9 +278,6 @@ impl<S: Source> Reader<'_, S> {
             if pieces.is_empty() {
                 break;
             }
-            if self.reservation.is_none() {
-                self.reservation = Some(self.list.reserve(self.source)?);
-            }
             let requests: Vec<_> =
                 pieces.iter().map(|(_, id, at, bytes)| self.request(*id, *at, *bytes as u8)).collect();
             let replies = self.source.read_all(&requests)?;
@@ -238,13 +293,16 @@ impl<S: Source> Reader<'_, S> {
             }
             setbacks = if has_grown { 0 } else { setbacks + 1 };
             if replies.iter().any(|reply| reply.status == RESERVATION_LOST) {
-                self.reservation = None;
+                self.reserve()?;
             }
             if has_grown || replies.first().is_some_and(|reply| reply.status == RESERVATION_LOST) {
                 continue;
             }
             if size + 1 < PIECE_BYTES.len() {
                 size += 1;
+            } else if self.reservation.is_none() {
+                self.reserve()?;
+                size = 0;
             } else {
                 // No size helps these. The others may still be read.
                 let is_refused = |id: &u16| refusals.get(id).is_some_and(|reply| reply.status != RESERVATION_LOST);
@@ -277,7 +335,7 @@ impl<S: Source> Reader<'_, S> {
     }
 
     fn ask(&mut self, ids: &[u16]) -> Result<Vec<(u16, Reply)>, BmcError> {
-        let requests: Vec<_> = ids.iter().map(|id| self.request(*id, 0, self.first_bytes)).collect();
+        let requests: Vec<_> = ids.iter().map(|id| self.request(*id, 0, FIRST_BYTES[self.first_size])).collect();
         let replies = ids.iter().copied().zip(self.source.read_all(&requests)?);
         // A guess that was refused is asked for again if the list leads to it: the reservation may be another by then.
         Ok(replies.filter(|(id, reply)| Some(id) == ids.first() || content(reply).is_some()).collect())
@@ -299,6 +357,7 @@ static NOTHING: Reply = Reply::refusal(0);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::bmc::ipmi::cache::Cache;
 
     /// A controller with a list of records about sensors.
     #[derive(Default)]
@@ -312,6 +371,9 @@ mod tests {
         disturbed: Option<usize>,
         /// The number that its last record names as the next.
         last: Option<u16>,
+        /// When its list was last changed.
+        changed: u8,
+        cache: Option<Cache>,
         reservation: u8,
         requests: usize,
         rounds: usize,
@@ -327,8 +389,9 @@ mod tests {
             self.reservation += u8::from(self.disturbed.is_some_and(|every| self.requests.is_multiple_of(every)));
             let [reservation, _, low, high, at, bytes] = request.data[..] else {
                 self.reservation += u8::from(request.command == 0x22);
+                let about = vec![0x51, self.ids.len() as u8, 0, 0, 0, self.changed, 0, 0, 0, 0, 0, 0, 0];
                 let is_count = request.command == 0x20;
-                return Ok(if is_count { vec![0x51, self.ids.len() as u8, 0] } else { vec![self.reservation, 0] });
+                return Ok(if is_count { about } else { vec![self.reservation, 0] });
             };
             let id = u16::from_le_bytes([low, high]);
             let place = self.ids.iter().position(|known| id == FIRST || *known == id).ok_or(NOT_PRESENT)?;
@@ -364,6 +427,10 @@ mod tests {
         fn width(&self) -> usize {
             32
         }
+
+        fn cache(&self) -> Option<&Cache> {
+            self.cache.as_ref()
+        }
     }
 
     #[test]
@@ -373,7 +440,7 @@ mod tests {
         {
             let mut shelf = Shelf { ids, ..Shelf::default() };
             assert_eq!(shelf.check(), []);
-            assert_eq!((shelf.rounds, shelf.requests, shelf.reservation), (6, 151, 0));
+            assert_eq!((shelf.rounds, shelf.requests, shelf.reservation), (6, 152, 0));
         }
     }
 
@@ -400,6 +467,23 @@ mod tests {
         let mut shelf = Shelf { ids: vec![1, 2, 500, 501], bad: vec![2], ..Shelf::default() };
         let unread = SENSORS.read(&mut shelf, None).expect("it answers").unread;
         assert_eq!(unread, [Unread::failed("sensor record 0x0002 and those after it", reason(0xcc))]);
+    }
+
+    #[test]
+    fn records_are_kept_while_the_controller_says_that_they_are_the_same() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let mut cache = Cache::new(directory.path(), "bmc", 623);
+        cache.worthwhile = std::time::Duration::ZERO;
+        let is_kept = |ids: [u16; 3], changed, bad: &[u16]| {
+            let (ids, bad, cache) = (ids.into(), bad.into(), Some(cache.clone()));
+            let mut shelf = Shelf { ids, changed, bad, cache, ..Shelf::default() };
+            shelf.check();
+            shelf.rounds == 1
+        };
+        assert!(!is_kept([1, 2, 3], 1, &[2]) && !is_kept([1, 2, 3], 1, &[]), "a list with a gap is not kept");
+        assert!(is_kept([1, 2, 3], 1, &[]));
+        assert!(!is_kept([1, 2, 4], 2, &[]));
+        assert!(!is_kept([1, 2, 3], 0, &[]) && !is_kept([1, 2, 4], 0, &[]), "it does not tell of changes");
     }
 
     #[test]

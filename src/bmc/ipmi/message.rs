@@ -1,5 +1,6 @@
 //! The commands that a session carries, and their answers.
 
+use super::cache::Cache;
 use crate::bmc::BmcError;
 
 // The groups of commands (network functions).
@@ -7,6 +8,10 @@ pub(super) const CHASSIS: u8 = 0x00;
 pub(super) const SENSOR: u8 = 0x04;
 pub(super) const APP: u8 = 0x06;
 pub(super) const STORAGE: u8 = 0x0a;
+
+// The commands that tell which controller and which machine it is.
+pub(super) const DEVICE_ID: u8 = 0x01;
+pub(super) const SYSTEM_GUID: u8 = 0x37;
 
 // The statuses of an answer that callers act on.
 pub(super) const UNKNOWN_COMMAND: u8 = 0xc1;
@@ -175,6 +180,11 @@ pub(super) trait Source {
 
     /// Returns how many requests take no longer than one.
     fn width(&self) -> usize;
+
+    /// Returns where its records about sensors are kept, if anywhere.
+    fn cache(&self) -> Option<&Cache> {
+        None
+    }
 
     /// Returns the answers to some requests.
     fn read<const N: usize>(&mut self, requests: [Request; N]) -> Result<[Reply; N], BmcError> {

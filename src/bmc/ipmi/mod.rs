@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! sensors, events, inventory, console     what the answers mean, with states, words, scale and text
-//! record, list                            the descriptions of sensors, and the lists that records are in
+//! record, list, cache                     the descriptions of sensors, and the lists that records are in
 //! session, message                        requests and their answers
 //! login, link, packet                     keys, the socket and its packets
 //! ```
 
+mod cache;
 mod console;
 mod events;
 mod inventory;

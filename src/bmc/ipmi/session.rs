@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
+use super::cache::Cache;
 use super::link::Link;
 use super::login::{Login, OPERATOR, log_in};
 use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, tag_of};
@@ -47,6 +48,7 @@ pub(in crate::bmc) struct Session {
     taken: VecDeque<u8>,
     /// The highest number of a packet that is known to have arrived.
     arrived: u32,
+    cache: Option<Cache>,
 }
 
 /// The requests of one call, by their index.
@@ -81,6 +83,7 @@ impl Session {
             free: (0..TAGS).collect(),
             taken: VecDeque::new(),
             arrived: 0,
+            cache: access.cache.as_ref().map(|directory| Cache::new(directory, &access.host, port)),
         })
     }
 
@@ -267,5 +270,9 @@ impl Source for Session {
 
     fn width(&self) -> usize {
         self.width
+    }
+
+    fn cache(&self) -> Option<&Cache> {
+        self.cache.as_ref()
     }
 }

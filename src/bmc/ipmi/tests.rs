@@ -34,6 +34,8 @@ struct Fake {
     loses: Option<usize>,
     /// The packets of a session that it has no room for, counted from 1.
     drops: std::ops::Range<usize>,
+    /// Whether the network sends each answer again, just before the one that has the same tag.
+    is_echoed: bool,
     /// The statuses of its next answers.
     statuses: Vec<u8>,
     /// The level that the session has taken.
@@ -63,6 +65,7 @@ impl Default for Fake {
             loses_once: Vec::new(),
             loses: None,
             drops: 0..0,
+            is_echoed: false,
             statuses: Vec::new(),
             taken: 2,
             is_deaf: false,
@@ -154,6 +157,7 @@ impl Fake {
 
 fn serve(socket: &UdpSocket, fake: &Mutex<Fake>) {
     let (mut login, mut keys): (Option<Login>, Option<Keys>) = (None, None);
+    let mut sent = BTreeMap::new();
     let (mut buffer, mut count, mut seen) = ([0; 1_024], 0, BTreeSet::new());
     loop {
         let (length, client) = socket.recv_from(&mut buffer).expect("our own socket");
@@ -207,7 +211,11 @@ fn serve(socket: &UdpSocket, fake: &Mutex<Fake>) {
             fake.loses_once.retain(|lost| *lost != kind);
         } else if kind > CONSOLE || fake.loses.is_none_or(|every| count % every != 0) {
             let sealed = keys.as_ref().filter(|_| kind == 0 || kind == CONSOLE);
-            socket.send_to(&encode(kind, (0, count as u32), &answer, sealed, [7; 16]), client).expect("loopback");
+            let packet = encode(kind, (0, count as u32), &answer, sealed, [7; 16]);
+            let echo = (kind == 0 && fake.is_echoed).then(|| sent.insert(answer[4], packet.clone())).flatten();
+            for packet in echo.into_iter().chain([packet]) {
+                socket.send_to(&packet, client).expect("loopback");
+            }
         }
     }
 }
@@ -368,7 +376,7 @@ fn a_wrong_key_is_not_called_a_wrong_password() {
 fn many_requests_get_their_own_answers_whatever_is_lost() {
     let requests: Vec<_> = (0..100).map(|number| Request::new(SENSOR, 0x2d, &[number])).collect();
     for fake in [
-        Fake::default(),
+        Fake { is_echoed: true, ..Fake::default() },
         Fake { loses: Some(23), ..Fake::default() },
         Fake { drops: 6..38, ..Fake::default() },
         Fake { statuses: vec![0xc0; 20], ..Fake::default() },

@@ -1,0 +1,73 @@
+//! The records about a controller's sensors, kept in a file: reading them takes twice as long as reading the sensors.
+//!
+//! The file has a line of hexadecimal digits for its stamp, one for each record, and a last line. Nothing depends on it: if
+//! it cannot be read or written, the controller is asked.
+
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+
+/// How long records are used. Some firmware changes them without saying so.
+const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
+const FILE_BYTES_MAX: u64 = 4 << 20;
+/// The last line. A file that was cut short by a crash lacks it.
+const END: &str = "end\n";
+
+/// The file for one controller.
+#[derive(Clone)]
+pub(super) struct Cache {
+    path: PathBuf,
+    /// Records that took less time to read are not kept.
+    pub(super) worthwhile: Duration,
+}
+
+impl Cache {
+    /// Names the file for a controller in a directory.
+    pub(super) fn new(directory: &Path, host: &str, port: u16) -> Self {
+        let host = host.replace(|letter: char| !letter.is_ascii_alphanumeric() && !".:-".contains(letter), "_");
+        Self { path: directory.join(format!("sensors-{host}-{port}")), worthwhile: Duration::from_secs(1) }
+    }
+
+    /// Returns the records, if they were kept with this stamp.
+    pub(super) fn load(&self, stamp: &[u8]) -> Option<Vec<Vec<u8>>> {
+        let file = std::fs::File::open(&self.path).ok()?;
+        let age = file.metadata().ok()?.modified().ok()?.elapsed().ok()?;
+        let mut text = String::new();
+        file.take(FILE_BYTES_MAX).read_to_string(&mut text).ok()?;
+        let mut lines = text.strip_suffix(END)?.lines().map(|line| HEXLOWER.decode(line.as_bytes()).ok());
+        if age < AGE_MAX && lines.next()?? == stamp { lines.collect() } else { None }
+    }
+
+    /// Keeps records. Another process sees either the old file or the new one.
+    pub(super) fn store(&self, stamp: &[u8], records: &[Vec<u8>]) -> std::io::Result<()> {
+        let directory = self.path.parent().unwrap_or(&self.path);
+        std::fs::create_dir_all(directory)?;
+        let lines = std::iter::once(stamp).chain(records.iter().map(Vec::as_slice));
+        let text: String = lines.map(|bytes| HEXLOWER.encode(bytes) + "\n").collect();
+        let mut file = tempfile::NamedTempFile::new_in(directory)?;
+        file.write_all((text + END).as_bytes())?;
+        file.persist(&self.path).map(drop).map_err(|failure| failure.error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_is_old_or_cut_short_is_not_used() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let cache = Cache::new(&directory.path().join("new"), "../bmc", 623);
+        let records = vec![vec![1, 2], vec![3]];
+        cache.store(&[7], &records).expect("our directory");
+        assert_eq!(cache.path, directory.path().join("new/sensors-.._bmc-623"));
+        assert_eq!((cache.load(&[7]), cache.load(&[8])), (Some(records), None));
+        let file = std::fs::File::options().write(true).open(&cache.path).expect("it was written");
+        file.set_modified(std::time::SystemTime::now() - AGE_MAX * 2).expect("our file");
+        assert_eq!(cache.load(&[7]), None);
+        file.set_len(8).expect("our file");
+        assert_eq!(cache.load(&[7]), None);
+    }
+}
