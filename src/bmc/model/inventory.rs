@@ -7,8 +7,10 @@ use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use super::{Unread, not_read, one_line, rounded};
 
 /// What factories leave in a field, in small letters, and without anything but letters and digits.
-const PLACEHOLDERS: [&str; 27] = [
+const PLACEHOLDERS: [&str; 29] = [
+    "01234567",
     "0123456789",
+    "01234567890123456789ab",
     "123456789",
     "1234567890",
     "baseboardserialnumber",

@@ -3,6 +3,8 @@
 mod events;
 mod inventory;
 mod parts;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 

@@ -2,20 +2,22 @@
 
 use serde_json::{Value, json};
 
+use super::Machine;
+use super::document::Fields as _;
 use super::service::{Reply, Resource};
-use super::{Machine, texts};
 use crate::bmc::controller::{Boot, Device, Mode};
 use crate::bmc::{BmcError, printable};
 
-const DEVICES: [(&str, Device); 8] = [
-    ("None", Device::Default),
-    ("Pxe", Device::Network),
-    ("Hdd", Device::Disk),
-    ("Cd", Device::Cd),
-    ("BiosSetup", Device::Setup),
-    ("Floppy", Device::Floppy),
-    ("Usb", Device::Usb),
-    ("UefiHttp", Device::Http),
+/// The names of each device: that of the standard first, then those of older firmware.
+const DEVICES: [(Device, &[&str]); 8] = [
+    (Device::Default, &["None"]),
+    (Device::Network, &["Pxe", "UefiPxe"]),
+    (Device::Disk, &["Hdd", "UefiHdd"]),
+    (Device::Cd, &["Cd", "CD/DVD", "UsbCd", "UefiCd", "UefiUsbCd"]),
+    (Device::Setup, &["BiosSetup"]),
+    (Device::Floppy, &["Floppy", "FloppyRemovableMedia", "UsbFloppy"]),
+    (Device::Usb, &["Usb", "UsbKey", "UsbHdd", "UefiUsbKey", "UefiUsbHdd"]),
+    (Device::Http, &["UefiHttp"]),
 ];
 
 /// Returns the document that has the boot device. Some controllers have one for changes that wait for the next start.
@@ -32,31 +34,55 @@ pub(super) fn device(machine: &mut Machine<'_>) -> Result<Option<Device>, BmcErr
         return Ok(Some(Device::Default));
     }
     let target = document.text("/Boot/BootSourceOverrideTarget").unwrap_or("None");
-    Ok(DEVICES.iter().find(|(name, _)| *name == target).map(|(_, device)| *device))
+    Ok(DEVICES.iter().find(|(_, names)| names.contains(&target)).map(|(device, _)| *device))
 }
 
 pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError> {
-    let document = document(machine)?;
-    let target = DEVICES.iter().find(|(_, device)| *device == boot.device).map_or("None", |(name, _)| name);
-    let known = texts(document.list("/Boot/BootSourceOverrideTarget@Redfish.AllowableValues"));
-    if boot.device != Device::Default && !known.is_empty() && !known.iter().any(|known| known == target) {
-        let known = printable(&known.join(", "));
-        return Err(BmcError::Refused(format!("the machine cannot start from {target}; it knows {known}")));
-    }
+    let (document, system) = (document(machine)?, machine.system()?);
     let enabled = match boot {
         Boot { device: Device::Default, .. } => "Disabled",
         Boot { persistent: true, .. } => "Continuous",
         _ => "Once",
     };
+    let target = target(boot, &document, &system)?;
+    let shown = [&document, &system].into_iter().find_map(|place| place.text("/Boot/BootSourceOverrideMode"));
+    let mode = match boot.mode {
+        Mode::Bios => "Legacy",
+        Mode::Uefi => "UEFI",
+        Mode::AsShown => shown.unwrap_or("UEFI"),
+    };
     let short = json!({ "BootSourceOverrideEnabled": enabled, "BootSourceOverrideTarget": target });
     let mut long = short.clone();
-    long["BootSourceOverrideMode"] = Value::from(if boot.mode == Mode::Bios { "Legacy" } else { "UEFI" });
+    long["BootSourceOverrideMode"] = Value::from(mode);
     // Some controllers want the mode with each change, others refuse it, and not all say which they are.
     let shows_mode = document.at("/Boot/BootSourceOverrideMode").is_some();
-    let [first, second] = if shows_mode { [long, short] } else { [short, long] };
+    let [first, second] = if shows_mode || boot.mode != Mode::AsShown { [long, short] } else { [short, long] };
     let reply = machine.service.patch(&document, &json!({ "Boot": first }))?;
-    if !matches!(reply, Reply::Refused { status: 400, .. }) {
+    // Without the mode, the machine would start in another one than was asked for.
+    if !matches!(reply, Reply::Refused { status: 400, .. }) || shown.is_some_and(|shown| shown != mode) {
         return reply.done();
     }
-    machine.service.patch(&document, &json!({ "Boot": second }))?.done()
+    machine.service.patch(&document, &json!({ "Boot": second }))?.done().or_else(|_| reply.done())
+}
+
+/// Returns the name that the machine has for a device.
+fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, BmcError> {
+    let names = DEVICES.iter().filter(|(device, _)| *device == boot.device).flat_map(|(_, names)| *names);
+    let mut names: Vec<_> = names.copied().collect();
+    let usual = names.first().copied().unwrap_or("None");
+    let places = ["/Boot/BootSourceOverrideTarget@Redfish.AllowableValues", "/Boot/BootSourceOverrideSupported"];
+    let mut lists = [document, system].into_iter().flat_map(|owner| places.map(|place| owner.texts(place)));
+    let Some(known) = lists.find(|known| !known.is_empty()).filter(|_| boot.device != Device::Default) else {
+        return Ok(usual);
+    };
+    let knows = |name: &str| known.iter().any(|known| known == name);
+    // There `Cd` is a drive that hardly any machine has, and the virtual one is at USB.
+    if boot.device == Device::Cd && system.is_made_by("supermicro") && knows("Cd") && knows("UsbCd") {
+        return Ok("UsbCd");
+    }
+    // Firmware without a field for the mode has it in the name.
+    names.sort_by_key(|name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
+    names.into_iter().find(|name| knows(name)).ok_or_else(|| {
+        BmcError::Refused(format!("the machine cannot start from {usual}; it knows {}", printable(&known.join(", "))))
+    })
 }

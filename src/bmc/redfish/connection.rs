@@ -8,33 +8,41 @@ use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use data_encoding::HEXLOWER;
+use data_encoding::{BASE64_NOPAD, HEXLOWER};
 use ring::digest::{Algorithm, SHA256, SHA384, SHA512, digest};
 use rustls::client::Resumption;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring as provider, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{
-    AlertDescription, ClientConfig, ClientConnection, DigitallySignedStruct, Error as TlsError, SignatureScheme,
-    StreamOwned,
-};
+use rustls::crypto::ring as provider;
+use rustls::pki_types::ServerName;
+use rustls::{AlertDescription, ClientConfig, ClientConnection, Error as TlsError, PeerIncompatible, StreamOwned};
 
 use super::http::Answer;
+use super::key::{FOR_SHORT_KEYS, OwnerOnly};
 use crate::bmc::{Access, BmcError};
 
 /// How long each address may take to accept a connection.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(4);
 
+static ONLY_TLS12: &[&rustls::SupportedProtocolVersion] = &[&rustls::version::TLS12];
+
+type Stream = StreamOwned<ClientConnection, Bounded>;
+
+/// The encryption that a controller is offered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Offer {
+    Usual,
+    /// TLS 1.2 with the signatures that can be checked for an RSA key of 1024 bits.
+    ForShortKey,
+}
+
 /// A connection. If it is dropped before its last request was answered, the system drops what it has not sent yet.
 pub(super) struct Connection {
-    stream: BufReader<StreamOwned<ClientConnection, Bounded>>,
-    patience: Duration,
+    stream: BufReader<Stream>,
 }
 
 impl Connection {
-    /// Connects to a controller that has the expected certificate.
-    pub(super) fn open(access: &Access) -> Result<Self, BmcError> {
-        let (stream, certificate) = shake_hands(access)?;
+    /// Connects to a controller that has the expected certificate. Changes the offer if it needs another one.
+    pub(super) fn open(access: &Access, offer: &mut Offer, patience: Duration) -> Result<Self, BmcError> {
+        let (stream, certificate) = shake_hands(access, offer, patience)?;
         let is_expected = access.pin.as_ref().is_some_and(|pin| is_pin_of(pin, &certificate));
         if !is_expected {
             let found = fingerprint(&certificate);
@@ -46,13 +54,13 @@ impl Connection {
                 "{what}: collective attrib NODE pubkeys.tls_hardwaremanager={found}"
             )));
         }
-        Ok(Self { stream: BufReader::new(stream), patience: access.patience.answer })
+        Ok(Self { stream: BufReader::new(stream) })
     }
 
     /// Sends a request and returns its answer.
-    pub(super) fn exchange(&mut self, request: &[u8]) -> io::Result<Answer> {
+    pub(super) fn exchange(&mut self, request: &[u8], patience: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();
-        tls.sock.until = Instant::now() + self.patience;
+        tls.sock.until = Instant::now() + patience;
         // Everything that is waiting in the system when this process dies must die with it: the next manager may already act
         // when a cut cable is mended.
         rustix::net::sockopt::set_socket_linger(&tls.sock.socket, Some(Duration::ZERO))?;
@@ -67,26 +75,49 @@ impl Connection {
 
 /// Returns the fingerprint of a controller's certificate, without logging in.
 pub(super) fn fingerprint_at(access: &Access) -> Result<String, BmcError> {
-    shake_hands(access).map(|(_, certificate)| fingerprint(&certificate))
+    shake_hands(access, &mut Offer::Usual, access.patience.answer).map(|(_, certificate)| fingerprint(&certificate))
 }
 
 pub(super) fn fingerprint(certificate: &[u8]) -> String {
     HEXLOWER.encode(digest(&SHA256, certificate).as_ref())
 }
 
-/// Compares a certificate with a fingerprint as people write it: `12ab...`, `12:AB:...`, or `sha512$12ab...` as Confluent does.
+/// Compares a certificate with a fingerprint as people write it: `12ab...`, `12:AB:...`, in Base64, or after `sha512$` as
+/// Confluent does.
 fn is_pin_of(pin: &str, certificate: &[u8]) -> bool {
-    let digits = pin.rsplit('$').next().unwrap_or_default().replace(':', "").to_ascii_lowercase();
+    let pin = pin.rsplit('$').next().unwrap_or_default().trim();
+    let digits = pin.replace(':', "").to_ascii_lowercase();
     let algorithms: [&'static Algorithm; 3] = [&SHA256, &SHA384, &SHA512];
-    algorithms.into_iter().any(|algorithm| HEXLOWER.encode(digest(algorithm, certificate).as_ref()) == digits)
+    algorithms.into_iter().map(|algorithm| digest(algorithm, certificate)).any(|found| {
+        HEXLOWER.encode(found.as_ref()) == digits || BASE64_NOPAD.encode(found.as_ref()) == pin.trim_end_matches('=')
+    })
 }
 
 /// Connects and agrees on keys. Returns the certificate that the other side has proved to own.
-fn shake_hands(access: &Access) -> Result<(StreamOwned<ClientConnection, Bounded>, Vec<u8>), BmcError> {
+fn shake_hands(access: &Access, offer: &mut Offer, patience: Duration) -> Result<(Stream, Vec<u8>), BmcError> {
+    let mut outcome = agree(access, *offer, patience)?;
+    // A short key shows only when its signature cannot be checked, or when it cannot make the one that was asked for.
+    let may_be_short = matches!(
+        outcome,
+        Err(TlsError::InvalidCertificate(_) | TlsError::AlertReceived(AlertDescription::InternalError))
+    );
+    if may_be_short
+        && *offer == Offer::Usual
+        && let Ok(Ok(stream)) = agree(access, Offer::ForShortKey, patience)
+    {
+        (*offer, outcome) = (Offer::ForShortKey, Ok(stream));
+    }
+    let stream = outcome.map_err(refused)?;
+    let certificate = stream.conn.peer_certificates().and_then(|chain| chain.first()).map(|first| first.to_vec());
+    Ok((stream, certificate.ok_or_else(|| BmcError::Refused("the controller has no certificate".to_owned()))?))
+}
+
+/// Makes one handshake. The inner error is one of TLS.
+fn agree(access: &Access, offer: Offer, patience: Duration) -> Result<Result<Stream, TlsError>, BmcError> {
     let unreachable = |error: io::Error| BmcError::Silent(format!("{}: {error}", access.host));
     let mut failed = BmcError::silent();
     for address in (access.host.as_str(), access.port).to_socket_addrs().map_err(unreachable)? {
-        let socket = match TcpStream::connect_timeout(&address, CONNECTS_WITHIN.min(access.patience.answer)) {
+        let socket = match TcpStream::connect_timeout(&address, CONNECTS_WITHIN.min(patience)) {
             Ok(socket) => socket,
             Err(error) if error.kind() == ErrorKind::TimedOut => continue,
             Err(error) => {
@@ -96,86 +127,55 @@ fn shake_hands(access: &Access) -> Result<(StreamOwned<ClientConnection, Bounded
         };
         // Requests are small, and each waits for its answer.
         let _ = socket.set_nodelay(true);
-        let socket = Bounded { socket, until: Instant::now() + access.patience.answer };
-        let client = ClientConnection::new(Arc::new(config()?), ServerName::from(address.ip())).map_err(refused)?;
+        let socket = Bounded { socket, until: Instant::now() + patience };
+        let config = Arc::new(config(offer).map_err(refused)?);
+        let client = ClientConnection::new(config, ServerName::from(address.ip())).map_err(refused)?;
         let mut stream = StreamOwned::new(client, socket);
         while stream.conn.is_handshaking() {
-            stream.conn.complete_io(&mut stream.sock).map_err(|error| {
+            if let Err(error) = stream.conn.complete_io(&mut stream.sock) {
                 let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<TlsError>());
-                inner.cloned().map_or_else(BmcError::silent, refused)
-            })?;
+                return inner.cloned().map(Err).ok_or_else(BmcError::silent);
+            }
         }
-        let certificate = stream.conn.peer_certificates().and_then(|chain| chain.first()).map(|first| first.to_vec());
-        let certificate =
-            certificate.ok_or_else(|| BmcError::Refused("the controller has no certificate".to_owned()))?;
-        return Ok((stream, certificate));
+        return Ok(Ok(stream));
     }
     Err(failed)
 }
 
-fn config() -> Result<ClientConfig, BmcError> {
+fn config(offer: Offer) -> Result<ClientConfig, TlsError> {
     let provider = Arc::new(provider::default_provider());
-    let verifier = OwnerOnly(provider.signature_verification_algorithms);
-    let config =
-        ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().map_err(refused)?;
-    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    let algorithms = provider.signature_verification_algorithms;
+    let (versions, schemes) = match offer {
+        Offer::Usual => (rustls::DEFAULT_VERSIONS, algorithms.supported_schemes()),
+        Offer::ForShortKey => (ONLY_TLS12, FOR_SHORT_KEYS.to_vec()),
+    };
+    let config = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions)?;
+    let config = config.dangerous().with_custom_certificate_verifier(Arc::new(OwnerOnly { algorithms, schemes }));
     let mut config = config.with_no_client_auth();
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-/// Explains why no keys were agreed on.
+/// Explains why no keys were agreed on, and what helps.
 fn refused(error: TlsError) -> BmcError {
-    BmcError::Refused(match error {
-        TlsError::PeerIncompatible(_)
-        | TlsError::AlertReceived(AlertDescription::ProtocolVersion | AlertDescription::HandshakeFailure) => {
-            "the controller offers only old encryption, such as TLS 1.1. Renew its firmware, or use IPMI: \
-             collective attrib NODE hardwaremanagement.method=ipmi"
-                .to_owned()
+    let what = match error {
+        TlsError::InvalidMessage(_) => return BmcError::Refused("no TLS is spoken at this port".to_owned()),
+        TlsError::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13)
+        | TlsError::AlertReceived(AlertDescription::ProtocolVersion) => {
+            "the controller offers only old encryption, such as TLS 1.1. Renew its firmware"
         }
-        TlsError::InvalidMessage(_) => "no TLS is spoken at this port".to_owned(),
-        error => format!("the controller's encryption cannot be used: {error}"),
-    })
-}
-
-/// Checks that the other side owns the key of its certificate, and nothing else. [`Connection::open`] checks which
-/// certificate it is.
-#[derive(Debug)]
-struct OwnerOnly(WebPkiSupportedAlgorithms);
-
-impl ServerCertVerifier for OwnerOnly {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, TlsError> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls12_signature(message, certificate, signature, &self.0)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, TlsError> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
-    }
+        TlsError::PeerIncompatible(_)
+        | TlsError::AlertReceived(AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity) => {
+            "the controller offers only old encryption or a rare key. Switch on TLS 1.2 with ECDHE and GCM in it, give it \
+             an RSA, P-256 or P-384 key, renew its firmware"
+        }
+        TlsError::InvalidCertificate(_) => {
+            "the controller cannot prove that it owns its certificate: its key may be too short. Give it a new certificate \
+             with an RSA key of 2048 bits"
+        }
+        error => &format!("the controller's encryption cannot be used ({error}). Renew its firmware"),
+    };
+    BmcError::Refused(format!("{what}, or use IPMI: collective attrib NODE hardwaremanagement.method=ipmi"))
 }
 
 /// A socket whose reads and writes end in time, even if the other side sends a byte now and then.
@@ -224,7 +224,15 @@ mod tests {
         let pairs: Vec<_> =
             plain.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_uppercase()).collect();
         let long = HEXLOWER.encode(digest(&SHA512, b"certificate").as_ref());
-        for pin in [plain.clone(), pairs.join(":"), format!("sha256${plain}"), format!("sha512${long}")] {
+        let short = data_encoding::BASE64.encode(digest(&SHA256, b"certificate").as_ref());
+        for pin in [
+            plain.clone(),
+            format!("sha256${short}"),
+            short,
+            pairs.join(":"),
+            format!("sha256${plain}"),
+            format!("sha512${long}"),
+        ] {
             assert!(is_pin_of(&pin, b"certificate") && !is_pin_of(&pin, b"other"), "{pin}");
         }
         assert!(!is_pin_of("", b"certificate") && !is_pin_of(&plain[..62], b"certificate"));

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, ErrorKind, Read as _};
 
 /// The longest head of an answer, and the longest body. Event logs are the longest.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
-const BODY_BYTES_MAX: u64 = 4 * 1024 * 1024;
+const BODY_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// An answer.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn nonsense_is_an_error_and_nothing_long_is_kept() {
         let long_line = [b"HTTP/1.1 200 OK\r\nX: ".to_vec(), vec![b'x'; 100_000], b"\r\n\r\n".to_vec()].concat();
-        let endless = [b"HTTP/1.1 200 OK\r\n\r\n".to_vec(), vec![b'x'; 5_000_000]].concat();
+        let endless = [b"HTTP/1.1 200 OK\r\n\r\n".to_vec(), vec![b'x'; 17_000_000]].concat();
         for bad in [
             &b""[..],
             b"\r\n",

@@ -5,25 +5,36 @@
 
 mod boot;
 mod connection;
+mod document;
 mod events;
+mod family;
+mod health;
 mod http;
 mod inventory;
+mod key;
+mod light;
+mod logs;
+mod pace;
+mod part;
 mod power;
 mod sensors;
 mod service;
 #[cfg(test)]
 mod tests;
+mod tree;
+mod wire;
 
 use serde_json::{Value, json};
 
 use super::controller::{Boot, Controller, Device, Light, Power};
-use super::model::{Inventory, Log, Picture};
+use super::model::{Inventory, Log, Picture, Unread, not_read};
 use super::{Access, Answer, BmcError, printable};
-use service::{Reply, Resource, Service, link_of};
+use document::{Document, Fields as _, id_of};
+use family::System;
+use service::{ROOT, Resource, Service};
+use tree::{Gap, Tree};
 
 const SYSTEMS: &str = "/redfish/v1/Systems";
-const CHASSIS: &str = "/redfish/v1/Chassis";
-const MANAGERS: &str = "/redfish/v1/Managers";
 
 /// Returns the fingerprint of the controller's certificate, as `collective node import` reads it behind a node's name.
 pub(super) fn certificate(access: &Access) -> Result<Answer, BmcError> {
@@ -33,57 +44,113 @@ pub(super) fn certificate(access: &Access) -> Result<Answer, BmcError> {
 /// One machine behind a controller.
 pub(super) struct Machine<'a> {
     service: Service<'a>,
-    path: String,
+    tree: Tree,
+    /// Where its system is. The controller of an enclosure or a switch has none.
+    path: Option<String>,
+    neighbours: Vec<String>,
+    /// The system as it was read last.
+    system: Option<Resource>,
 }
 
 impl<'a> Machine<'a> {
     /// Connects, logs in and finds the machine.
     pub(super) fn open(access: &'a Access) -> Result<Self, BmcError> {
-        let mut service = Service::connect(access)?;
-        let list = service.get(SYSTEMS)?;
-        let members = service.members(list)?;
-        let paths: Vec<_> = members.iter().filter_map(link_of).collect();
-        let id = |path: &str| printable(path.trim_end_matches('/').rsplit('/').next().unwrap_or_default());
-        let choices = || paths.iter().map(|path| id(path)).collect::<Vec<_>>().join(", ");
-        let path = match (&access.system, &paths[..]) {
-            (Some(wanted), _) => paths.iter().find(|path| id(path) == *wanted).ok_or_else(|| {
-                BmcError::Refused(format!("the controller has no system {wanted:?}; there are: {}", choices()))
-            })?,
-            (None, [only]) => only,
-            (None, []) => return Err(BmcError::Refused("the controller lists no system".to_owned())),
-            (None, _) => {
-                let what = "the controller has several systems. Choose one: collective attrib NODE";
-                let what = format!("{what} hardwaremanagement.deviceid=ID, with one of {}", choices());
-                return Err(BmcError::Refused(what));
-            }
+        let (mut service, mut tree) = (Service::connect(access)?, Tree::default());
+        let list = match service.find(SYSTEMS)? {
+            Some(list) => Some(list),
+            None => match service.find(ROOT)? {
+                Some(root) if root.at("/Systems").is_none() && root.at("/Chassis").is_some() => None,
+                root => Some(service.get(root.as_ref().and_then(|root| root.link("/Systems")).unwrap_or(SYSTEMS))?),
+            },
         };
-        let path = (*path).to_owned();
-        Ok(Self { service, path })
+        let Some(list) = list else {
+            return Ok(Self { service, tree, path: None, neighbours: Vec::new(), system: None });
+        };
+        let (paths, gaps) = tree.gather(&mut service, |tree| {
+            let links = tree.pages(list.document()).into_iter().filter_map(document::link_of);
+            links.map(str::to_owned).collect::<Vec<_>>()
+        });
+        first_error(&gaps)?;
+        let path = choose(access.system.as_deref(), &paths)?.to_owned();
+        let neighbours = paths.iter().filter(|other| **other != path).map(|other| id_of(other).to_owned()).collect();
+        Ok(Self { service, tree, path: Some(path), neighbours, system: None })
+    }
+
+    /// Reads the system anew.
+    fn system_now(&mut self) -> Result<Resource, BmcError> {
+        self.system = None;
+        self.system()
     }
 
     fn system(&mut self) -> Result<Resource, BmcError> {
-        self.service.get(&self.path)
+        let none = "the controller has no system: it manages an enclosure or a switch, not a machine";
+        self.system_if_any()?.ok_or_else(|| BmcError::Refused(none.to_owned()))
     }
 
-    /// Returns the documents that the machine links to at a place, or else all of a list.
-    fn linked(&mut self, place: &str, list: &str) -> Result<Vec<Resource>, BmcError> {
-        let system = self.system()?;
-        let mut links = system.list(place).to_vec();
-        if links.is_empty() {
-            links = self.service.find(list)?.map_or(Ok(Vec::new()), |list| self.service.members(list))?;
+    fn system_if_any(&mut self) -> Result<Option<Resource>, BmcError> {
+        if let (None, Some(path)) = (&self.system, &self.path) {
+            self.system = Some(self.service.get(path)?);
         }
-        let found = links.iter().filter_map(link_of).map(|path| self.service.find(path));
-        found.filter_map(Result::transpose).collect()
+        Ok(self.system.clone())
     }
 
-    fn chassis(&mut self) -> Result<Vec<Resource>, BmcError> {
-        self.linked("/Links/Chassis", CHASSIS)
+    /// Returns what a reader makes of the machine's documents, and what could not be read.
+    fn gather<T>(&mut self, reader: impl for<'t> Fn(&'t Tree, System<'t>) -> T) -> Result<(T, Vec<Gap>), BmcError> {
+        if let (None, Some(path)) = (&self.system, &self.path) {
+            // The root is needed next, and comes in the same time.
+            let (_, gaps) =
+                self.tree.gather(&mut self.service, |tree| tree.find(Some(path)).is_some() & tree.root().is_some());
+            // Asking again would only lock the account, or wait as long once more.
+            if let Err(error) = first_error(&gaps)
+                && [BmcError::Login, BmcError::silent()].contains(&error)
+            {
+                return Err(error);
+            }
+            self.system = self.tree.resource(path).cloned();
+        }
+        let (system, neighbours) = (self.system_if_any()?, &self.neighbours);
+        let document = system.as_ref().map_or(Document { path: "", json: &Value::Null }, Resource::document);
+        Ok(self.tree.gather(&mut self.service, |tree| reader(tree, System { document, neighbours })))
     }
 
-    /// Returns the controllers of the machine: usually one.
-    fn managers(&mut self) -> Result<Vec<Resource>, BmcError> {
-        self.linked("/Links/ManagedBy", MANAGERS)
+    /// Returns what a reader finds. If something could not be read, it might have found something else, so that is an error.
+    fn look_for<T>(
+        &mut self,
+        none: &str,
+        reader: impl for<'t> Fn(&'t Tree, System<'t>) -> Option<T>,
+    ) -> Result<T, BmcError> {
+        let (found, gaps) = self.gather(reader)?;
+        first_error(&gaps)?;
+        found.ok_or_else(|| BmcError::Refused(none.to_owned()))
     }
+}
+
+/// Returns the system that is meant.
+fn choose<'p>(wanted: Option<&str>, paths: &'p [String]) -> Result<&'p str, BmcError> {
+    let choices = || printable(&paths.iter().map(|path| id_of(path)).collect::<Vec<_>>().join(", "));
+    let what = match (wanted, paths) {
+        (Some(wanted), _) => match paths.iter().find(|path| id_of(path) == wanted) {
+            Some(path) => return Ok(path),
+            None => format!("the controller has no system {wanted:?}; there are: {}", choices()),
+        },
+        (None, [only]) => return Ok(only),
+        (None, []) => "the controller lists no system".to_owned(),
+        (None, _) => {
+            let what = "the controller has several systems. Choose one: collective attrib NODE";
+            format!("{what} hardwaremanagement.deviceid=ID, with one of {}", choices())
+        }
+    };
+    Err(BmcError::Refused(what))
+}
+
+fn first_error(gaps: &[Gap]) -> Result<(), BmcError> {
+    gaps.iter().find_map(|gap| gap.error.clone()).map_or(Ok(()), Err)
+}
+
+/// Returns each gap once.
+fn unread(gaps: &[Gap]) -> Vec<Unread> {
+    let mut seen = std::collections::BTreeSet::new();
+    gaps.iter().map(Gap::unread).filter(|unread| seen.insert(unread.to_string())).collect()
 }
 
 impl Controller for Machine<'_> {
@@ -108,69 +175,60 @@ impl Controller for Machine<'_> {
     }
 
     fn identify(&mut self, light: Light) -> Result<(), BmcError> {
-        let lit = light != Light::Off;
-        // The light may belong to the system or to its chassis.
-        let mut places = vec![self.system()?];
-        if !has_light(&places[0]) {
-            places = self.chassis()?;
-        }
-        let Some(place) = places.iter().find(|place| has_light(place)) else {
-            return Err(BmcError::Refused("the controller has no identification light".to_owned()));
-        };
-        if place.at("/LocationIndicatorActive").is_some() {
-            return self.service.patch(place, &json!({ "LocationIndicatorActive": lit }))?.done();
-        }
-        let reply = self.service.patch(place, &json!({ "IndicatorLED": if lit { "Lit" } else { "Off" } }))?;
-        match reply {
-            // Some can only blink.
-            Reply::Refused { status: 400, .. } if lit => {
-                self.service.patch(place, &json!({ "IndicatorLED": "Blinking" }))?.done()
-            }
-            reply => reply.done(),
-        }
+        light::set(self, light)
     }
 
     fn sensors(&mut self) -> Result<Picture, BmcError> {
-        sensors::read_all(self)
+        let (parts, gaps) = self.gather(|tree, system| sensors::read(tree, system, &family::chassis(tree, system)))?;
+        if parts.is_empty() {
+            first_error(&gaps)?;
+        }
+        let mut unread = unread(&gaps);
+        if parts.is_empty() && unread.is_empty() {
+            unread.push(Unread::missing("sensors: the controller lists none"));
+        }
+        Ok(Picture { parts, unread })
     }
 
     fn health(&mut self) -> Result<Picture, BmcError> {
-        sensors::health(self)
+        let (parts, gaps) = self.gather(health::read)?;
+        Ok(Picture { parts, unread: unread(&gaps) })
     }
 
     fn events(&mut self) -> Result<Log, BmcError> {
-        events::read_all(self)
+        let (events, gaps) = self.gather(logs::events)?;
+        if events.as_ref().is_none_or(Vec::is_empty) {
+            first_error(&gaps)?;
+        }
+        let unread = unread(&gaps);
+        let Some(events) = events else {
+            let none = not_read(&unread)
+                .map_or_else(|| logs::NONE.to_owned(), |gaps| format!("no event log was found; {gaps}"));
+            return Err(BmcError::Refused(printable(&none)));
+        };
+        let mut log = Log { events, unread };
+        log.sort();
+        Ok(log)
     }
 
     fn clear_events(&mut self) -> Result<(), BmcError> {
-        events::clear(self)
+        let target =
+            self.look_for(logs::NONE, |tree, system| Some(logs::best(tree, system)?.target("LogService.ClearLog")))?;
+        self.service.post(&target, &json!({}))?.done()
     }
 
     fn restart(&mut self) -> Result<(), BmcError> {
-        let managers = self.managers()?;
-        let manager =
-            managers.first().ok_or_else(|| BmcError::Refused("the controller does not list itself".to_owned()))?;
+        let (path, json) = self.look_for("the controller does not list itself", |tree, system| {
+            family::managers(tree, system).first().map(|manager| (manager.path.to_owned(), manager.json.clone()))
+        })?;
+        let manager = Document { path: &path, json: &json };
         let kinds = power::kinds(&mut self.service, manager, "Manager.Reset")?;
         let kind = power::choose(&["GracefulRestart", "ForceRestart"], kinds.as_deref())?;
-        let target = target(manager, "Manager.Reset");
-        self.service.post(&target, &json!({ "ResetType": kind }))?.done()
+        self.service.post(&manager.target("Manager.Reset"), &json!({ "ResetType": kind }))?.accepted()
     }
 
     fn inventory(&mut self) -> Result<Inventory, BmcError> {
-        inventory::read(self)
+        let (inventory, gaps) = self.gather(inventory::read)?;
+        Ok(Inventory { unread: unread(&gaps), ..inventory })
     }
-}
-
-fn has_light(place: &Resource) -> bool {
-    place.at("/LocationIndicatorActive").or(place.at("/IndicatorLED")).is_some()
-}
-
-/// Returns where an action of a document is sent to.
-fn target(resource: &Resource, action: &str) -> String {
-    let named = resource.text(&format!("/Actions/#{action}/target"));
-    named.map_or_else(|| format!("{}/Actions/{action}", resource.path), str::to_owned)
-}
-
-fn texts(values: &[Value]) -> Vec<String> {
-    values.iter().filter_map(Value::as_str).map(str::to_owned).collect()
 }

@@ -4,8 +4,9 @@ use std::time::Instant;
 
 use serde_json::json;
 
-use super::service::{Reply, Resource, Service};
-use super::{Machine, target, texts};
+use super::Machine;
+use super::document::{Document, Fields as _};
+use super::service::{Reply, Service};
 use crate::bmc::controller::Power;
 use crate::bmc::{BmcError, printable};
 
@@ -30,7 +31,7 @@ pub(super) fn is_on(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
     let patience = machine.service.access.patience;
     loop {
         // On the way to a state, the machine is still in the other one.
-        match machine.system()?.text("/PowerState") {
+        match machine.system_now()?.text("/PowerState") {
             Some("On" | "PoweringOff" | "Paused") => return Ok(true),
             Some("Off" | "PoweringOn") => return Ok(false),
             // A controller that starts does not know yet.
@@ -42,23 +43,29 @@ pub(super) fn is_on(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
 
 pub(super) fn can_reset(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
     let system = machine.system()?;
-    let kinds = kinds(&mut machine.service, &system, "ComputerSystem.Reset")?;
+    let kinds = kinds(&mut machine.service, system.document(), "ComputerSystem.Reset")?;
     Ok(kinds.is_none_or(|kinds| RESETS.iter().any(|reset| kinds.iter().any(|kind| kind == reset))))
 }
 
 /// Sends a command for the power.
 pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcError> {
     let system = machine.system()?;
-    let known = kinds(&mut machine.service, &system, "ComputerSystem.Reset")?;
-    let body = json!({ "ResetType": choose(kinds_for(power), known.as_deref())? });
-    let target = target(&system, "ComputerSystem.Reset");
+    let known = kinds(&mut machine.service, system.document(), "ComputerSystem.Reset")?;
+    let knows = |kind: &str| known.iter().flatten().any(|known| known == kind);
+    let kind = match choose(kinds_for(power), known.as_deref()) {
+        // Beside `ForceOff`, this one asks the operating system. Alone, it is the only way to switch off.
+        Err(_) if knows("Off") && power == if knows("ForceOff") { Power::ShutDown } else { Power::Off } => "Off",
+        kind => kind?,
+    };
+    let body = json!({ "ResetType": kind });
+    let target = system.document().target("ComputerSystem.Reset");
     let began = Instant::now();
     let patience = machine.service.access.patience;
     loop {
         let reply = machine.service.post(&target, &body)?;
         // It was not carried out: the machine is in that state already, or the last change is too fresh.
         if !matches!(reply, Reply::Refused { status: 400 | 409, .. }) {
-            return reply.done();
+            return reply.accepted();
         }
         if power.wanted().is_some() && power.wanted() == Some(is_on(machine)?) {
             return Ok(());
@@ -73,23 +80,22 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcE
 /// Returns the kinds of reset that a document allows; none if it does not say.
 pub(super) fn kinds(
     service: &mut Service<'_>,
-    resource: &Resource,
+    resource: Document<'_>,
     action: &str,
 ) -> Result<Option<Vec<String>>, BmcError> {
-    let listed = texts(resource.list(&format!("/Actions/#{action}/ResetType@Redfish.AllowableValues")));
+    let listed = resource.texts(&format!("/Actions/#{action}/ResetType@Redfish.AllowableValues"));
     if !listed.is_empty() {
         return Ok(Some(listed));
     }
     let Some(path) = resource.text(&format!("/Actions/#{action}/@Redfish.ActionInfo")) else { return Ok(None) };
     let Some(info) = service.find(path)? else { return Ok(None) };
     let parameter = info.list("/Parameters").iter().find(|parameter| parameter["Name"] == "ResetType");
-    let values = parameter.and_then(|parameter| parameter["AllowableValues"].as_array());
-    Ok(values.map(|values| texts(values)).filter(|values| !values.is_empty()))
+    Ok(parameter.map(|parameter| parameter.texts("/AllowableValues")).filter(|values| !values.is_empty()))
 }
 
 /// Returns the first kind of reset that is allowed.
 pub(super) fn choose(wanted: &[&'static str], known: Option<&[String]>) -> Result<&'static str, BmcError> {
-    let Some(known) = known else { return Ok(wanted[0]) };
+    let Some(known) = known else { return Ok(wanted.first().copied().unwrap_or_default()) };
     wanted.iter().copied().find(|kind| known.iter().any(|known| known == kind)).ok_or_else(|| {
         let known = printable(&known.join(", "));
         BmcError::Refused(format!("the controller knows no {}; it knows {known}", wanted.join(" or ")))

@@ -1,88 +1,278 @@
-//! Sensors, and how well the machine is.
+//! Sensors, fans and power supplies.
+//!
+//! | kind of documents | cost | read |
+//! |---|---|---|
+//! | `Thermal` and `Power`, with lists in them | two requests | always |
+//! | `Sensors`, with a document for each | up to some hundred | for what the lists lack or get wrong |
+//! | `ThermalSubsystem` and `PowerSubsystem` | one for each fan and supply | if the lists have none; leak detectors always |
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use super::Machine;
-use super::service::Resource;
-use crate::bmc::BmcError;
-use crate::bmc::model::{Kind, Part, Picture, Severity, State};
+use super::document::{Document, Fields as _, id_of, plain};
+use super::family::{System, is_small};
+use super::part;
+use super::tree::Tree;
+use crate::bmc::model::{Kind, Limits, Part, Quantity, Severity, State};
 
-/// Where older services list their sensors: the document, the list in it, the readings that a sensor may have, and their unit.
-const LISTS: [(&str, &str, &[&str], &str); 5] = [
-    ("Thermal", "/Temperatures", &["ReadingCelsius"], "degrees C"),
-    ("Thermal", "/Fans", &["Reading", "ReadingRPM"], "RPM"),
-    ("Power", "/Voltages", &["ReadingVolts"], "V"),
-    ("Power", "/PowerControl", &["PowerConsumedWatts"], "W"),
-    ("Power", "/PowerSupplies", &["LastPowerOutputWatts", "PowerOutputWatts", "PowerInputWatts"], "W"),
+/// A list in `Thermal` or `Power`.
+struct List {
+    place: &'static str,
+    kind: Kind,
+    /// The name of an entry that has none.
+    unnamed: &'static str,
+    /// Where the reading may be, the best first.
+    readings: &'static [&'static str],
+    unit: &'static str,
+}
+
+/// How far back a fan is looked for that is listed twice.
+const FANS_MAX: usize = 256;
+
+const CONSUMPTION: &str = "/PowerControl";
+
+const LISTS: [List; 5] = [
+    List {
+        place: "/Temperatures",
+        kind: Kind::Sensor,
+        unnamed: "Temperature",
+        readings: &["/ReadingCelsius", "/CurrentReading"],
+        unit: "degrees C",
+    },
+    List {
+        place: "/Fans",
+        kind: Kind::Fan,
+        unnamed: "Fan",
+        readings: &["/Reading", "/ReadingRPM", "/CurrentReading"],
+        unit: "RPM",
+    },
+    List { place: "/Voltages", kind: Kind::Sensor, unnamed: "Voltage", readings: &["/ReadingVolts"], unit: "V" },
+    List {
+        place: CONSUMPTION,
+        kind: Kind::Sensor,
+        unnamed: "Power consumption",
+        readings: &["/PowerConsumedWatts"],
+        unit: "W",
+    },
+    List {
+        place: "/PowerSupplies",
+        kind: Kind::Supply,
+        unnamed: "Power supply",
+        // The last output is an old average on some machines.
+        readings: &["/PowerOutputWatts", "/LastPowerOutputWatts", "/PowerInputWatts"],
+        unit: "W",
+    },
 ];
 
-/// Reads the sensors of the machine's chassis.
-pub(super) fn read_all(machine: &mut Machine<'_>) -> Result<Picture, BmcError> {
-    let mut sensors = Vec::new();
-    for chassis in machine.chassis()? {
-        let before = sensors.len();
-        for document in ["Thermal", "Power"] {
-            let link = chassis.link(&format!("/{document}"));
-            let Some(found) = link.map(|path| machine.service.find(path)).transpose()?.flatten() else { continue };
-            for (_, list, readings, unit) in LISTS.iter().filter(|(of, ..)| *of == document) {
-                sensors.extend(found.list(list).iter().filter_map(|sensor| read(sensor, readings, unit)));
-            }
-        }
-        // Newer services have a document for each sensor instead.
-        if sensors.len() == before {
-            for member in machine.service.members_at(&chassis, "/Sensors")? {
-                let sensor = machine.service.resolve(member)?;
-                sensors.extend(sensor.and_then(|sensor| read(&sensor, &["Reading"], "")));
-            }
-        }
+/// Reads the sensors of a machine's chassis.
+pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>, all: &[Document<'a>]) -> Vec<Part> {
+    let has_housing = all.iter().any(|chassis| !is_small(*chassis));
+    let mut found: Vec<(&str, Part)> = Vec::new();
+    for chassis in all.iter().filter(|chassis| chassis.text("/Status/State") != Some("Absent")) {
+        // Some services give each chip subsystems of its own, which are empty.
+        let has_subsystems = !has_housing || !is_small(*chassis) || part::rollup(chassis) > Some(Severity::Good);
+        let mut parts = of_chassis(tree, *chassis, has_subsystems);
+        // A board may repeat sensors of the housing that it is in.
+        let outer = chassis.link("/Links/ContainedBy").map(id_of).filter(|_| is_small(*chassis));
+        let repeated = found.iter().filter(|(of, _)| Some(*of) == outer);
+        let repeated: BTreeMap<_, _> = repeated.map(|(_, part)| ((&part.name, &part.unit), part.severity())).collect();
+        parts.retain(|part| repeated.get(&(&part.name, &part.unit)).is_none_or(|known| part.severity() > *known));
+        found.extend(parts.into_iter().map(|part| (chassis.id(), part)));
     }
-    Ok(Picture { parts: sensors, unread: Vec::new() })
+    let mut owners = BTreeMap::<_, BTreeSet<_>>::new();
+    for (chassis, part) in &found {
+        owners.entry(part.name.clone()).or_default().insert(*chassis);
+    }
+    let mut counts = BTreeMap::<_, usize>::new();
+    found.iter().for_each(|(chassis, part)| *counts.entry((*chassis, part.name.clone())).or_default() += 1);
+    let placed = found.into_iter().map(|(chassis, mut part)| {
+        if owners.get(&part.name).is_some_and(|owners| owners.len() > 1) {
+            let place = part.place.take().filter(|_| counts.get(&(chassis, part.name.clone())) > Some(&1));
+            part.place = Some(place.map_or_else(|| chassis.to_owned(), |place| format!("{chassis}, {place}")));
+        }
+        // Without power, fans stand still and voltages are low.
+        if system.is_off() {
+            part.limits = Limits { low_critical: None, low_warning: None, ..part.limits };
+        }
+        part
+    });
+    placed.collect()
 }
 
-/// Reads a sensor; none if its part is not there.
-fn read(sensor: &Value, readings: &[&str], unit: &'static str) -> Option<Part> {
-    let state = sensor.pointer("/Status/State").and_then(Value::as_str);
-    if state == Some("Absent") {
-        return None;
+fn of_chassis<'a>(tree: &'a Tree, chassis: Document<'a>, has_subsystems: bool) -> Vec<Part> {
+    let link = |place| chassis.json.link(place);
+    let older = || tree.apart(|| [tree.find(link("/Thermal")), tree.find(link("/Power"))]);
+    let Some(([thermal, power], gaps)) = tree.settled(older) else { return Vec::new() };
+    let mut parts: Vec<_> = [thermal, power].into_iter().flatten().flat_map(|lists| listed(&lists)).collect();
+    let has = |parts: &[Part], kind| parts.iter().any(|part| part.kind == kind);
+    let has_temperatures = parts.iter().any(|part| part.quantity() == Quantity::Temperature);
+    let is_whole = gaps.is_empty() && has_temperatures;
+    let (has_fans, has_supplies) = (has(&parts, Kind::Fan), has(&parts, Kind::Supply));
+    let sensors = if is_whole { supplements(tree, link("/Sensors"), &parts) } else { tree.members(link("/Sensors")) };
+    // Newer services keep the links to the older documents for a while.
+    tree.report(gaps.into_iter().filter(|gap| gap.error.is_some() || sensors.is_empty()));
+    let mut newer: Vec<_> = sensors.iter().filter_map(|sensor| read_sensor(sensor)).collect();
+    // The older name may be longer, as `12V Voltage Input` for `12V`.
+    newer.retain(|new| {
+        let is_same = |old: &Part| old.unit == new.unit && old.name.starts_with(&format!("{} Voltage", new.name));
+        new.unit != "V" || new.severity() > Some(Severity::Good) || !parts.iter().any(is_same)
+    });
+    merge(&mut parts, newer);
+    if !has_subsystems {
+        return parts;
     }
-    let name = ["Name", "FanName", "MemberId", "Id"].into_iter().find_map(|name| sensor[name].as_str())?;
-    let unit = match sensor["ReadingUnits"].as_str() {
-        Some("Cel") => "degrees C",
-        Some("Percent" | "%") => "%",
-        Some("RPM" | "{rev}/min") => "RPM",
-        Some("V") => "V",
-        Some("A") => "A",
-        Some("W") => "W",
-        Some("Hz") => "Hz",
-        Some("J") => "J",
-        Some("kW.h") => "kWh",
-        _ => unit,
+    if let Some(subsystem) = tree.find(link("/ThermalSubsystem")) {
+        let fans = tree.members(subsystem.json.link("/Fans").filter(|_| !has_fans));
+        merge(&mut parts, fans.iter().map(|fan| read_fan(fan)).collect());
+        let detection = tree.find(subsystem.json.link("/LeakDetection"));
+        let detectors = tree.members(detection.and_then(|detection| detection.json.link("/LeakDetectors")));
+        merge(&mut parts, detectors.iter().map(|detector| read_detector(detector)).collect());
+        if !has_temperatures && link("/Sensors").is_none() {
+            parts.extend(tree.find(subsystem.json.link("/ThermalMetrics")).iter().flat_map(|all| temperatures(all)));
+        }
+    }
+    let subsystem = tree.find(link("/PowerSubsystem").filter(|_| !has_supplies));
+    for supply in tree.members(subsystem.and_then(|subsystem| subsystem.json.link("/PowerSupplies"))) {
+        parts.push(read_supply(tree, supply));
+    }
+    parts
+}
+
+/// Returns the entries of the lists in a document.
+fn listed(document: &Value) -> Vec<Part> {
+    let mut parts = Vec::new();
+    for list in &LISTS {
+        // Old firmware has the only entry without a list around it.
+        let single = document.at(list.place).filter(|entry| entry.is_object());
+        for (at, entry) in document.list(list.place).iter().chain(single).enumerate() {
+            let mut part = part::measured(part::read(list.kind, entry, list.unnamed), entry, list.readings, list.unit);
+            if list.place == CONSUMPTION {
+                // The state is that of the power limit. The consumption is measured without one, too.
+                if part.state == State::NotInUse && part.reading > Some(0.0) {
+                    part.state = State::Unrated;
+                }
+                // A machine whose supplies have no meter says 0.
+                if part.reading.is_none_or(|watts| watts == 0.0) && part.severity() <= Some(Severity::Good) {
+                    continue;
+                }
+            } else if part::name(entry).is_none() {
+                let says_something = part.reading.is_some_and(|reading| reading != 0.0) || part.state == State::Absent;
+                if !says_something && part.severity() <= Some(Severity::Good) && part.kind == Kind::Sensor {
+                    continue;
+                }
+                if part.reading.is_none() && part.state == State::Unrated {
+                    continue;
+                }
+                part.name = format!("{} {}", part.name, at + 1);
+            }
+            // Some list a fan once for each zone that it cools.
+            let is_same =
+                |other: &Part| (&other.name, other.reading, other.state) == (&part.name, part.reading, part.state);
+            let is_numbered = part.name.contains(|letter: char| letter.is_ascii_digit());
+            if part.kind == Kind::Fan && is_numbered && parts.iter().rev().take(FANS_MAX).any(is_same) {
+                continue;
+            }
+            part.place = part.place.take().or_else(|| match part.kind {
+                Kind::Sensor => entry.text("/PhysicalContext").map(str::to_owned),
+                _ => Some(format!("position {}", at + 1)),
+            });
+            parts.push(part);
+        }
+    }
+    parts
+}
+
+/// Returns the few documents of `Sensors` that add something to the lists.
+fn supplements<'a>(tree: &'a Tree, link: Option<&'a str>, parts: &[Part]) -> Vec<Document<'a>> {
+    let is_power = |name: &str| name.contains("power") || name.contains("pwr");
+    // In the lists, a missing part may look like a failed one.
+    let doubtful = parts
+        .iter()
+        .filter(|part| part.kind == Kind::Sensor && part.reading.is_none() && part.severity() > Some(Severity::Good));
+    let doubtful: Vec<_> = doubtful.map(|part| plain(&part.name)).collect();
+    let has_watts = parts.iter().any(|part| part.quantity() == Quantity::Power && part.reading.is_some());
+    if has_watts && doubtful.is_empty() {
+        return Vec::new();
+    }
+    let mut links = tree.listed(link);
+    links.retain(|link| {
+        let id = plain(id_of(link));
+        !has_watts && is_power(&id) || doubtful.iter().any(|name| id.ends_with(name))
+    });
+    tree.find_all(links)
+}
+
+/// Adds what newer documents say. They replace an older entry with the same name, unless that one is worse and sure.
+fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
+    let mut older: BTreeMap<_, _> = parts.iter().enumerate().rev().map(|(at, part)| (plain(&part.name), at)).collect();
+    for part in newer {
+        match older.remove(&plain(&part.name)).and_then(|at| parts.get_mut(at)) {
+            Some(old) if old.kind == Kind::Supply => {}
+            Some(old) => {
+                let is_worse =
+                    part.state != State::Absent && old.severity() > part.severity().max(Some(Severity::Good));
+                let state = if is_worse { old.state } else { part.state };
+                let (reading, unit) = match part.reading {
+                    None if old.reading.is_some() => (old.reading, old.unit.clone()),
+                    reading => (reading, part.unit.clone()),
+                };
+                *old = Part { state, reading, unit, ..part };
+            }
+            None => parts.push(part),
+        }
+    }
+}
+
+/// Reads a document of `Sensors`; none if it says nothing.
+fn read_sensor(json: &Value) -> Option<Part> {
+    let is_fan = json.text("/ReadingType") == Some("Rotational") || json.text("/PhysicalContext") == Some("Fan");
+    let kind = if is_fan { Kind::Fan } else { Kind::Sensor };
+    let mut part = part::measured(part::read_member(kind, json), json, &["/Reading"], "");
+    // A sensor that has only states gives an empty unit, and a number that means nothing.
+    if json.at("/ReadingUnits").is_some_and(|unit| unit == "") || part.unit.is_empty() && part.reading == Some(0.0) {
+        part.reading = None;
+        return (part.state != State::Unrated).then_some(part);
+    }
+    Some(part)
+}
+
+/// Reads a supply that has a document of its own. Its output is in another one, or in a sensor that this one names.
+fn read_supply<'a>(tree: &'a Tree, json: Document<'a>) -> Part {
+    let mut supply = part::read_member(Kind::Supply, &json);
+    let output = || {
+        let output = tree.find(json.json.link("/Metrics"))?.json.at("/OutputPowerWatts")?;
+        output.number("/Reading").or_else(|| tree.find(output.text("/DataSourceUri"))?.number("/Reading"))
     };
-    let value = readings.iter().find_map(|reading| sensor[reading].as_f64());
-    let reading = value.filter(|_| state != Some("Disabled"));
-    let state = health_of(sensor.pointer("/Status/Health")).map_or(State::Unrated, State::Rated);
-    Some(Part { reading, unit: unit.to_owned(), ..Part::new(Kind::Sensor, name, state) })
-}
-
-/// Returns the states of all sensors and of the machine as a whole, which includes memory, disks and other parts.
-pub(super) fn health(machine: &mut Machine<'_>) -> Result<Picture, BmcError> {
-    let system = machine.system()?;
-    let mut parts = read_all(machine)?;
-    parts.parts.extend(whole(&system));
-    Ok(parts)
-}
-
-fn whole(system: &Resource) -> Option<Part> {
-    let states = ["/Status/HealthRollup", "/Status/Health"].into_iter();
-    let state = states.filter_map(|place| health_of(system.at(place))).max()?;
-    Some(Part::new(Kind::Chassis, "System", State::Rated(state)))
-}
-
-fn health_of(value: Option<&Value>) -> Option<Severity> {
-    match value?.as_str()? {
-        "OK" => Some(Severity::Good),
-        "Warning" => Some(Severity::Warning),
-        "Critical" => Some(Severity::Critical),
-        _ => None,
+    if supply.state != State::Absent {
+        (supply.reading, supply.unit) = (tree.apart(output).0, "W".to_owned());
     }
+    supply
+}
+
+fn read_fan(json: &Value) -> Part {
+    let fan = part::read_member(Kind::Fan, json);
+    if json.number("/SpeedPercent/SpeedRPM").is_some() {
+        part::measured(fan, json, &["/SpeedPercent/SpeedRPM"], "RPM")
+    } else {
+        part::measured(fan, json, &["/SpeedPercent/Reading"], "%")
+    }
+}
+
+fn read_detector(json: &Value) -> Part {
+    let mut detector = part::read_member(Kind::Sensor, json);
+    if let Some(found) = part::severity(json.text("/DetectorState")).filter(|found| *found > Severity::Good) {
+        detector.state = State::Rated(found);
+        detector.words.push("leak".to_owned());
+    }
+    detector
+}
+
+/// Returns the temperatures in `ThermalMetrics`, which have no state.
+fn temperatures(metrics: &Value) -> Vec<Part> {
+    let read = metrics.list("/TemperatureReadingsCelsius").iter().filter_map(|entry| {
+        let name = entry.text("/DeviceName").or_else(|| entry.text("/DataSourceUri").map(id_of))?;
+        Some(part::measured(Part::new(Kind::Sensor, name, State::Unrated), entry, &["/Reading"], "degrees C"))
+    });
+    read.collect()
 }

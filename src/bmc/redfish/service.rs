@@ -1,83 +1,90 @@
-//! Requests to a Redfish service: login, redirects, versions of resources, and services that are not ready.
+//! Requests to a Redfish service: login, redirects, versions of resources, tasks, and services that are not ready.
 
 use std::io::ErrorKind;
-use std::time::Instant;
+use std::ops::Deref;
+use std::time::{Duration, Instant};
 
-use data_encoding::BASE64;
 use serde_json::{Value, json};
 
-use super::connection::Connection;
+use super::connection::{Connection, Offer};
+use super::document::{Document, Fields as _, bare, link_of};
 use super::http::Answer;
+use super::pace::Pace;
+use super::wire::{Call, SESSIONS, local, mentions, own_words, reason};
 use crate::bmc::{Access, BmcError, printable};
 
-const SESSIONS: &str = "/redfish/v1/SessionService/Sessions";
+pub(super) const ROOT: &str = "/redfish/v1/";
 /// How often a request is sent to another place of the same service.
 const REDIRECTS_MAX: usize = 3;
-/// How many members of a list are read. A faulty service may list them in a circle.
-const MEMBERS_MAX: usize = 4_000;
-/// How much of a service's own words is shown.
-const REASON_CHARS_MAX: usize = 200;
 
-/// A document of the service.
+/// A document of the service, with its version.
+#[derive(Clone)]
 pub(super) struct Resource {
-    pub(super) path: String,
+    path: String,
     version: Option<String>,
     json: Value,
 }
 
 impl Resource {
-    /// Returns the value at a place such as `/Boot/BootSourceOverrideTarget`; none if it is missing or null.
-    pub(super) fn at(&self, place: &str) -> Option<&Value> {
-        self.json.pointer(place).filter(|value| !value.is_null())
+    /// Returns the document in an answer, if it has one.
+    fn of(path: &str, answer: &Answer) -> Option<Self> {
+        let body = String::from_utf8_lossy(&answer.body);
+        let mut json = serde_json::from_str(body.trim_start_matches('\u{feff}')).ok().filter(Value::is_object)?;
+        // Members in a list may lack the link to themselves, by which others name them.
+        let list = bare(path.split('?').next().unwrap_or(path));
+        for member in json.get_mut("Members").and_then(Value::as_array_mut).into_iter().flatten() {
+            let link = member.text("/Id").filter(|_| link_of(member).is_none()).map(|id| format!("{list}/{id}"));
+            if let (Some(link), Some(fields)) = (link, member.as_object_mut())
+                && is_expanded(path)
+            {
+                fields.insert("@odata.id".to_owned(), link.into());
+            }
+        }
+        let version = answer.header("ETag").or_else(|| json.text("/@odata.etag")).map(str::to_owned);
+        (answer.status == 200 && json.get("error").is_none()).then(|| Self { path: path.to_owned(), version, json })
     }
 
-    pub(super) fn text(&self, place: &str) -> Option<&str> {
-        self.at(place).and_then(Value::as_str)
-    }
-
-    /// Returns the link at a place.
-    pub(super) fn link(&self, place: &str) -> Option<&str> {
-        self.at(place).and_then(link_of)
-    }
-
-    pub(super) fn list(&self, place: &str) -> &[Value] {
-        self.at(place).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+    pub(super) fn document(&self) -> Document<'_> {
+        Document { path: &self.path, json: &self.json }
     }
 }
 
-/// Returns the link that a value is.
-pub(super) fn link_of(value: &Value) -> Option<&str> {
-    value.get("@odata.id").and_then(Value::as_str)
+impl Deref for Resource {
+    type Target = Value;
+
+    fn deref(&self) -> &Value {
+        &self.json
+    }
 }
+
+/// A document, none if the service does not have it, or why it could not be read.
+pub(super) type Found = Result<Option<Resource>, BmcError>;
 
 /// How a service took a change.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Reply {
     Done,
-    Refused { status: u16, reason: String },
+    /// It has begun a task that has not ended yet.
+    Begun,
+    Refused {
+        status: u16,
+        reason: String,
+    },
 }
 
 impl Reply {
     pub(super) fn done(self) -> Result<(), BmcError> {
         match self {
             Self::Done => Ok(()),
+            Self::Begun => Err(BmcError::Silent("the controller has begun, but not finished yet".to_owned())),
             Self::Refused { reason, .. } => Err(BmcError::Refused(reason)),
         }
     }
-}
 
-/// What is to happen at a path.
-#[derive(Clone, Copy)]
-struct Call<'a> {
-    method: &'a str,
-    body: Option<&'a Value>,
-    /// The version of the document that may be changed; any if none.
-    version: Option<&'a str>,
-}
-
-impl Call<'_> {
-    /// Reads.
-    const GET: Self = Self { method: "GET", body: None, version: None };
+    /// The same for a command that may take long.
+    pub(super) fn accepted(self) -> Result<(), BmcError> {
+        if self == Self::Begun { Ok(()) } else { self.done() }
+    }
 }
 
 /// Why there is no answer.
@@ -99,17 +106,41 @@ struct Session {
     path: Option<String>,
 }
 
-/// A Redfish service. It keeps one connection, and ends its session when it is dropped.
+/// A Redfish service. It keeps its connections, and ends its session when it is dropped.
 pub(super) struct Service<'a> {
     pub(super) access: &'a Access,
-    connection: Option<Connection>,
+    offer: Offer,
+    /// The one that was used last is at the end.
+    idle: Vec<Connection>,
     session: Option<Session>,
+    began: Instant,
+    connected_in: Duration,
+    /// None before the first document.
+    pace: Option<Pace>,
+    /// Since when [`Self::read_some`] waits for a busy service.
+    busy_since: Option<Instant>,
+}
+
+/// Returns why a document was not asked for.
+pub(super) fn too_late() -> BmcError {
+    BmcError::Silent("the controller is too slow".to_owned())
 }
 
 impl<'a> Service<'a> {
     /// Connects, but does not log in yet.
     pub(super) fn connect(access: &'a Access) -> Result<Self, BmcError> {
-        Ok(Self { access, connection: Some(Connection::open(access)?), session: None })
+        let (began, mut offer) = (Instant::now(), Offer::Usual);
+        let idle = vec![Connection::open(access, &mut offer, access.patience.answer)?];
+        Ok(Self {
+            access,
+            offer,
+            idle,
+            session: None,
+            began,
+            connected_in: began.elapsed(),
+            pace: None,
+            busy_since: None,
+        })
     }
 
     /// Reads a document that every service has. One that starts does not know it for a while.
@@ -119,67 +150,161 @@ impl<'a> Service<'a> {
             if let Some(resource) = self.find(path)? {
                 return Ok(resource);
             }
-            self.pause(began, path)?;
+            if !self.pause(began) {
+                return Err(starting(path));
+            }
         }
     }
 
-    /// Reads a document; none if the service does not have it. One that starts answers with errors or nonsense for a while.
-    pub(super) fn find(&mut self, path: &str) -> Result<Option<Resource>, BmcError> {
+    /// Reads a document. A service that starts answers with errors or nonsense for a while.
+    pub(super) fn find(&mut self, path: &str) -> Found {
         let began = Instant::now();
         loop {
-            match self.send(path, Call::GET) {
-                Ok(answer) if matches!(answer.status, 400 | 404 | 405 | 410 | 501) => return Ok(None),
-                Ok(answer) if answer.status == 200 => {
-                    if let Some(json) = serde_json::from_slice(&answer.body).ok().filter(Value::is_object) {
-                        let version = answer.header("ETag").or_else(|| json.get("@odata.etag")?.as_str());
-                        return Ok(Some(Resource { path: path.to_owned(), version: version.map(str::to_owned), json }));
+            let asked = Instant::now();
+            let words = match self.send(path, Call::GET) {
+                Ok(answer) => match found(path, &answer) {
+                    Some(found) => {
+                        self.pace.get_or_insert_with(|| Pace::new(asked.elapsed() + self.connected_in));
+                        return Ok(found);
                     }
-                }
-                Ok(_) | Err(Trouble::NoAnswer) => {}
+                    None => own_words(self.access, &answer),
+                },
+                Err(Trouble::NoAnswer) => None,
                 Err(Trouble::Failed(error)) => return Err(error),
-            }
-            self.pause(began, path)?;
-        }
-    }
-
-    /// Waits a moment, unless the service had enough time.
-    fn pause(&self, began: Instant, path: &str) -> Result<(), BmcError> {
-        if began.elapsed() > self.access.patience.recovery {
-            let what = "the controller is starting, or has no Redfish: nothing useful is at";
-            return Err(BmcError::Silent(format!("{what} {}", printable(path))));
-        }
-        std::thread::sleep(self.access.patience.pause);
-        Ok(())
-    }
-
-    /// Returns the members of a list, which may have several pages. Some services list the members themselves, others links.
-    pub(super) fn members(&mut self, list: Resource) -> Result<Vec<Value>, BmcError> {
-        let (mut members, mut page) = (Vec::new(), Some(list));
-        while let Some(list) = page.take() {
-            let found = list.list("/Members");
-            members.extend(found.iter().take(MEMBERS_MAX - members.len()).cloned());
-            if let Some(next) = list.text("/Members@odata.nextLink").filter(|_| !found.is_empty()) {
-                page = if members.len() < MEMBERS_MAX { self.find(next)? } else { None };
+            };
+            if !self.pause(began) {
+                let busy = |words| BmcError::Silent(format!("the controller is starting or busy: {words}"));
+                return Err(words.map_or_else(|| starting(path), busy));
             }
         }
-        Ok(members)
     }
 
-    /// Returns the members of the list that a document links to.
-    pub(super) fn members_at(&mut self, resource: &Resource, place: &str) -> Result<Vec<Value>, BmcError> {
-        match resource.link(place).map(|path| self.find(path)).transpose()?.flatten() {
-            Some(list) => self.members(list),
-            None => Ok(Vec::new()),
+    /// Waits a moment and returns true, unless the service had enough time.
+    pub(super) fn pause(&self, began: Instant) -> bool {
+        let has_time = began.elapsed() <= self.access.patience.recovery;
+        if has_time {
+            std::thread::sleep(self.access.patience.pause);
         }
+        has_time
     }
 
-    /// Reads a member of which only the link is listed.
-    pub(super) fn resolve(&mut self, member: Value) -> Result<Option<Value>, BmcError> {
-        match link_of(&member) {
-            Some(path) if member.as_object().is_some_and(|fields| fields.len() == 1) => {
-                Ok(self.find(path)?.map(|resource| resource.json))
+    /// Returns how long the next answer of [`Self::read_some`] may take. What was read by then is printed, before the action
+    /// is ended.
+    fn time_left(&self) -> Duration {
+        let answer = self.access.patience.answer;
+        (answer * 7 / 2).saturating_sub(self.began.elapsed()).min(answer)
+    }
+
+    /// Reads the first few of some documents side by side: at least one.
+    pub(super) fn read_some<'p>(&mut self, paths: &[&'p str]) -> Vec<(&'p str, Found)> {
+        let patience = self.time_left();
+        if patience < self.access.patience.answer / 4 {
+            return paths.iter().map(|path| (*path, Err(too_late()))).collect();
+        }
+        let mut pace = self.pace.unwrap_or_else(|| Pace::new(Duration::ZERO));
+        let (now, later) = paths.split_at(pace.width().min(paths.len()));
+        if let [path] = now {
+            return vec![(path, self.read_alone(path))];
+        }
+        let began = Instant::now();
+        let outcomes = self.ask_together(now, pace.connects_within().min(patience), patience);
+        pace.answered(now.len(), began.elapsed(), later.len());
+        let connected = outcomes.iter().flatten().count();
+        if connected < now.len() {
+            pace.limit(connected);
+        }
+        let (mut read, mut again) = (Vec::new(), Vec::new());
+        for (path, outcome) in now.iter().zip(outcomes) {
+            match outcome {
+                Some(Ok(answer)) => match found(path, &answer) {
+                    Some(found) => read.push((*path, Ok(found))),
+                    None => again.push((*path, matches!(answer.status, 401 | 408 | 429 | 502..=504))),
+                },
+                Some(Err(ErrorKind::TimedOut)) if is_expanded(path) => read.push((*path, Err(BmcError::silent()))),
+                Some(Err(_)) => again.push((*path, true)),
+                None => {}
             }
-            _ => Ok(Some(member)),
+        }
+        for (path, looks_overrun) in again {
+            let found = self.read_alone(path);
+            // If it fails alone, too, the company was not the reason.
+            if looks_overrun && found.is_ok() {
+                pace.limit(1);
+            }
+            read.push((path, found));
+        }
+        self.idle.drain(..self.idle.len().saturating_sub(pace.width()));
+        self.pace = Some(pace);
+        read
+    }
+
+    /// Sends each request over a connection of its own. The outcome is none if there was no connection for it.
+    fn ask_together(
+        &mut self,
+        paths: &[&str],
+        connects_within: Duration,
+        patience: Duration,
+    ) -> Vec<Option<Result<Answer, ErrorKind>>> {
+        let (access, offer, token) = (self.access, self.offer, self.session.as_ref().map(|session| &*session.token));
+        let ask = move |path: &str, mut kept: Option<Connection>| {
+            let Ok(path) = local(access, path) else { return Some((Err(ErrorKind::InvalidInput), kept)) };
+            let request = Call::GET.written(access, token, &path);
+            loop {
+                let is_new = kept.is_none();
+                let open = || Connection::open(access, &mut { offer }, connects_within).ok();
+                let mut connection = kept.take().or_else(open)?;
+                match connection.exchange(request.as_bytes(), patience) {
+                    Ok(answer) => {
+                        let kept = answer.keeps_open.then_some(connection);
+                        return Some((Ok(answer), kept));
+                    }
+                    Err(error) if is_new || error.kind() == ErrorKind::TimedOut => {
+                        return Some((Err(error.kind()), None));
+                    }
+                    // The service has closed a connection that was idle.
+                    Err(_) => {}
+                }
+            }
+        };
+        let idle = &mut self.idle;
+        std::thread::scope(|scope| {
+            let threads = paths.iter().map(|path| {
+                let kept = idle.pop();
+                std::thread::Builder::new().spawn_scoped(scope, move || ask(path, kept)).ok()
+            });
+            let threads: Vec<_> = threads.collect();
+            let outcomes = threads.into_iter().map(|thread| {
+                let (outcome, kept) = thread?.join().ok()??;
+                idle.extend(kept);
+                Some(outcome)
+            });
+            outcomes.collect()
+        })
+    }
+
+    /// Reads one of many documents. They share the time for which a busy service is waited for.
+    fn read_alone(&mut self, path: &str) -> Found {
+        let mut is_first = true;
+        loop {
+            if self.time_left() < self.access.patience.answer / 4 {
+                return Err(too_late());
+            }
+            let (is_busy, error) = match self.send_within(path, Call::GET, self.time_left()) {
+                Ok(answer) => match found(path, &answer) {
+                    Some(found) => return Ok(found),
+                    None if answer.status == 200 => (false, BmcError::Refused("the answer makes no sense".to_owned())),
+                    None => (matches!(answer.status, 429 | 503), BmcError::Refused(reason(self.access, &answer))),
+                },
+                Err(Trouble::NoAnswer) => (false, BmcError::silent()),
+                Err(Trouble::Failed(error)) => return Err(error),
+            };
+            let waits = is_busy && !is_expanded(path) && {
+                let since = *self.busy_since.get_or_insert_with(Instant::now);
+                self.pause(since)
+            };
+            if !waits && !std::mem::take(&mut is_first) {
+                return Err(error);
+            }
         }
     }
 
@@ -193,161 +318,176 @@ impl<'a> Service<'a> {
         // Some services refuse their own version, some want it without the mark of a weak one, some take only `*`.
         let version = resource.version.as_deref();
         let strong = version.and_then(|version| version.strip_prefix("W/"));
-        let mut versions = vec![version];
-        versions.extend(strong.map(Some));
-        versions.extend([Some("*"), None]);
         let call = |version| Call { method: "PATCH", body: Some(body), version };
-        let mut reply = self.change(&resource.path, call(versions[0]))?;
-        for version in &versions[1..] {
+        let mut reply = self.change(&resource.path, call(version))?;
+        for version in strong.map(Some).into_iter().chain([Some("*"), None]) {
             if !matches!(reply, Reply::Refused { status: 412 | 428, .. }) {
                 break;
             }
-            reply = self.change(&resource.path, call(*version))?;
+            reply = self.change(&resource.path, call(version))?;
         }
         Ok(reply)
     }
 
     fn change(&mut self, path: &str, call: Call<'_>) -> Result<Reply, BmcError> {
         match self.send(path, call) {
+            Ok(answer) if answer.status == 202 => self.follow(answer),
             Ok(answer) if answer.status / 100 == 2 => Ok(Reply::Done),
-            Ok(answer) => Ok(Reply::Refused { status: answer.status, reason: self.reason(&answer) }),
+            Ok(answer) => Ok(Reply::Refused { status: answer.status, reason: reason(self.access, &answer) }),
             Err(Trouble::NoAnswer) => Err(BmcError::unknown_outcome()),
             Err(Trouble::Failed(error)) => Err(error),
         }
     }
 
-    /// Sends a request, logs in if the service wants a session, and follows redirects.
+    /// Watches the task that a change has begun. Its failure is an error and no refusal: part of the change may be done.
+    fn follow(&mut self, mut answer: Answer) -> Result<Reply, BmcError> {
+        let json = |answer: &Answer| serde_json::from_slice::<Value>(&answer.body).unwrap_or_default();
+        let task = json(&answer);
+        let own = task.at("/TaskState").and_then(|_| task.text("/@odata.id"));
+        let place = own.or(answer.header("Location")).or(task.text("/TaskMonitor")).map(str::to_owned);
+        let (began, mut is_first) = (Instant::now(), true);
+        loop {
+            let task = json(&answer);
+            let has_failed = match (task.text("/TaskState"), answer.status) {
+                (Some("Exception" | "Killed" | "Cancelled"), _) => Some(true),
+                (Some("Completed"), _) => Some(task.text("/TaskStatus") == Some("Critical")),
+                // It waits for the next start of the machine.
+                (Some("Pending"), _) if !is_first => return Ok(Reply::Done),
+                (Some(_), _) | (None, 202 | 503) => None,
+                // A task that has ended is soon forgotten.
+                (None, status) => Some(status >= 400 && !matches!(status, 404 | 405 | 410)),
+            };
+            let place = match (has_failed, &place) {
+                (Some(true), _) => {
+                    let words = own_words(self.access, &answer).unwrap_or_else(|| "it does not say why".to_owned());
+                    return Err(BmcError::Refused(format!("the controller began, and failed: {words}")));
+                }
+                (Some(false), _) | (None, None) => return Ok(Reply::Done),
+                (None, Some(place)) => place,
+            };
+            if !std::mem::take(&mut is_first) && !self.pause(began) {
+                return Ok(Reply::Begun);
+            }
+            let Ok(next) = self.send(place, Call::GET) else { return Ok(Reply::Begun) };
+            answer = next;
+        }
+    }
+
     fn send(&mut self, path: &str, call: Call<'_>) -> Result<Answer, Trouble> {
-        let mut path = self.local(path)?;
+        self.send_within(path, call, self.access.patience.answer)
+    }
+
+    /// Sends a request, logs in if the service wants a session, and follows redirects.
+    fn send_within(&mut self, path: &str, call: Call<'_>, patience: Duration) -> Result<Answer, Trouble> {
+        let mut path = local(self.access, path)?;
         for _ in 0..=REDIRECTS_MAX {
-            let mut answer = self.exchange(&path, call)?;
+            let mut answer = self.exchange(&path, call, patience)?;
             if answer.status == 401 && self.session.is_none() && !takes_passwords(&answer) {
                 self.log_in()?;
-                answer = self.exchange(&path, call)?;
+                answer = self.exchange(&path, call, patience)?;
             }
             match answer.status {
-                401 => return Err(BmcError::Login.into()),
-                403 => return Err(BmcError::Refused("the user may not do this".to_owned()).into()),
+                401 | 403 => return Err(self.turned_away(&answer, answer.status == 401).into()),
                 307 | 308 => {}
                 // These turn a change into a question.
                 301..=303 if call.method == "GET" => {}
                 _ => return Ok(answer),
             }
-            path = self.local(answer.header("Location").unwrap_or_default())?;
+            path = local(self.access, answer.header("Location").unwrap_or_default())?;
         }
         Err(BmcError::Refused("the controller redirects in a circle".to_owned()).into())
     }
 
-    /// Returns the path of a link on this controller. A link to another machine would take the password there.
-    fn local(&self, link: &str) -> Result<String, BmcError> {
-        let host = self.host();
-        let own = [format!("https://{host}"), format!("https://{host}:{}", self.access.port)];
-        let path = own.iter().find_map(|own| {
-            let (start, path) = link.split_at_checked(own.len())?;
-            (start.eq_ignore_ascii_case(own) && path.starts_with('/')).then_some(path)
-        });
-        let path = path.unwrap_or(link).split('#').next().unwrap_or_default();
-        if path.starts_with('/') && !path.starts_with("//") && path.bytes().all(|byte| byte.is_ascii_graphic()) {
-            Ok(path.to_owned())
+    /// Returns why the user is not served. The password is called wrong only if the service names no other reason.
+    fn turned_away(&self, answer: &Answer, at_login: bool) -> BmcError {
+        if mentions(answer, "SessionLimit") {
+            no_session()
+        } else if at_login && !mentions(answer, "PasswordChangeRequired") {
+            BmcError::Login
         } else {
-            Err(BmcError::Refused("the controller gives a link that does not lead to itself".to_owned()))
+            BmcError::Refused(reason(self.access, answer))
         }
     }
 
-    /// Returns the address as it is written in links.
-    fn host(&self) -> String {
-        let host = &self.access.host;
-        if host.contains(':') { format!("[{host}]") } else { host.clone() }
-    }
-
-    /// Sends one request over the open connection, or over a new one.
-    fn exchange(&mut self, path: &str, call: Call<'_>) -> Result<Answer, Trouble> {
-        let Call { method, body, version } = call;
-        let host = self.host();
-        let port = if self.access.port == 443 { String::new() } else { format!(":{}", self.access.port) };
-        let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {host}{port}\r\nAccept: application/json\r\n");
-        head += "OData-Version: 4.0\r\nUser-Agent: collective\r\n";
-        head += &match &self.session {
-            Some(session) => format!("X-Auth-Token: {}\r\n", session.token),
-            // A login may not be opened with another one.
-            None if path == SESSIONS => String::new(),
-            None => format!("Authorization: Basic {}\r\n", self.basic()),
-        };
-        // The version comes from the controller.
-        if let Some(version) = version.filter(|version| !version.contains(char::is_control)) {
-            head += &format!("If-Match: {version}\r\n");
-        }
-        let body = body.map(Value::to_string);
-        if let Some(body) = &body {
-            head += &format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
-        }
-        let request = head + "\r\n" + &body.unwrap_or_default();
-        let mut connection = match self.connection.take() {
+    /// Sends one request over an open connection, or over a new one.
+    fn exchange(&mut self, path: &str, call: Call<'_>, patience: Duration) -> Result<Answer, Trouble> {
+        let request = call.written(self.access, self.session.as_ref().map(|session| &*session.token), path);
+        let mut connection = match self.idle.pop() {
             Some(connection) => connection,
-            None => Connection::open(self.access)?,
+            None => Connection::open(self.access, &mut self.offer, patience)?,
         };
-        match connection.exchange(request.as_bytes()) {
+        // The others would be idle for long, and a command must not go into one that the service has closed.
+        if call.method != "GET" {
+            self.idle.clear();
+        }
+        match connection.exchange(request.as_bytes(), patience) {
             Ok(answer) => {
-                self.connection = Some(connection).filter(|_| answer.keeps_open);
+                self.idle.extend(answer.keeps_open.then_some(connection));
                 Ok(answer)
             }
-            Err(error) if error.kind() == ErrorKind::TimedOut && method == "GET" => Err(BmcError::silent().into()),
-            Err(_) => Err(Trouble::NoAnswer),
+            Err(error) if error.kind() == ErrorKind::TimedOut && call.method == "GET" => Err(BmcError::silent().into()),
+            Err(_) => {
+                self.idle.clear();
+                Err(Trouble::NoAnswer)
+            }
         }
-    }
-
-    fn basic(&self) -> String {
-        BASE64.encode(format!("{}:{}", self.access.user, self.access.password).as_bytes())
     }
 
     /// Opens a session. Controllers have few of them, so this is done only if nothing else helps.
     fn log_in(&mut self) -> Result<(), Trouble> {
         let login = json!({ "UserName": self.access.user, "Password": self.access.password });
-        let answer = self.exchange(SESSIONS, Call { method: "POST", body: Some(&login), version: None })?;
+        let call = Call { method: "POST", body: Some(&login), version: None };
+        let answer = self.exchange(SESSIONS, call, self.access.patience.answer)?;
         let token = answer.header("X-Auth-Token").filter(|token| !token.contains(char::is_control));
         match (answer.status, token) {
             (200..=299, Some(token)) => {
-                let path = answer.header("Location").and_then(|link| self.local(link).ok());
+                let path = answer.header("Location").and_then(|link| local(self.access, link).ok());
                 self.session = Some(Session { token: token.to_owned(), path });
                 Ok(())
             }
-            (400 | 401 | 403, _) if !contains(&answer.body, b"SessionLimit") => Err(BmcError::Login.into()),
-            _ => Err(BmcError::Refused("the controller has no session left".to_owned()).into()),
+            // Without sessions, the password was the only way.
+            (400 | 401 | 403 | 404 | 405, _) => Err(self.turned_away(&answer, true).into()),
+            _ => Err(no_session().into()),
         }
-    }
-
-    /// Returns why the service refuses, in its own words if it has some.
-    fn reason(&self, answer: &Answer) -> String {
-        let json: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        let error = json.get("error");
-        let texts = ["/@Message.ExtendedInfo/0/Message", "/message"].into_iter();
-        let text = texts.filter_map(|place| error?.pointer(place)?.as_str()).find(|text| !text.trim().is_empty());
-        let Some(text) = text else {
-            return format!("the controller refuses with status {}", answer.status);
-        };
-        let mut text = printable(text);
-        // Some repeat what they were sent.
-        for secret in [self.access.password.as_str(), &self.basic()].into_iter().filter(|secret| !secret.is_empty()) {
-            text = text.replace(secret, "********");
-        }
-        format!("the controller refuses: {}", text.chars().take(REASON_CHARS_MAX).collect::<String>())
     }
 }
 
 impl Drop for Service<'_> {
     fn drop(&mut self) {
         if let Some(path) = self.session.as_ref().and_then(|session| session.path.clone()) {
-            let _ = self.exchange(&path, Call { method: "DELETE", ..Call::GET });
+            let _ = self.exchange(&path, Call { method: "DELETE", ..Call::GET }, self.access.patience.answer / 3);
         }
     }
+}
+
+/// Returns the document in an answer, or that there is none; none if the answer says neither.
+fn found(path: &str, answer: &Answer) -> Option<Option<Resource>> {
+    let is_missing = matches!(answer.status, 204 | 400 | 404 | 405 | 410 | 501) && !mentions(answer, "SessionLimit");
+    if is_missing {
+        return Some(None);
+    }
+    // Some send this error with status 200.
+    Resource::of(path, answer)
+        .map(Some)
+        .or_else(|| (answer.status == 200 && mentions(answer, "ResourceMissing")).then_some(None))
+}
+
+/// Returns whether a list is asked for with its members. If that fails, it is asked for without.
+fn is_expanded(path: &str) -> bool {
+    path.contains("?$expand=")
+}
+
+fn starting(path: &str) -> BmcError {
+    let what = "the controller is starting, or has no Redfish: nothing useful is at";
+    BmcError::Silent(format!("{what} {}", printable(path)))
+}
+
+fn no_session() -> BmcError {
+    BmcError::Refused("the controller has no session left".to_owned())
 }
 
 /// Returns whether a refused login was refused because of the password, and not because it must be a session. Asking twice
 /// with a wrong password locks some accounts twice as fast.
 fn takes_passwords(answer: &Answer) -> bool {
     answer.header("WWW-Authenticate").is_some_and(|ways| ways.to_ascii_lowercase().contains("basic"))
-}
-
-fn contains(text: &[u8], part: &[u8]) -> bool {
-    text.windows(part.len()).any(|window| window == part)
 }

@@ -52,6 +52,10 @@ pub(super) struct State {
     pub(super) got: Vec<String>,
     /// After how many reads of the system its power has followed a command.
     pub(super) follows_after: usize,
+    /// The paths that were read.
+    pub(super) read: Vec<String>,
+    /// Whether a second connection waits until the first one has ended.
+    pub(super) serves_one: bool,
     coming: Option<(&'static str, usize)>,
     /// How a connection ended whose request was not answered.
     pub(super) ended: Option<ErrorKind>,
@@ -86,7 +90,7 @@ impl State {
             }
             _ if request.path == RESET => {
                 let state = match request.body["ResetType"].as_str() {
-                    Some("ForceOff" | "GracefulShutdown" | "PushPowerButton") => "Off",
+                    Some("Off" | "ForceOff" | "GracefulShutdown" | "PushPowerButton") => "Off",
                     _ => "On",
                 };
                 self.coming = Some((state, self.follows_after));
@@ -121,26 +125,42 @@ impl Fake {
         Self::start_with(rustls::ALL_VERSIONS, Box::new(quirk))
     }
 
-    pub(super) fn start_with(versions: &[&'static SupportedProtocolVersion], mut quirk: Quirk) -> Self {
+    pub(super) fn start_with(versions: &[&'static SupportedProtocolVersion], quirk: Quirk) -> Self {
         let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
         let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(versions).expect("versions");
         let config = config.with_no_client_auth().with_single_cert(vec![identity.cert.der().clone()], key);
-        let config = Arc::new(config.expect("its own key"));
+        Self::listen(config.expect("its own key"), fingerprint(identity.cert.der()), quirk)
+    }
+
+    pub(super) fn listen(config: ServerConfig, pin: String, quirk: Quirk) -> Self {
+        let (config, quirk) = (Arc::new(config), Arc::new(Mutex::new(quirk)));
         let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
         let port = listener.local_addr().expect("it is bound").port();
-        let state = State { documents: documents(), got: Vec::new(), follows_after: 0, coming: None, ended: None };
+        let state = State {
+            documents: documents(),
+            got: Vec::new(),
+            follows_after: 0,
+            coming: None,
+            ended: None,
+            read: Vec::new(),
+            serves_one: false,
+        };
         let state = Arc::new(Mutex::new(state));
         let shared = state.clone();
         std::thread::spawn(move || {
             for socket in listener.incoming() {
                 let server = ServerConnection::new(config.clone()).expect("a good configuration");
                 let mut stream = BufReader::new(StreamOwned::new(server, socket.expect("loopback")));
-                while serve(&mut stream, &shared, &mut quirk).is_some() {}
+                let (state, quirk) = (shared.clone(), quirk.clone());
+                let connection = std::thread::spawn(move || while serve(&mut stream, &state, &quirk).is_some() {});
+                if shared.lock().is_ok_and(|state| state.serves_one) {
+                    let _ = connection.join();
+                }
             }
         });
-        Self { port, pin: fingerprint(identity.cert.der()), state }
+        Self { port, pin, state }
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
@@ -152,14 +172,16 @@ impl Fake {
 fn serve(
     stream: &mut BufReader<StreamOwned<ServerConnection, TcpStream>>,
     state: &Mutex<State>,
-    quirk: &mut Quirk,
+    quirk: &Mutex<Quirk>,
 ) -> Option<()> {
     let request = read(stream)?;
     let mut state = state.lock().expect("no test panics while it holds the lock");
-    if request.method != "GET" {
+    if request.method == "GET" {
+        state.read.push(request.path.clone());
+    } else {
         state.got.push(format!("{} {} {}", request.method, request.path, request.body));
     }
-    let Reply(status, headers, body) = quirk(&request, &mut state).unwrap_or_else(|| {
+    let Reply(status, headers, body) = quirk.lock().ok()?(&request, &mut state).unwrap_or_else(|| {
         let login = format!("Basic {}", BASE64.encode(format!("{USER}:{PASSWORD}").as_bytes()));
         if request.header("authorization") == Some(&login) || request.header("x-auth-token") == Some("token") {
             state.answer(&request)

@@ -1,6 +1,9 @@
 //! The client against services that misbehave as real ones do.
 
 mod fake;
+mod keys;
+mod machines;
+mod requests;
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpListener;
@@ -226,7 +229,7 @@ fn a_boot_device_is_set_with_the_mode_or_without() {
             (&json!("Once"), &json!("Pxe"))
         );
         if wants_mode {
-            assert_eq!(boot["BootSourceOverrideMode"], "UEFI");
+            assert_eq!(boot["BootSourceOverrideMode"], if shown { "Legacy" } else { "UEFI" });
         }
     }
 }
@@ -390,7 +393,7 @@ fn the_password_goes_to_no_other_machine() {
     let list = fake.state().documents["/redfish/v1/Systems"].clone();
     fake.state().documents.insert("/redfish/v1/Systems/".to_owned(), list);
     assert_eq!(ask(&fake, "power"), said("off"));
-    for to in ["https://127.0.0.2/redfish/v1/Systems", "//127.0.0.2/", "http://127.0.0.1/", "/a b", ""] {
+    for to in ["https://127.0.0.2/redfish/v1/Systems", "//127.0.0.2/", "http://127.0.0.1/", "/a\tb", ""] {
         let fake = Fake::start(moved(to.to_owned()));
         assert_eq!(trouble(ask(&fake, "power")), "the controller gives a link that does not lead to itself", "{to}");
     }

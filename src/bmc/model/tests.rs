@@ -1,0 +1,75 @@
+//! The rules that hold for both protocols.
+
+use super::*;
+
+const CRITICAL: State = State::Rated(Severity::Critical);
+
+fn part(name: &str, state: State) -> Part {
+    Part::new(Kind::Sensor, name, state)
+}
+
+fn health(parts: Vec<Part>, unread: Vec<Unread>) -> (String, u8) {
+    let (text, code) = Picture { parts, unread }.health();
+    (text.trim_end().to_owned(), code)
+}
+
+#[test]
+fn ok_is_said_only_of_what_was_read() {
+    let good = || part("A", State::Rated(Severity::Good));
+    let failed = || vec![Unread::failed("fans", "no answer")];
+    for (parts, unread, text, code) in [
+        (vec![good(), part("B", State::Off), part("C", State::Absent)], vec![], "ok", 0),
+        (vec![good(), part("B", State::Unreadable)], vec![], "ok; not read: B", 0),
+        (vec![good()], failed(), "unknown: not read: fans (no answer)", 3),
+        (vec![part("A", CRITICAL)], failed(), "critical: A (critical); not read: fans (no answer)", 2),
+        (vec![part("A", State::Unrated), part("B", State::NotInUse)], vec![], "unknown: no sensor has a reading", 3),
+    ] {
+        assert_eq!(health(parts, unread), (text.to_owned(), code));
+    }
+}
+
+#[test]
+fn limits_count_only_if_the_controller_does_not_judge() {
+    let limits = Limits { high_warning: Some(70.0), high_critical: Some(0.0), ..Limits::default() };
+    let line = |state| Part { reading: Some(80.0), limits, ..part("A", state) }.line();
+    assert_eq!(line(State::Unrated), "A: 80 (warning)");
+    assert_eq!(line(State::Rated(Severity::Good)), "A: 80");
+    assert_eq!(line(State::Off), "A: off");
+}
+
+#[test]
+fn an_empty_place_does_not_change_the_names_of_the_others() {
+    let at = |place: &str, state| Part { place: Some(place.to_owned()), ..part("A", state) };
+    let parts = vec![at("bay 1", State::Absent), at("bay 2", CRITICAL), part("B", State::Absent), part("B", CRITICAL)];
+    assert_eq!(Picture { parts, unread: Vec::new() }.lines(), ["A (bay 2) (critical)", "B (2) (critical)"]);
+}
+
+#[test]
+fn events_of_one_second_and_without_a_time_keep_their_order() {
+    const NOON: u64 = 1_800_000_000;
+    let event = |(clock, text): (u64, &str)| Event {
+        when: When::from_clock(clock),
+        severity: Severity::Good,
+        text: text.to_owned(),
+    };
+    let oldest_first = [(NOON, "a"), (NOON, "b"), (0, "c"), (30, "d"), (NOON + 1, "e")].map(event).to_vec();
+    for events in [oldest_first.clone(), oldest_first.iter().rev().cloned().collect()] {
+        let mut log = Log { events, unread: Vec::new() };
+        log.sort();
+        assert_eq!(log.events, oldest_first);
+    }
+    assert_eq!(event((30, "two\n  lines")).line(), "start+30s two lines");
+}
+
+#[test]
+fn what_nobody_has_filled_in_is_no_fact() {
+    for text in ["", " ", "0000000", "To be filled by O.E.M.", "N/A", "........", "xxxxx ", "Default string"] {
+        assert_eq!(Fact::new(text), None, "{text}");
+    }
+    assert!(Fact::new("X").is_some() && Fact::new("0.01").is_some());
+    assert_eq!(Mac::parse("00:00:00:00:00:00"), None);
+    assert_eq!(Uuid::new([0xff; 16]), None);
+    let macs = ["02-00-00-00-00-0A", "02000000000a"].into_iter().filter_map(Mac::parse).collect();
+    let inventory = Inventory { processors: vec![None; 2], memory_gib: Some(0.0), macs, ..Inventory::default() };
+    assert_eq!(inventory.lines(), ["processors: 2", "mac: 02:00:00:00:00:0a"]);
+}

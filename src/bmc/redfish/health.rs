@@ -1,0 +1,184 @@
+//! How well a machine is, and which part is the cause if it is not.
+//!
+//! A machine's own verdict is not enough: many say `OK` with a failed disk or supply. And when it is bad, it names no part.
+
+use serde_json::Value;
+
+use super::document::{Document, Fields as _};
+use super::family::{self, System};
+use super::service::too_late;
+use super::tree::Tree;
+use super::{logs, part, sensors};
+use crate::bmc::model::{Kind, Part, Severity, State};
+
+const GOOD: Option<Severity> = Some(Severity::Good);
+
+/// Reads everything that has a state.
+pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
+    let chassis = family::chassis(tree, system);
+    let verdict = part::rollup(&system.document);
+    let (inner, gaps) = tree.apart(|| inner_parts(tree, system.document, verdict > GOOD));
+    let mut parts = sensors::read(tree, system, &chassis);
+    // The verdict stands in for what a controller cannot tell while the machine is off, or only slowly.
+    tree.report(gaps.into_iter().map(|gap| {
+        let is_excused = verdict.is_some() && (system.is_off() || gap.error == Some(too_late()));
+        if is_excused { gap.harmless() } else { gap }
+    }));
+    parts.extend(inner);
+    for (severity, text) in part::conditions(&system.document) {
+        add_words(&mut parts, "System", severity, text);
+    }
+    if verdict > GOOD {
+        for fault in tree.apart(|| logs::faults(tree, system)).0 {
+            add_words(&mut parts, "Fault", fault.severity, fault.text);
+        }
+    }
+    summaries(&system.document, verdict > GOOD, &mut parts);
+    for chassis in &chassis {
+        of_chassis(tree, *chassis, &mut parts);
+    }
+    for chassis in chassis.iter().filter(|chassis| chassis.text("/Status/State") != Some("Absent")) {
+        // Where the system is as bad, the chassis only repeats it.
+        let own = part::rollup(chassis).filter(|own| Some(*own) > verdict || *own == Severity::Good);
+        add_unexplained(&mut parts, None, &format!("Chassis {}", chassis.id()), own);
+    }
+    add_unexplained(&mut parts, None, "System", verdict);
+    parts
+}
+
+/// Adds a verdict on many parts, unless one of them is as bad and so names the cause.
+fn add_unexplained(parts: &mut Vec<Part>, of: Option<Kind>, name: &str, verdict: Option<Severity>) {
+    let causes = parts.iter().filter(|part| of.is_none_or(|kind| part.kind == kind));
+    if let Some(verdict) = verdict.filter(|verdict| Some(*verdict) > causes.filter_map(Part::severity).max()) {
+        parts.push(Part::new(of.unwrap_or(Kind::Chassis), name, State::Rated(verdict)));
+    }
+}
+
+/// Adds a cause in the controller's words, unless a part has them already.
+fn add_words(parts: &mut Vec<Part>, name: &str, severity: Severity, text: String) {
+    if parts.iter().any(|part| part.words.contains(&text)) {
+        return;
+    }
+    match parts.iter_mut().find(|part| part.name == name && part.state == State::Rated(severity)) {
+        Some(part) => part.words.push(text),
+        None => parts.push(Part { words: vec![text], ..Part::new(Kind::Chassis, name, State::Rated(severity)) }),
+    }
+}
+
+/// Reads processors, memory and disks. While the machine is well, a summary that says so saves reading each module or disk.
+fn inner_parts<'a>(tree: &'a Tree, system: Document<'a>, is_bad: bool) -> Vec<Part> {
+    let link = |place| system.json.link(place);
+    let members = |kind, link| tree.members(link).into_iter().map(move |member| part::read_member(kind, &member));
+    let mut parts: Vec<_> = members(Kind::Processor, link("/Processors")).collect();
+    let is_memory_well = system.at("/MemorySummary").and_then(part::rollup) == GOOD;
+    parts.extend(members(Kind::Memory, link("/Memory").filter(|_| is_bad || !is_memory_well)));
+    let storages = tree.settled(|| tree.members(link("/Storage")));
+    for storage in storages.iter().flatten() {
+        let verdict = part::rollup(storage);
+        let is_well = !is_bad && verdict == GOOD && storage.text("/Status/HealthRollup").is_some();
+        let drives = if is_well { Vec::new() } else { tree.find_all(storage.json.links("/Drives")) };
+        let mut own: Vec<_> = drives.iter().map(|drive| read_disk(drive)).collect();
+        let volumes = members(Kind::Disk, storage.json.link("/Volumes").filter(|_| is_bad || verdict > GOOD));
+        own.extend(volumes.map(|volume| Part { name: format!("Volume {}", volume.name), ..volume }));
+        for controller in storage.list("/StorageControllers") {
+            let controller = part::read(Kind::Disk, controller, storage.id());
+            add_unexplained(&mut own, Some(Kind::Disk), &controller.name, controller.severity());
+        }
+        add_unexplained(&mut own, Some(Kind::Disk), part::name(storage).unwrap_or(storage.id()), verdict);
+        for part in &mut own {
+            part.place.get_or_insert_with(|| storage.id().to_owned());
+        }
+        parts.extend(own);
+    }
+    if storages.is_some_and(|storages| storages.is_empty()) {
+        for storage in tree.members(link("/SimpleStorage")) {
+            parts.extend(storage.list("/Devices").iter().map(|disk| part::read(Kind::Disk, disk, "Disk")));
+        }
+    }
+    // HPE's RAID controllers had documents of their own before the standard had some.
+    let smart = link("/Oem/Hpe/Links/SmartStorage").or(link("/Oem/Hp/Links/SmartStorage")).filter(|_| is_bad);
+    let smart = tree.apart(|| tree.find(smart)).0;
+    for controller in tree.members(smart.and_then(|smart| smart.json.link("/Links/ArrayControllers"))) {
+        let drives = tree.members(controller.json.link("/Links/PhysicalDrives"));
+        parts.extend(drives.iter().map(|drive| read_disk(drive)));
+    }
+    parts
+}
+
+/// Reads a disk. Its name is often only its model, so the place is always part of it.
+fn read_disk(json: &Value) -> Part {
+    let disk = part::read_member(Kind::Disk, json);
+    match &disk.place {
+        Some(place) if Some(place.as_str()) != json.text("/Id") && !disk.name.contains(place) => {
+            Part { name: format!("{} ({place})", disk.name), place: json.text("/Id").map(str::to_owned), ..disk }
+        }
+        _ => disk,
+    }
+}
+
+/// Adds the verdicts of the system on groups of parts.
+fn summaries(system: &Value, is_bad: bool, parts: &mut Vec<Part>) {
+    let groups = [("/MemorySummary", Kind::Memory, "Memory"), ("/ProcessorSummary", Kind::Processor, "Processors")];
+    for (place, kind, name) in groups {
+        add_unexplained(parts, Some(kind), name, system.at(place).and_then(part::rollup));
+    }
+    let fields = |place| system.at(place).and_then(Value::as_object).into_iter().flatten();
+    // A network card without a cable is a warning there, also if the machine is well.
+    let hpe = fields("/Oem/Hpe/AggregateHealthStatus").filter(|(name, _)| is_bad || *name != "Network");
+    let hpe = hpe.map(|(name, group)| (name.as_str(), part::rollup(group)));
+    let dell = fields("/Oem/Dell/DellSystem").filter(|_| is_bad).filter_map(|(name, word)| {
+        let name = name.strip_suffix("RollupStatus").filter(|name| !matches!(*name, "SystemHealth" | "SEL"))?;
+        Some((name, part::severity(word.as_str())))
+    });
+    for (name, verdict) in hpe.chain(dell).filter(|(_, verdict)| *verdict > GOOD) {
+        let (kind, name) = match name {
+            "PowerSupplies" | "PS" => (Some(Kind::Supply), "Power supplies"),
+            "Fans" | "Fan" | "Cooling" => (Some(Kind::Fan), "Fans"),
+            "Storage" => (Some(Kind::Disk), name),
+            "Memory" => (Some(Kind::Memory), name),
+            "Processors" | "CPU" => (Some(Kind::Processor), "Processors"),
+            "Temperatures" | "Temp" => (Some(Kind::Sensor), "Temperatures"),
+            "Volt" => (Some(Kind::Sensor), "Voltages"),
+            "BiosOrHardwareHealth" => (None, "BIOS or hardware"),
+            "Intrusion" => (None, name),
+            _ => {
+                parts.extend(verdict.map(|verdict| Part::new(Kind::Chassis, name, State::Rated(verdict))));
+                continue;
+            }
+        };
+        add_unexplained(parts, kind, name, verdict);
+    }
+}
+
+/// Adds what a chassis says besides its sensors: its conditions, an opened cover, lost redundancy.
+fn of_chassis<'a>(tree: &'a Tree, chassis: Document<'a>, parts: &mut Vec<Part>) {
+    let name = format!("Chassis {}", chassis.id());
+    for (severity, text) in part::conditions(&chassis) {
+        add_words(parts, &name, severity, text);
+    }
+    // Many machines were opened once, and nobody has reset the sensor. It counts if the chassis minds.
+    let verdict = part::rollup(&chassis).filter(|verdict| *verdict > Severity::Good);
+    let cover = chassis.text("/PhysicalSecurity/IntrusionSensor");
+    if let (Some(verdict), Some("HardwareIntrusion" | "TamperingDetected")) = (verdict, cover) {
+        add_words(parts, &name, verdict, "intrusion detected".to_owned());
+    }
+    redundancy(tree, chassis, parts);
+}
+
+fn redundancy<'a>(tree: &'a Tree, chassis: Document<'a>, parts: &mut Vec<Part>) {
+    let groups = [
+        ("/Thermal", "/Redundancy", Kind::Fan, "Fan redundancy"),
+        ("/Power", "/Redundancy", Kind::Supply, "Power redundancy"),
+        ("/ThermalSubsystem", "/FanRedundancy", Kind::Fan, "Fan redundancy"),
+        ("/PowerSubsystem", "/PowerSupplyRedundancy", Kind::Supply, "Power redundancy"),
+    ];
+    for (document, list, kind, name) in groups {
+        // Only what was read for the sensors.
+        let Some(document) = chassis.link(document).and_then(|link| tree.resource(link)) else { continue };
+        for group in document.list(list) {
+            add_unexplained(parts, Some(kind), name, part::read(Kind::Sensor, group, name).severity());
+        }
+        let whole = part::read(Kind::Sensor, document, name).severity().filter(|whole| *whole > Severity::Good);
+        add_unexplained(parts, None, if kind == Kind::Fan { "Cooling" } else { "Power" }, whole);
+    }
+}

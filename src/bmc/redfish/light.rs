@@ -1,0 +1,50 @@
+//! The identification light.
+
+use serde_json::{Value, json};
+
+use super::document::Fields as _;
+use super::service::Reply;
+use super::{Machine, family};
+use crate::bmc::BmcError;
+use crate::bmc::controller::Light;
+
+pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), BmcError> {
+    // The light may belong to the system or to its chassis.
+    let place = if let Some(system) = machine.system_if_any()?.filter(|system| has_light(system)) {
+        system
+    } else {
+        let path = machine.look_for("the controller has no identification light", |tree, system| {
+            family::chassis(tree, system)
+                .iter()
+                .find(|chassis| has_light(chassis))
+                .map(|chassis| chassis.path.to_owned())
+        })?;
+        machine.service.get(&path)?
+    };
+    let states: &[&str] = match (light, place.is_made_by("dell")) {
+        // Dell's light is lit all the time, and blinks to identify the machine.
+        (Light::On | Light::Blink, true) => &["Blinking"],
+        (Light::Off, true) => &["Off", "Lit"],
+        // Some can only do one of the two.
+        (Light::On, false) => &["Lit", "Blinking"],
+        (Light::Blink, false) => &["Blinking", "Lit"],
+        (Light::Off, false) => &["Off"],
+    };
+    let older = states.iter().filter(|_| place.at("/IndicatorLED").is_some());
+    let mut changes: Vec<_> = older.map(|state| json!({ "IndicatorLED": state })).collect();
+    if place.at("/LocationIndicatorActive").is_some() {
+        changes.insert(0, json!({ "LocationIndicatorActive": light != Light::Off }));
+    }
+    let mut reply = Reply::Done;
+    for change in changes {
+        reply = machine.service.patch(&place, &change)?;
+        if !matches!(reply, Reply::Refused { status: 400, .. }) {
+            break;
+        }
+    }
+    reply.done()
+}
+
+fn has_light(place: &Value) -> bool {
+    place.at("/LocationIndicatorActive").or(place.at("/IndicatorLED")).is_some()
+}

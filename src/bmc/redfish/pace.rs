@@ -1,0 +1,79 @@
+//! How many requests a controller gets at a time.
+//!
+//! It begins with a few. More are sent only while many documents wait and the controller answers several as quickly as one.
+//! One that gets slower gets fewer, and one that refuses or drops a request gets one at a time from then on.
+
+use std::time::Duration;
+
+const FEW: usize = 4;
+/// Machines with accelerators have some hundred documents with a sensor each.
+const MOST: usize = 32;
+/// If a controller that needs this long answers requests one after the other, the last of a few would come too late.
+const SLOW: Duration = Duration::from_secs(3);
+
+/// The number of requests at a time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pace {
+    width: usize,
+    most: usize,
+    /// How long the first answer took, with its connection.
+    alone: Duration,
+}
+
+impl Pace {
+    pub(super) fn new(alone: Duration) -> Self {
+        let (width, most) = if alone < SLOW { (FEW, MOST) } else { (2, FEW) };
+        Self { width, most, alone }
+    }
+
+    pub(super) const fn width(self) -> usize {
+        self.width
+    }
+
+    /// Returns how long one more connection may take. A controller that serves only one lets the others wait for ever.
+    pub(super) fn connects_within(self) -> Duration {
+        Duration::from_secs(1) + self.alone * 3
+    }
+
+    /// Notes how long some requests took that were sent together, and how many documents still wait.
+    pub(super) fn answered(&mut self, together: usize, took: Duration, waiting: usize) {
+        if took > self.alone * 3 {
+            self.width = self.width.min(FEW.max(self.width / 2));
+        } else if took < self.alone * 2 && together >= self.width && waiting > self.width {
+            self.width = self.most.min(self.width * 3);
+        }
+    }
+
+    /// Notes that the controller takes no more than that many at a time.
+    pub(super) fn limit(&mut self, most: usize) {
+        self.most = self.most.min(most.max(1));
+        self.width = self.width.min(self.most);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ANSWER: Duration = Duration::from_millis(300);
+
+    /// Returns the width after some rounds with a controller that works on that many requests at once.
+    fn width_after(mut pace: Pace, workers: usize, waiting: usize) -> usize {
+        for _ in 0..5 {
+            pace.answered(pace.width(), ANSWER * pace.width().div_ceil(workers) as u32, waiting);
+        }
+        pace.width()
+    }
+
+    #[test]
+    fn more_requests_go_only_to_a_controller_that_keeps_up_and_has_much_to_read() {
+        let mut pace = Pace::new(ANSWER);
+        assert_eq!(width_after(pace, 100, 500), MOST);
+        assert_eq!(width_after(pace, 100, 3), FEW);
+        assert_eq!(width_after(pace, 1, 500), FEW);
+        assert_eq!(width_after(pace, 2, 500), FEW);
+        pace.limit(0);
+        assert_eq!(width_after(pace, 100, 500), 1);
+        assert_eq!(Pace::new(SLOW).width(), 2);
+    }
+}

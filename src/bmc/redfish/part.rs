@@ -1,0 +1,150 @@
+//! One part, as a document or an entry of a list describes it.
+
+use serde_json::Value;
+
+use super::document::{Fields as _, id_of, link_of};
+use crate::bmc::model::{Fact, Kind, Limits, Part, Severity, State};
+
+/// Returns what a word such as `Warning` means. Old firmware has words of its own.
+pub(super) fn severity(word: Option<&str>) -> Option<Severity> {
+    match word?.to_ascii_lowercase().as_str() {
+        "ok" | "good" | "normal" | "informational" => Some(Severity::Good),
+        "warning" | "degraded" | "caution" | "minor" => Some(Severity::Warning),
+        "critical" | "error" | "failed" | "fatal" | "major" => Some(Severity::Critical),
+        _ => None,
+    }
+}
+
+/// Returns how well something is with all that is in it.
+pub(super) fn rollup(json: &Value) -> Option<Severity> {
+    let places = ["/Status/Health", "/Status/HealthRollup", "/Status/HealthRollUp"];
+    places.into_iter().filter_map(|place| severity(json.text(place))).max()
+}
+
+/// Returns what the service says is wrong with something.
+pub(super) fn conditions(json: &Value) -> Vec<(Severity, String)> {
+    let said = json.list("/Status/Conditions").iter().filter_map(|condition| {
+        let text = condition.text("/Message").or(condition.text("/MessageId"))?;
+        Some((severity(condition.text("/Severity"))?, text.to_owned()))
+    });
+    said.filter(|(severity, _)| *severity > Severity::Good).collect()
+}
+
+/// Returns the name of something; none if it has none, or a placeholder.
+pub(super) fn name(json: &Value) -> Option<&str> {
+    let places = ["/DeviceLocator", "/Name", "/FanName"];
+    places.into_iter().filter_map(|place| json.text(place)).find(|name| Fact::new(name).is_some())
+}
+
+/// Reads name, place and state. Without a name of its own, the part gets the one that is given.
+pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
+    let mut health = severity(json.text("/Status/Health")).or_else(|| severity(json.text("/DetectorState")));
+    let mut words = Vec::new();
+    for (severity, text) in conditions(json) {
+        health = health.max(Some(severity));
+        words.push(text);
+    }
+    let said = json.text("/Status/State");
+    // Some say so of an empty slot.
+    if json.at("/FailurePredicted") == Some(&Value::Bool(true)) && said != Some("Disabled") {
+        health = health.max(Some(Severity::Warning));
+        words.push("failure predicted".to_owned());
+    }
+    let is_bad = health > Some(Severity::Good);
+    let vendor = ["/Oem/Hpe/PowerSupplyStatus/State", "/Oem/Hpe/DIMMStatus"].into_iter();
+    words.extend(vendor.filter_map(|place| json.text(place)).filter(|_| is_bad).map(in_words));
+    let state = state(kind, said, health);
+    if !matches!(state, State::Rated(_)) {
+        words.clear();
+    }
+    Part { place: place(json), words, ..Part::new(kind, name(json).unwrap_or(unnamed), state) }
+}
+
+fn state(kind: Kind, state: Option<&str>, health: Option<Severity>) -> State {
+    let rated = health.map_or(State::Unrated, State::Rated);
+    // Firmware takes a failed part out of service: then its state is the result of the failure, and no excuse.
+    let is_broken = health > Some(Severity::Good) && kind != Kind::Sensor;
+    match state.unwrap_or_default() {
+        "Absent" => State::Absent,
+        "Disabled" if !is_broken || matches!(kind, Kind::Fan | Kind::Chassis) => State::NotInUse,
+        "StandbySpare" if !is_broken => State::NotInUse,
+        "StandbyOffline" | "UnavailableOffline" | "Offline" if !is_broken => State::Off,
+        _ => rated,
+    }
+}
+
+/// Returns where a part is, as the label on the machine says.
+fn place(json: &Value) -> Option<String> {
+    let number = |place: &str| json.number(place).filter(|number| *number >= 0.0);
+    let located = ["/PhysicalLocation", "/Location"].into_iter().find_map(|place| {
+        let location = json.at(&format!("{place}/PartLocation"))?;
+        let kind = location.text("/LocationType").unwrap_or("slot").to_ascii_lowercase();
+        let counted = location.number("/LocationOrdinalValue").map(|number| format!("{kind} {number}"));
+        match location.text("/ServiceLabel") {
+            Some(label) if label.parse::<u16>().is_ok() => Some(format!("{kind} {label}")),
+            Some(label) => Some(label.to_owned()),
+            None => counted,
+        }
+    });
+    let bay = number("/Oem/Hpe/BayNumber").or_else(|| number("/Oem/Hp/BayNumber")).map(|bay| format!("bay {bay}"));
+    bay.or(located).or_else(|| json.text("/Location").or(json.text("/Socket")).map(str::to_owned))
+}
+
+/// Reads a part that has a document of its own. Its `Id` stands in for name and place.
+pub(super) fn read_member(kind: Kind, json: &Value) -> Part {
+    let id = json.text("/Id").or_else(|| link_of(json).map(id_of)).unwrap_or("part");
+    let part = read(kind, json, id);
+    Part { place: part.place.clone().or_else(|| Some(id.to_owned())), ..part }
+}
+
+/// Adds the first reading that there is, with its limits. The unit is the one that the sensor names, or else the usual one.
+pub(super) fn measured(part: Part, json: &Value, readings: &[&str], usual: &str) -> Part {
+    let named = json.text("/ReadingUnits").or(json.text("/Units"));
+    let unit = match named.or(json.text("/ReadingType").filter(|_| usual.is_empty())).unwrap_or(usual) {
+        "Cel" | "C" | "Celsius" | "Temperature" => "degrees C",
+        "Percent" | "Humidity" => "%",
+        "{rev}/min" | "Rotational" => "RPM",
+        "Volts" | "Voltage" => "V",
+        "Amps" | "Current" => "A",
+        "Watts" | "Power" => "W",
+        "EnergyJoules" | "Joules" => "J",
+        "kW.h" | "EnergykWh" => "kWh",
+        "W.h" | "EnergyWh" => "Wh",
+        "Frequency" => "Hz",
+        "[ft_i]3/min" | "cft_i/min" => "CFM",
+        other if named.is_some() => other,
+        _ => usual,
+    };
+    let limit = |older: &str, newer: &str| {
+        json.number(&format!("/{older}")).or_else(|| json.number(&format!("/Thresholds/{newer}/Reading")))
+    };
+    let limits = Limits {
+        low_critical: limit("LowerThresholdCritical", "LowerCritical").or(limit("LowerThresholdFatal", "LowerFatal")),
+        low_warning: limit("LowerThresholdNonCritical", "LowerCaution"),
+        high_warning: limit("UpperThresholdNonCritical", "UpperCaution"),
+        high_critical: limit("UpperThresholdCritical", "UpperCritical").or(limit("UpperThresholdFatal", "UpperFatal")),
+    };
+    let reading = readings.iter().find_map(|place| json.number(place));
+    // A voltage may be only good or bad, and a supply may have no meter. But this one should have a number, so its `OK` says nothing.
+    let is_mute = reading.is_none() && matches!(unit, "degrees C" | "RPM" | "%" | "Pa");
+    let state = if is_mute && part.kind == Kind::Sensor && part.state == State::Rated(Severity::Good) {
+        State::Unrated
+    } else {
+        part.state
+    };
+    Part { reading, unit: unit.to_owned(), limits, state, ..part }
+}
+
+/// Turns a name such as `ACPowerLost` into `AC power lost`.
+pub(super) fn in_words(name: &str) -> String {
+    let letters: Vec<_> = name.chars().collect();
+    let mut words = String::new();
+    for (at, letter) in letters.iter().enumerate() {
+        let begins_word = letter.is_uppercase() && letters.get(at + 1).is_some_and(|next| next.is_lowercase());
+        if begins_word && at > 0 {
+            words.push(' ');
+        }
+        words.push(if begins_word { letter.to_ascii_lowercase() } else { *letter });
+    }
+    words
+}

@@ -1,0 +1,36 @@
+//! A certificate is public: only its key proves who answers.
+
+use std::sync::Arc;
+
+use rustls::ServerConfig;
+use rustls::crypto::ring::{default_provider, sign::any_supported_type};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::version::{TLS12, TLS13};
+
+use super::fake::Fake;
+use super::{ask, said, trouble};
+use crate::bmc::redfish::connection::fingerprint;
+
+#[test]
+fn the_right_certificate_without_its_key_gets_no_request() {
+    let [own, other] = [(); 2].map(|()| rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate"));
+    for version in [&TLS12, &TLS13] {
+        let signed_by = |key: &rcgen::KeyPair| {
+            let key = any_supported_type(&PrivateKeyDer::Pkcs8(key.serialize_der().into())).expect("a usual key");
+            let identity = SingleCertAndKey::from(CertifiedKey::new(vec![own.cert.der().clone()], key));
+            let config = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+            let config = config.with_protocol_versions(&[version]).expect("a known version").with_no_client_auth();
+            Fake::listen(
+                config.with_cert_resolver(Arc::new(identity)),
+                fingerprint(own.cert.der()),
+                Box::new(|_, _| None),
+            )
+        };
+        assert_eq!(ask(&signed_by(&own.signing_key), "power"), said("off"));
+        let fake = signed_by(&other.signing_key);
+        let what = trouble(ask(&fake, "power"));
+        assert!(what.contains("cannot prove that it owns") && what.ends_with("method=ipmi"), "{what}");
+        assert_eq!(fake.state().read, Vec::<String>::new());
+    }
+}

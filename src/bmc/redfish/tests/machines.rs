@@ -1,0 +1,256 @@
+//! What is read of machines whose documents are arranged as real ones are.
+
+use serde_json::{Value, json};
+
+use super::fake::{Fake, SYSTEM};
+use super::{access, ask, ask_as, said};
+use crate::bmc::{Access, Answer, BmcError};
+
+pub(super) const OWN: &str = "Systems/437XR1138R2";
+
+pub(super) fn link(path: &str) -> Value {
+    json!({ "@odata.id": format!("/redfish/v1/{path}") })
+}
+
+pub(super) fn list(paths: &[&str]) -> Value {
+    json!({ "Members": paths.iter().map(|path| link(path)).collect::<Vec<_>>() })
+}
+
+fn status(state: &str, health: &str) -> Value {
+    json!({ "State": state, "Health": health })
+}
+
+pub(super) fn put(fake: &Fake, path: &str, document: Value) {
+    fake.state().documents.insert(format!("/redfish/v1/{path}"), document);
+}
+
+/// Adds a list with its members.
+pub(super) fn put_all(fake: &Fake, path: &str, members: impl IntoIterator<Item = Value>) -> Value {
+    let mut links = Vec::new();
+    for (at, member) in members.into_iter().enumerate() {
+        put(fake, &format!("{path}/{at}"), member);
+        links.push(link(&format!("{path}/{at}")));
+    }
+    put(fake, path, json!({ "Members": links }));
+    link(path)
+}
+
+fn set(fake: &Fake, place: &str, value: Value) {
+    fake.state().edit(SYSTEM, place, value);
+}
+
+/// Returns a machine that is on and well.
+fn well() -> Fake {
+    let fake = Fake::good();
+    set(&fake, "/PowerState", "On".into());
+    put(&fake, "Chassis/1U/Thermal", json!({ "Temperatures": [{ "Name": "Air", "ReadingCelsius": 20 }] }));
+    put(&fake, "Chassis/1U/Power", json!({}));
+    fake
+}
+
+fn verdict(text: &str, code: u8) -> Result<Answer, BmcError> {
+    Ok((format!("{text}\n"), code))
+}
+
+/// Adds a chassis with one temperature, which has its name.
+fn heated(fake: &Fake, id: &str, mut chassis: Value) {
+    put(fake, &format!("{id}/Thermal"), json!({ "Temperatures": [{ "Name": id, "ReadingCelsius": 30 }] }));
+    chassis["Thermal"] = link(&format!("{id}/Thermal"));
+    put(fake, &format!("Chassis/{id}"), chassis);
+}
+
+#[test]
+fn a_machine_has_the_chassis_that_name_it_and_not_those_of_its_neighbour() {
+    let fake = well();
+    put(&fake, "Systems", list(&["Systems/Left", "Systems/Right"]));
+    put(&fake, "Systems/Left", json!({ "Links": { "Chassis": [link("Chassis/Gone")] } }));
+    put(&fake, "Systems/Right", json!({}));
+    heated(&fake, "Tray", json!({ "Links": { "ComputerSystems": [link("Systems/Left/")] } }));
+    heated(&fake, "Riser", json!({ "ChassisType": "Card", "Links": { "ContainedBy": link("Chassis/Tray") } }));
+    heated(&fake, "Right", json!({}));
+    heated(&fake, "Stray", json!({ "ChassisType": "Card" }));
+    heated(&fake, "Box", json!({ "ChassisType": "Enclosure" }));
+    put(&fake, "Chassis", list(&["Chassis/Box", "Chassis/Stray", "Chassis/Right", "Chassis/Riser", "Chassis/Tray"]));
+    for (system, names) in [("Left", &["Tray", "Riser", "Box"][..]), ("Right", &["Right", "Box"])] {
+        let lines: Vec<_> = names.iter().map(|name| format!("{name}: 30 degrees C")).collect();
+        let access = Access { system: Some(system.to_owned()), ..access(&fake) };
+        assert_eq!(ask_as(&access, "sensors"), said(&lines.join("\n")));
+    }
+}
+
+#[test]
+fn a_failed_supply_has_its_bay_and_what_is_off_has_not_failed() {
+    let fake = well();
+    let supply = |bay: u8, status: Value| {
+        json!({ "Name": "Supply", "PowerOutputWatts": 5, "LastPowerOutputWatts": 9, "Status": status,
+            "Oem": { "Hpe": { "BayNumber": bay } } })
+    };
+    let power = json!({
+        "Voltages": [
+            { "Name": "", "ReadingVolts": 0 },
+            { "Name": "Power good", "Status": status("Enabled", "OK") },
+            { "Name": "Core", "ReadingVolts": 0, "Status": status("UnavailableOffline", "Critical") },
+        ],
+        "PowerControl": [{ "MemberId": "0", "PowerConsumedWatts": 80, "Status": status("Disabled", "Critical") }],
+        "PowerSupplies": [supply(1, status("Absent", "Warning")), supply(2, status("UnavailableOffline", "Critical"))],
+    });
+    put(&fake, "Chassis/1U/Power", power);
+    let failed = "Supply (bay 2): 5 W (critical)";
+    let lines = format!("Air: 20 degrees C\nPower good: ok\nCore: off\nPower consumption: 80 W\n{failed}");
+    assert_eq!(ask(&fake, "sensors"), said(&lines));
+    assert_eq!(ask(&fake, "health"), verdict(&format!("critical: {failed}"), 2));
+}
+
+#[test]
+fn newer_documents_have_supplies_fans_and_leaks_and_correct_the_older_ones() {
+    let fake = well();
+    let cable = json!({ "Name": "Cable", "Status": status("Enabled", "Critical") });
+    put(&fake, "Chassis/1U/Thermal", json!({ "Temperatures": [cable] }));
+    put(&fake, "S", list(&["S/temp_cable", "S/unasked"]));
+    put(&fake, "S/temp_cable", json!({ "Name": "Cable", "Status": status("Absent", "Critical") }));
+    let fans = put_all(&fake, "F", [json!({ "Name": "Fan", "SpeedPercent": { "Reading": 40 } })]);
+    let detectors = put_all(&fake, "D", [json!({ "Name": "Tray", "DetectorState": "Critical" })]);
+    put(&fake, "L", json!({ "LeakDetectors": detectors }));
+    put(&fake, "T", json!({ "Fans": fans, "LeakDetection": link("L") }));
+    put(&fake, "M", json!({ "OutputPowerWatts": { "Reading": 70 } }));
+    let supplies = put_all(&fake, "U", [json!({ "Name": "PSU", "Metrics": link("M") })]);
+    put(&fake, "P", json!({ "PowerSupplies": supplies }));
+    for (place, path) in [("/Sensors", "S"), ("/ThermalSubsystem", "T"), ("/PowerSubsystem", "P")] {
+        fake.state().edit("/redfish/v1/Chassis/1U", place, link(path));
+    }
+    assert_eq!(ask(&fake, "sensors"), said("Fan: 40 %\nTray: leak (critical)\nPSU: 70 W"));
+}
+
+#[test]
+fn a_failed_disk_counts_although_the_machine_says_ok() {
+    let fake = well();
+    let place = json!({ "PartLocation": { "LocationType": "Bay", "LocationOrdinalValue": 4 } });
+    put(&fake, "d", json!({ "Name": "SSD", "FailurePredicted": true, "PhysicalLocation": place }));
+    put(&fake, "e", json!({ "Name": "Slot", "FailurePredicted": true, "Status": status("Disabled", "OK") }));
+    set(&fake, "/Storage", put_all(&fake, "St", [json!({ "Drives": [link("d"), link("e")] })]));
+    assert_eq!(ask(&fake, "health"), verdict("warning: SSD (bay 4): failure predicted (warning)", 1));
+}
+
+#[test]
+fn a_bad_verdict_gets_the_closest_cause() {
+    let fake = well();
+    set(&fake, "/Status", status("Enabled", "Critical"));
+    assert_eq!(ask(&fake, "health"), verdict("critical: System (critical)", 2));
+    let groups = json!({ "Memory": { "Status": { "Health": "Critical" } }, "Fans": { "Status": { "Health": "OK" } } });
+    set(&fake, "/Oem", json!({ "Hpe": { "AggregateHealthStatus": groups } }));
+    assert_eq!(ask(&fake, "health"), verdict("critical: Memory (critical)", 2));
+    let module = json!({ "Name": "Module", "DeviceLocator": "B2", "Status": status("Disabled", "Critical") });
+    set(&fake, "/Memory", put_all(&fake, "Mem", [module]));
+    set(&fake, "/Status/Conditions", json!([{ "Message": "Too damp", "Severity": "Warning" }]));
+    assert_eq!(ask(&fake, "health"), verdict("critical: B2 (critical), System: Too damp (warning)", 2));
+}
+
+/// Gives the machine logs with that many entries; one without a number has no list of them.
+fn with_logs(logs: &[(&str, Option<usize>)]) -> Fake {
+    let fake = well();
+    let paths: Vec<_> = logs.iter().map(|(name, _)| format!("Logs/{name}")).collect();
+    put(&fake, &format!("{OWN}/LogServices"), list(&paths.iter().map(String::as_str).collect::<Vec<_>>()));
+    for (path, (name, count)) in paths.iter().zip(logs) {
+        let entry = json!({ "Created": "2026-01-01T00:00:00Z", "Message": format!("In {name}") });
+        let entries = count.map(|count| put_all(&fake, &format!("{path}/Entries"), vec![entry; count]));
+        put(&fake, path, json!({ "Entries": entries }));
+    }
+    fake
+}
+
+#[test]
+fn the_log_with_the_events_is_shown_and_the_same_is_cleared() {
+    for (logs, best, has_event) in [
+        (&[("AuditLog", Some(1)), ("SEL", None), ("PlatformLog", Some(1))][..], "PlatformLog", true),
+        (&[("SEL", Some(0)), ("EventLog", Some(1))], "EventLog", true),
+        (&[("EventLog", Some(1)), ("SEL", Some(1))], "SEL", true),
+        (&[("Event", Some(1)), ("IML", Some(0))], "IML", false),
+        (&[("Sel", Some(0)), ("Lclog", Some(1))], "Sel", false),
+        (&[("Journal", Some(1)), ("Hardware", Some(1))], "Hardware", true),
+    ] {
+        let fake = with_logs(logs);
+        let line = if has_event { format!("2026-01-01T00:00:00Z In {best}\n") } else { String::new() };
+        assert_eq!(ask(&fake, "events"), Ok((line, 0)), "{logs:?}");
+        assert_eq!(ask(&fake, "events clear"), said("cleared"));
+        assert_eq!(fake.state().got, [format!("POST /redfish/v1/Logs/{best}/Actions/LogService.ClearLog {{}}")]);
+    }
+}
+
+#[test]
+fn events_come_once_in_their_order_and_those_of_a_neighbour_have_its_name() {
+    let fake = with_logs(&[("SEL", Some(0))]);
+    put(&fake, "Systems", list(&[OWN, "Systems/Other"]));
+    let entry = |id: &str, origin: &str| {
+        json!({ "@odata.id": format!("/e/{id}"), "Id": id, "Created": "2026-01-01T00:00:00Z", "Message": format!("No. {id}"),
+            "Links": { "OriginOfCondition": link(origin) } })
+    };
+    let page = json!({ "Members": [entry("10", "Chassis/Other/Sensors/1"), entry("9", OWN)], "Members@odata.count": 3,
+        "Members@odata.nextLink": "/redfish/v1/again" });
+    put(&fake, "Logs/SEL/Entries", page.clone());
+    put(&fake, "again", page);
+    let access = Access { system: Some("437XR1138R2".to_owned()), ..access(&fake) };
+    let lines =
+        "2026-01-01T00:00:00Z No. 9\n2026-01-01T00:00:00Z [Other] No. 10\nnot read: the rest of Logs/SEL/Entries";
+    assert_eq!(ask_as(&access, "events"), said(lines));
+}
+
+#[test]
+fn the_inventory_is_that_of_the_label_and_of_the_parts() {
+    let fake = well();
+    let chip = |kind: &str, model: &str| json!({ "ProcessorType": kind, "Model": model });
+    let cards =
+        [json!({ "Id": "ToManager", "MACAddress": "02:00:00:00:00:01" }), json!({ "MACAddress": "0200000000AB" })];
+    let system = json!({
+        "Manufacturer": "Dell Inc.", "SerialNumber": "BOARD1", "SKU": "TAG1",
+        "ProcessorSummary": { "Count": 3, "Model": "Fast" },
+        "Processors": put_all(&fake, "Cpu", [chip("GPU", "Fast"), chip("CPU", "Z80"), chip("GPU", "Fast")]),
+        "MemorySummary": { "TotalSystemMemoryGiB": 59.604_645 },
+        "EthernetInterfaces": put_all(&fake, "Nic", cards),
+    });
+    put(&fake, OWN, system);
+    fake.state().edit("/redfish/v1/Chassis/1U", "/Model", "Box 1".into());
+    put(&fake, "Chassis", list(&["Chassis/1U"]));
+    put(&fake, "Managers/Small", json!({}));
+    put(&fake, "Managers", list(&["Managers/Small", "Managers/BMC"]));
+    let lines = "manufacturer: Dell Inc.\nmodel: Box 1\nserial: TAG1\nbmc: 2.34\nprocessors: 1 x Z80\n\
+                 accelerators: 2 x Fast\nmemory: 64 GiB\nmac: 02:00:00:00:00:ab";
+    assert_eq!(ask(&fake, "inventory"), said(lines));
+}
+
+#[test]
+fn devices_lights_and_buttons_have_the_words_of_the_machine() {
+    let sent = |fake: &Fake, line: &str| {
+        ask(fake, line).expect(line);
+        fake.state().got.pop().expect("a change")
+    };
+    for (maker, known, name) in [
+        ("Acme", json!(["Cd", "UsbCd"]), "Cd"),
+        ("Supermicro", json!(["Cd", "UsbCd"]), "UsbCd"),
+        ("Supermicro", json!(["UsbCd", "CD/DVD"]), "CD/DVD"),
+    ] {
+        let fake = well();
+        set(&fake, "/Manufacturer", maker.into());
+        set(&fake, "/Boot/BootSourceOverrideTarget@Redfish.AllowableValues", known);
+        assert!(sent(&fake, "bootdev cd").contains(&format!("\"{name}\"")), "{name}");
+        assert_eq!(ask(&fake, "bootdev"), said("cd"));
+    }
+    let fake = well();
+    assert!(sent(&fake, "identify on").contains("Lit"));
+    set(&fake, "/Manufacturer", "Dell Inc.".into());
+    assert!(sent(&fake, "identify on").contains("Blinking"));
+    let kinds = "/Actions/#ComputerSystem.Reset/ResetType@Redfish.AllowableValues";
+    set(&fake, kinds, json!(["On", "Off"]));
+    ask(&fake, "power shutdown").expect_err("this Off may cut the power");
+    set(&fake, kinds, json!(["On", "Off", "ForceOff"]));
+    assert!(sent(&fake, "power shutdown").contains("\"Off\""));
+}
+
+#[test]
+fn the_controller_of_an_enclosure_has_sensors_but_no_power() {
+    let fake = well();
+    fake.state().documents.remove("/redfish/v1/Systems");
+    put(&fake, "", json!({ "Chassis": link("Chassis") }));
+    put(&fake, "Chassis", list(&["Chassis/1U"]));
+    assert!(super::trouble(ask(&fake, "power")).starts_with("the controller has no system"));
+    assert_eq!(ask(&fake, "sensors"), said("Air: 20 degrees C"));
+}

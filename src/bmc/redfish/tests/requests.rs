@@ -1,0 +1,115 @@
+//! How documents are asked for, and what becomes of those that a service does not give.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::fake::{Fake, Reply, Request, SYSTEM, State, status};
+use super::machines::{OWN, link, put, put_all};
+use super::{ask, said, trouble};
+
+const COUNT: usize = 20;
+
+/// Starts a service with a document for each sensor, which offers to expand lists.
+fn many(quirk: impl FnMut(&Request, &mut State) -> Option<Reply> + Send + 'static) -> Fake {
+    let fake = Fake::start(quirk);
+    put(&fake, "", json!({ "ProtocolFeaturesSupported": { "ExpandQuery": { "NoLinks": true } } }));
+    let sensors = (0..COUNT).map(|at| json!({ "Name": format!("T{at}"), "Reading": at, "ReadingUnits": "V" }));
+    put(&fake, "Chassis/1U", json!({ "Sensors": put_all(&fake, "S", sensors) }));
+    fake
+}
+
+fn all() -> String {
+    (0..COUNT).map(|at| format!("T{at}: {at} V")).collect::<Vec<_>>().join("\n")
+}
+
+fn answer(status: u16, body: &Value) -> Option<Reply> {
+    Some(Reply(status, Vec::new(), body.to_string()))
+}
+
+#[test]
+fn a_list_comes_with_its_members_or_else_each_document_is_read_once() {
+    for refusal in [None, Some(400), Some(500), Some(501)] {
+        let fake = many(move |request, state| {
+            let members = (0..COUNT).map(|at| state.documents.get(&format!("/redfish/v1/S/{at}")));
+            let list = json!({ "Members": members.collect::<Vec<_>>() });
+            answer(refusal.unwrap_or(200), &list).filter(|_| request.path == "/redfish/v1/S?$expand=.")
+        });
+        assert_eq!(ask(&fake, "sensors"), said(&all()), "{refusal:?}");
+        let mut read = fake.state().read.clone();
+        assert_eq!(read.contains(&"/redfish/v1/S/0".to_owned()), refusal.is_some());
+        read.retain(|path| !path.contains("$expand"));
+        assert_eq!(read.iter().collect::<BTreeSet<_>>().len(), read.len(), "{read:?}");
+    }
+}
+
+#[test]
+fn a_controller_that_serves_one_connection_or_is_overrun_is_read_all_the_same() {
+    let fake = many(|_, _| None);
+    fake.state().serves_one = true;
+    assert_eq!(ask(&fake, "sensors"), said(&all()));
+    for refusal in [401, 429, 503] {
+        let mut refusal = Some(refusal);
+        let fake = many(move |request, _| status(refusal.take_if(|_| request.path.ends_with("/S/2"))?));
+        assert_eq!(ask(&fake, "sensors"), said(&all()));
+    }
+}
+
+#[test]
+fn what_could_not_be_read_is_named_and_a_failure_is_not_ok() {
+    let failure = "not read: S/3 (the controller refuses with status 500)";
+    for (refusal, line, health) in [(404, "not read: S/3", ("ok; ", 0)), (500, failure, ("unknown: ", 3))] {
+        let fake = many(move |request, _| status(refusal).filter(|_| request.path.ends_with("/S/3")));
+        assert_eq!(ask(&fake, "sensors"), said(&format!("{}\n{line}", all().replace("T3: 3 V\n", ""))));
+        assert_eq!(ask(&fake, "health"), Ok((format!("{}{line}\n", health.0), health.1)));
+    }
+}
+
+#[test]
+fn no_other_log_is_cleared_if_the_right_one_cannot_be_read() {
+    let fake = Fake::start(|request, _| status(500).filter(|_| request.path.ends_with("/SEL")));
+    put(&fake, &format!("{OWN}/LogServices"), json!({ "Members": [link("SEL"), link("EventLog")] }));
+    put(&fake, "EventLog", json!({ "Entries": put_all(&fake, "E", [json!({ "Message": "Hello" })]) }));
+    assert!(trouble(ask(&fake, "events clear")).contains("500"));
+    assert_eq!(fake.state().got, Vec::<String>::new());
+}
+
+#[test]
+fn a_change_is_done_when_its_task_is() {
+    let failed = json!({ "TaskState": "Exception", "Messages": [{ "Message": "The drive is locked." }] });
+    for (end, outcome) in [
+        (json!({ "TaskState": "Completed" }), Ok("network\n")),
+        (failed, Err("the controller began, and failed: The drive is locked.")),
+        (json!({ "TaskState": "Running" }), Err("the controller has begun, but not finished yet")),
+    ] {
+        let fake = Fake::start(move |request, _| match (&*request.method, &*request.path) {
+            ("PATCH", SYSTEM) => Some(Reply(202, vec![("Location", "/task".to_owned())], String::new())),
+            (_, "/task") => answer(200, &end),
+            _ => None,
+        });
+        let found = ask(&fake, "bootdev network").map(|(text, _)| text).map_err(|error| error.to_string());
+        assert_eq!(found.as_deref().map_err(String::as_str), outcome);
+        assert_eq!(fake.state().got.len(), 1);
+    }
+}
+
+#[test]
+fn a_refusal_has_the_words_of_the_controller() {
+    for (status, message, words) in [
+        (403, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "wants a new password first"),
+        (401, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "wants a new password first"),
+        (403, json!({ "Message": "No licence." }), "the user may not do this: No licence."),
+        (503, json!({ "Message": "All seats are taken." }), "starting or busy: All seats are taken."),
+    ] {
+        let error = json!({ "error": { "@Message.ExtendedInfo": [message] } });
+        let fake = Fake::start(move |_, _| answer(status, &error));
+        let what = trouble(ask(&fake, "power"));
+        assert!(what.contains(words), "{what}");
+    }
+}
+
+#[test]
+fn answers_are_asked_for_without_compression() {
+    let fake = Fake::start(|request, _| status(406).filter(|_| request.header("accept-encoding") != Some("identity")));
+    assert_eq!(ask(&fake, "power"), said("off"));
+}

@@ -1,0 +1,226 @@
+//! The documents that were read so far, and those that are wanted next.
+//!
+//! A reader is a plain function of the tree. It asks for documents as if all were there, and gets none for those that are
+//! not. [`Tree::gather`] fetches these side by side and runs the reader again, until it misses nothing. So each document is
+//! read once, and no reader deals with connections.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::document::{Document, Fields as _, bare, link_of};
+use super::service::{Found, ROOT, Resource, Service};
+use crate::bmc::BmcError;
+use crate::bmc::model::Unread;
+
+/// How many members of a list are read. A faulty service may list them without end.
+const MEMBERS_MAX: usize = 10_000;
+/// The members of a longer list wait for other documents, behind which there may be more to read.
+const SHORT_LIST: usize = 8;
+
+/// Something that could not be read.
+pub(super) struct Gap {
+    what: String,
+    /// None if the service does not have it.
+    pub(super) error: Option<BmcError>,
+}
+
+impl Gap {
+    pub(super) fn unread(&self) -> Unread {
+        self.error.as_ref().map_or_else(|| Unread::missing(&self.what), |error| Unread::failed(&self.what, error))
+    }
+
+    /// Returns it as something that says nothing about the machine's health.
+    pub(super) fn harmless(self) -> Self {
+        Self { error: None, ..self }
+    }
+}
+
+/// What a service has answered.
+#[derive(Default)]
+pub(super) struct Tree {
+    found: BTreeMap<String, Found>,
+    /// The paths that the reader has missed, each with whether it can wait.
+    wanted: RefCell<Vec<(bool, String)>>,
+    gaps: RefCell<Vec<Gap>>,
+    /// Whether the service has failed to give a list with its members, though it offers that.
+    expands_badly: Cell<bool>,
+}
+
+impl Tree {
+    /// Returns what a reader makes of the service's documents, and what could not be read.
+    pub(super) fn gather<T>(&mut self, service: &mut Service<'_>, reader: impl Fn(&Self) -> T) -> (T, Vec<Gap>) {
+        loop {
+            let result = reader(self);
+            let (mut wanted, gaps) = (self.wanted.take(), self.gaps.take());
+            if wanted.is_empty() {
+                return (result, gaps);
+            }
+            wanted.sort_by_key(|(can_wait, _)| *can_wait);
+            let mut seen = BTreeSet::new();
+            let paths: Vec<_> = wanted.iter().map(|(_, path)| &**path).filter(|path| seen.insert(bare(path))).collect();
+            for (path, found) in service.read_some(&paths) {
+                self.found.insert(bare(path).to_owned(), found);
+            }
+        }
+    }
+
+    /// Returns none if a step has missed a document. Whoever decides by what is not there must wait for that.
+    pub(super) fn settled<T>(&self, step: impl FnOnce() -> T) -> Option<T> {
+        let before = self.wanted.borrow().len();
+        let result = step();
+        (self.wanted.borrow().len() == before).then_some(result)
+    }
+
+    /// Returns what a step could not read, instead of reporting it.
+    pub(super) fn apart<T>(&self, step: impl FnOnce() -> T) -> (T, Vec<Gap>) {
+        let before = self.gaps.borrow().len();
+        let result = step();
+        (result, self.gaps.borrow_mut().split_off(before))
+    }
+
+    pub(super) fn report(&self, gaps: impl IntoIterator<Item = Gap>) {
+        self.gaps.borrow_mut().extend(gaps);
+    }
+
+    /// Reports that the service does not have something.
+    pub(super) fn lacks(&self, what: &str) {
+        self.report([Gap { what: what.to_owned(), error: None }]);
+    }
+
+    /// Returns the document behind a link, if there is a link.
+    pub(super) fn find<'a>(&'a self, link: Option<&'a str>) -> Option<Document<'a>> {
+        self.look_up(link?, false)
+    }
+
+    /// Returns the documents behind links.
+    pub(super) fn find_all<'a>(&'a self, links: Vec<&'a str>) -> Vec<Document<'a>> {
+        let can_wait = links.len() > SHORT_LIST;
+        links.into_iter().take(MEMBERS_MAX).filter_map(|link| self.look_up(link, can_wait)).collect()
+    }
+
+    fn look_up<'a>(&'a self, link: &'a str, can_wait: bool) -> Option<Document<'a>> {
+        let (path, place) = link.split_once('#').unwrap_or((link, ""));
+        let error = match self.answer(path, can_wait)? {
+            Ok(Some(resource)) => return Some(Document { path: link, json: resource.at(bare(place))? }),
+            Ok(None) => None,
+            Err(error) => Some(error.clone()),
+        };
+        let what = bare(path).trim_start_matches(ROOT).to_owned();
+        self.report([Gap { what, error }]);
+        None
+    }
+
+    fn answer(&self, path: &str, can_wait: bool) -> Option<&Found> {
+        let found = self.found.get(bare(path));
+        if found.is_none() {
+            self.wanted.borrow_mut().push((can_wait, path.to_owned()));
+        }
+        found
+    }
+
+    /// Returns a document that was read, with its version.
+    pub(super) fn resource(&self, path: &str) -> Option<&Resource> {
+        self.found.get(bare(path))?.as_ref().ok()?.as_ref()
+    }
+
+    /// Returns the service's first document, which says what it can do.
+    pub(super) fn root(&self) -> Option<&Value> {
+        self.answer(ROOT, false)?.as_ref().ok()?.as_deref()
+    }
+
+    /// Returns the members of a list, in one request if the service can do that.
+    pub(super) fn members<'a>(&'a self, link: Option<&'a str>) -> Vec<Document<'a>> {
+        let Some(first) = link.and_then(|link| self.expanded(link)) else { return Vec::new() };
+        let listed = self.pages(first);
+        let can_wait = listed.len() > SHORT_LIST;
+        let whole = |json: &'a Value| match link_of(json) {
+            Some(link) if !is_whole(json) => self.look_up(link, can_wait),
+            link => Some(Document { path: link.unwrap_or_default(), json }),
+        };
+        listed.into_iter().filter_map(whole).collect()
+    }
+
+    /// Returns the members of a list that usually has them in it, such as a log. Some services refuse to expand those.
+    pub(super) fn entries<'a>(&'a self, link: Option<&'a str>) -> Vec<Document<'a>> {
+        let Some(first) = self.find(link) else { return Vec::new() };
+        if !first.list("/Members").iter().all(is_whole) {
+            return self.members(link);
+        }
+        let entries = self.pages(first).into_iter();
+        entries.map(|json| Document { path: link_of(json).unwrap_or_default(), json }).collect()
+    }
+
+    /// Returns where the members of a list are, without reading them.
+    pub(super) fn listed<'a>(&'a self, link: Option<&'a str>) -> Vec<&'a str> {
+        self.find(link).map(|first| self.pages(first)).into_iter().flatten().filter_map(link_of).collect()
+    }
+
+    /// Returns the first page of a list: with its members if that works, and else as it is.
+    fn expanded<'a>(&'a self, link: &'a str) -> Option<Document<'a>> {
+        let query = self.settled(|| self.root())?.and_then(expansion).filter(|_| !link.contains(['?', '#']));
+        let path = query.map(|query| format!("{link}?$expand={query}"));
+        if let Some(path) = path.filter(|path| !self.expands_badly.get() || self.found.contains_key(path)) {
+            match self.answer(&path, false)? {
+                Ok(Some(list))
+                    if !list.list("/Members").is_empty() || list.number("/Members@odata.count") == Some(0.0) =>
+                {
+                    return Some(Document { path: link, json: list });
+                }
+                Ok(_) => {}
+                Err(_) => self.expands_badly.set(true),
+            }
+        }
+        self.find(Some(link))
+    }
+
+    /// Returns what all pages of a list have, and reports if that is not all.
+    pub(super) fn pages<'a>(&'a self, first: Document<'a>) -> Vec<&'a Value> {
+        let (mut members, mut seen, mut page) = (Vec::new(), BTreeSet::from([first.path]), first);
+        let mut known = BTreeSet::new();
+        loop {
+            // Pages overlap if a log grows meanwhile, and some services give the first page again.
+            let is_new = |member: &&Value| link_of(member).is_none_or(|link| !known.contains(link));
+            let found: Vec<_> = page.json.list("/Members").iter().filter(is_new).collect();
+            known.extend(found.iter().filter_map(|member| link_of(member)));
+            members.extend(found.iter().take(MEMBERS_MAX - members.len()));
+            let next = page.json.text("/Members@odata.nextLink").or_else(|| page.json.text("/@odata.nextLink"));
+            let count = first.number("/Members@odata.count").map(|count| count as usize);
+            // Some services give a link behind the last page, too.
+            let goes_on = !found.is_empty() && members.len() < MEMBERS_MAX;
+            let is_short = count.is_some_and(|count| members.len() < count);
+            let Some(next) = next.filter(|next| goes_on && seen.insert(next)) else {
+                if is_short || members.len() == MEMBERS_MAX {
+                    self.lacks(&format!("the rest of {}", bare(first.path).trim_start_matches(ROOT)));
+                }
+                return members;
+            };
+            let (next, gaps) = self.apart(|| self.find(Some(next)));
+            self.report(gaps.into_iter().filter(|gap| gap.error.is_some() || is_short || count.is_none()));
+            let Some(next) = next else { return members };
+            page = next;
+        }
+    }
+}
+
+/// Returns how a service is asked for a list with its members; none if it does not offer that.
+fn expansion(root: &Value) -> Option<&'static str> {
+    let offers = |what: &str| root.at(&format!("/ProtocolFeaturesSupported/ExpandQuery/{what}")) == Some(&true.into());
+    match (offers("NoLinks"), offers("ExpandAll"), offers("Levels")) {
+        (true, _, true) => Some(".($levels=1)"),
+        (true, _, false) => Some("."),
+        (false, true, true) => Some("*($levels=1)"),
+        (false, true, false) => Some("*"),
+        (false, false, _) => None,
+    }
+}
+
+/// Returns whether a member of a list is more than a link with a label. Some services drop the names when they expand a list:
+/// such a member is read by itself.
+fn is_whole(member: &Value) -> bool {
+    const LABELS: [&str; 4] = ["Id", "Name", "MemberId", "Description"];
+    let mut fields = member.as_object().into_iter().flat_map(|fields| fields.keys());
+    let has_label = LABELS.iter().chain(&["Message"]).any(|label| member.get(label).is_some());
+    link_of(member).is_none() || has_label && fields.any(|field| !field.starts_with('@') && !LABELS.contains(&&**field))
+}

@@ -1,0 +1,113 @@
+//! Single requests to a service, as they are written, and its refusals in words.
+
+use data_encoding::BASE64;
+use serde_json::Value;
+
+use super::document::Fields as _;
+use super::http::Answer;
+use crate::bmc::{Access, BmcError, printable};
+
+pub(super) const SESSIONS: &str = "/redfish/v1/SessionService/Sessions";
+/// How much of a service's own words is shown.
+const REASON_CHARS_MAX: usize = 200;
+
+/// What is to happen at a path.
+#[derive(Clone, Copy)]
+pub(super) struct Call<'a> {
+    pub(super) method: &'a str,
+    pub(super) body: Option<&'a Value>,
+    /// The version of the document that may be changed; any if none.
+    pub(super) version: Option<&'a str>,
+}
+
+impl Call<'_> {
+    /// Reads.
+    pub(super) const GET: Self = Self { method: "GET", body: None, version: None };
+
+    /// Returns the request, with the token of a session or else with the password.
+    pub(super) fn written(self, access: &Access, token: Option<&str>, path: &str) -> String {
+        let (method, host) = (self.method, host(access));
+        let port = if access.port == 443 { String::new() } else { format!(":{}", access.port) };
+        let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {host}{port}\r\nAccept: application/json\r\n");
+        // Without `identity`, a service may compress as it likes.
+        head += "Accept-Encoding: identity\r\nOData-Version: 4.0\r\nUser-Agent: collective\r\n";
+        head += &match token {
+            Some(token) => format!("X-Auth-Token: {token}\r\n"),
+            // A login may not be opened with another one.
+            None if path == SESSIONS => String::new(),
+            None => format!("Authorization: Basic {}\r\n", basic(access)),
+        };
+        // The version comes from the controller.
+        if let Some(version) = self.version.filter(|version| !version.contains(char::is_control)) {
+            head += &format!("If-Match: {version}\r\n");
+        }
+        let body = self.body.map(Value::to_string);
+        if let Some(body) = &body {
+            head += &format!("Content-Type: application/json\r\nContent-Length: {}\r\n", body.len());
+        }
+        head + "\r\n" + &body.unwrap_or_default()
+    }
+}
+
+fn basic(access: &Access) -> String {
+    BASE64.encode(format!("{}:{}", access.user, access.password).as_bytes())
+}
+
+/// Returns the address as it is written in links.
+fn host(access: &Access) -> String {
+    if access.host.contains(':') { format!("[{}]", access.host) } else { access.host.clone() }
+}
+
+/// Returns the path of a link on this controller. A link to another machine would take the password there.
+pub(super) fn local(access: &Access, link: &str) -> Result<String, BmcError> {
+    let host = host(access);
+    let own = [format!("https://{host}"), format!("https://{host}:{}", access.port)];
+    let path = own.iter().find_map(|own| {
+        let (start, path) = link.split_at_checked(own.len())?;
+        (start.eq_ignore_ascii_case(own) && path.starts_with('/')).then_some(path)
+    });
+    // Some services have spaces in the names of their parts, and do not encode them.
+    let path = path.unwrap_or(link).split('#').next().unwrap_or_default().replace(' ', "%20");
+    if path.starts_with('/') && !path.starts_with("//") && path.bytes().all(|byte| byte.is_ascii_graphic()) {
+        Ok(path)
+    } else {
+        Err(BmcError::Refused("the controller gives a link that does not lead to itself".to_owned()))
+    }
+}
+
+/// Returns why the service refuses, in its own words if it has some.
+pub(super) fn reason(access: &Access, answer: &Answer) -> String {
+    if mentions(answer, "PasswordChangeRequired") {
+        return "the controller wants a new password first: change it there, then: collective attrib NODE -p bmcpass"
+            .to_owned();
+    }
+    match (own_words(access, answer), answer.status) {
+        (Some(words), 403) => format!("the user may not do this: {words}"),
+        (None, 403) => "the user may not do this".to_owned(),
+        (Some(words), _) => format!("the controller refuses: {words}"),
+        (None, status) => format!("the controller refuses with status {status}"),
+    }
+}
+
+/// Returns what an error or a failed task says. Some services give only the name of a message.
+pub(super) fn own_words(access: &Access, answer: &Answer) -> Option<String> {
+    let json: Value = serde_json::from_slice(&answer.body).ok()?;
+    let lists = ["/error/@Message.ExtendedInfo", "/@Message.ExtendedInfo"].map(|place| json.list(place));
+    // The last message of a task tells how it ended.
+    let mut messages: Vec<_> = lists.into_iter().flatten().chain(json.list("/Messages").iter().rev()).collect();
+    messages.sort_by_key(|message| message.text("/Severity").or(message.text("/MessageSeverity")) == Some("OK"));
+    let field = |place: &str| messages.iter().find_map(|message| message.text(place));
+    let general = json.text("/error/message");
+    let telling = general.filter(|text| !text.contains("ExtendedInfo"));
+    let mut text = field("/Message").or(telling).or_else(|| field("/MessageId")).or(general)?.to_owned();
+    // Some repeat what they were sent.
+    for secret in [access.password.as_str(), &basic(access)].into_iter().filter(|secret| !secret.is_empty()) {
+        text = printable(&text.replace(secret, "********")).replace(secret, "********");
+    }
+    Some(text.chars().take(REASON_CHARS_MAX).collect())
+}
+
+/// Returns whether an answer has the name of a message.
+pub(super) fn mentions(answer: &Answer, name: &str) -> bool {
+    answer.body.windows(name.len()).any(|window| window == name.as_bytes())
+}
