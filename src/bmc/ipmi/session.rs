@@ -63,6 +63,8 @@ struct Batch {
     replies: BTreeMap<usize, Reply>,
     /// The request and the number of the packet that each tag was sent with.
     tags: BTreeMap<u8, (usize, u32)>,
+    /// How many replies there were at the last pause without one.
+    replies_before: usize,
     /// The most that were under way at once.
     widest: usize,
     /// How many pauses have passed since the last answer.
@@ -227,10 +229,13 @@ impl Session {
     fn recover(&mut self, requests: &[Request], batch: &mut Batch) -> Result<(), BmcError> {
         batch.silences += 1;
         let lost = std::mem::take(&mut batch.under_way);
-        if batch.widest > 1 {
-            // The network loses one now and then. A controller drops all that it has no room for.
-            let width = if lost.len() > 2 { self.width.min(batch.widest) } else { self.width };
-            self.width = width.saturating_sub(lost.len()).max(1);
+        let answers = batch.replies.len() - std::mem::replace(&mut batch.replies_before, batch.replies.len());
+        if lost.len() > 2 {
+            // The controller had room only for those that it has answered.
+            self.width = answers.min(self.width.saturating_sub(lost.len()).max(self.width / 2)).max(1);
+        } else if batch.widest > 1 {
+            // The network loses one now and then, too.
+            self.width = self.width.saturating_sub(lost.len()).max(1);
         }
         for index in lost.into_iter().rev() {
             let is_behind = requests.get(index).is_some_and(|request| request.owner.is_behind());
