@@ -19,6 +19,8 @@
 //! error says why. `console` connects standard input and output with the serial console until the input ends.
 
 mod controller;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
 mod ipmi;
 #[allow(dead_code, unused_imports)]
 mod model;

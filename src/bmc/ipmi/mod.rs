@@ -10,6 +10,8 @@
 mod cache;
 mod console;
 mod events;
+#[cfg(any(test, fuzzing))]
+pub(super) mod fuzz;
 mod inventory;
 mod link;
 mod list;

@@ -62,7 +62,7 @@ pub(super) struct OwnerOnly {
 }
 
 impl OwnerOnly {
-    fn verify(
+    pub(super) fn verify(
         &self,
         message: &[u8],
         certificate: &[u8],

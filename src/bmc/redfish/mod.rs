@@ -8,6 +8,8 @@ mod connection;
 mod document;
 mod events;
 mod family;
+#[cfg(any(test, fuzzing))]
+pub(super) mod fuzz;
 mod health;
 mod http;
 mod inventory;

@@ -27,7 +27,7 @@ pub(super) struct Resource {
 
 impl Resource {
     /// Returns the document in an answer, if it has one.
-    fn of(path: &str, answer: &Answer) -> Option<Self> {
+    pub(super) fn of(path: &str, answer: &Answer) -> Option<Self> {
         let body = String::from_utf8_lossy(&answer.body);
         let mut json = serde_json::from_str(body.trim_start_matches('\u{feff}')).ok().filter(Value::is_object)?;
         // Members in a list may lack the link to themselves, by which others name them.

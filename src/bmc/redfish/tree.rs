@@ -51,6 +51,15 @@ pub(super) struct Tree {
 impl Tree {
     /// Returns what a reader makes of the service's documents, and what could not be read.
     pub(super) fn gather<T>(&mut self, service: &mut Service<'_>, reader: impl Fn(&Self) -> T) -> (T, Vec<Gap>) {
+        self.gather_from(|paths| service.read_some(paths), reader)
+    }
+
+    /// Does the same with any source of documents.
+    pub(super) fn gather_from<T>(
+        &mut self,
+        mut read_some: impl for<'p> FnMut(&[&'p str]) -> Vec<(&'p str, Found)>,
+        reader: impl Fn(&Self) -> T,
+    ) -> (T, Vec<Gap>) {
         loop {
             let result = reader(self);
             let (mut wanted, gaps) = (self.wanted.take(), self.gaps.take());
@@ -60,7 +69,7 @@ impl Tree {
             wanted.sort_by_key(|(can_wait, _)| *can_wait);
             let mut seen = BTreeSet::new();
             let paths: Vec<_> = wanted.iter().map(|(_, path)| &**path).filter(|path| seen.insert(bare(path))).collect();
-            for (path, found) in service.read_some(&paths) {
+            for (path, found) in read_some(&paths) {
                 self.found.insert(bare(path).to_owned(), found);
             }
         }

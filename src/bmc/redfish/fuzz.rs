@@ -1,0 +1,100 @@
+//! Feeds any bytes to what reads a service's answers, documents and certificates. Nothing here may panic or go on for ever.
+
+use std::collections::BTreeMap;
+
+use rustls::crypto::ring::default_provider;
+use serde_json::{Value, json};
+
+use super::family::{self, System};
+use super::http::Answer;
+use super::key::OwnerOnly;
+use super::service::Resource;
+use super::tree::Tree;
+use super::{health, inventory, logs, sensors, unread, wire};
+use crate::bmc::Access;
+use crate::bmc::model::{Log, Picture};
+
+/// The machine whose documents are read.
+const SYSTEM: &str = "/redfish/v1/Systems/1";
+/// How deep a field may lie. The parser of JSON has such a limit, too.
+const DEPTH_MAX: usize = 20;
+
+/// Takes the bytes for an answer of HTTP.
+pub fn redfish_http(mut bytes: &[u8]) {
+    let variable = |name: &str| ["BMC_HOST", "BMC_PASSWORD"].contains(&name).then(|| "bmc".to_owned());
+    let (Ok(answer), Ok(access)) = (Answer::read(&mut bytes), Access::read(variable)) else { return };
+    Resource::of("/redfish/v1/Systems?$expand=.", &answer);
+    wire::reason(&access, &answer);
+    if let Some(Ok(path)) = answer.header("Location").map(|link| wire::local(&access, link)) {
+        assert!(
+            path.starts_with('/') && !path.contains(char::is_whitespace),
+            "{path:?} would end the line of a request"
+        );
+    }
+}
+
+/// Takes the bytes for a certificate, and their end for a signature.
+pub fn redfish_certificate(bytes: &[u8]) {
+    let algorithms = default_provider().signature_verification_algorithms;
+    let verifier = OwnerOnly { algorithms, schemes: algorithms.supported_schemes() };
+    for scheme in algorithms.supported_schemes() {
+        let _ = verifier.verify(b"handshake", bytes, scheme, &bytes[bytes.len().saturating_sub(128)..]);
+    }
+}
+
+/// Takes the bytes for all documents of a service.
+///
+/// Most changes to JSON only break its syntax. So here a line `@PATH` begins a document, and each other line has the place of a
+/// field and its value, such as `/Fans/0/Reading 900`.
+pub fn redfish_documents(bytes: &[u8]) {
+    let documents = documents(&String::from_utf8_lossy(bytes));
+    let fetch = |path: &str| {
+        let mut answer = Answer::default();
+        let json = documents.get(path.split('?').next().unwrap_or(path))?;
+        (answer.status, answer.body) = (200, json.to_string().into_bytes());
+        Resource::of(path, &answer)
+    };
+    let neighbours = vec!["2".to_owned(); bytes.len() % 2];
+    let Some(resource) = fetch(SYSTEM) else { return };
+    let ((), gaps) = Tree::default().gather_from(
+        |paths| paths.iter().map(|path| (*path, Ok(fetch(path)))).collect(),
+        |tree| {
+            let system = System { document: resource.document(), neighbours: &neighbours };
+            Picture { parts: sensors::read(tree, system, &family::chassis(tree, system)), unread: Vec::new() }.lines();
+            Picture { parts: health::read(tree, system), unread: Vec::new() }.health();
+            inventory::read(tree, system).lines();
+            let mut log = Log { events: logs::events(tree, system).unwrap_or_default(), unread: Vec::new() };
+            log.sort();
+            log.lines();
+        },
+    );
+    unread(&gaps);
+}
+
+fn documents(text: &str) -> BTreeMap<String, Value> {
+    let (mut documents, mut path) = (BTreeMap::new(), SYSTEM);
+    for line in text.lines() {
+        if let Some(next) = line.strip_prefix('@') {
+            path = next;
+        } else if let Some((place, value)) = line.split_once(' ') {
+            let document = documents.entry(path.to_owned()).or_insert_with(|| json!({ "@odata.id": path }));
+            let field = place.split('/').skip(1).take(DEPTH_MAX).fold(document, field);
+            *field = serde_json::from_str(value).unwrap_or_else(|_| value.into());
+        }
+    }
+    documents
+}
+
+/// Returns a field of an object, or a member of a list if the name is a digit. What is not there is added.
+fn field<'v>(value: &'v mut Value, name: &str) -> &'v mut Value {
+    if let [digit @ b'0'..=b'9'] = name.as_bytes() {
+        let (index, mut list) = (usize::from(digit - b'0'), value.as_array().cloned().unwrap_or_default());
+        list.resize(list.len().max(index + 1), Value::Null);
+        *value = list.into();
+        return &mut value[index];
+    }
+    if !value.is_object() {
+        *value = json!({});
+    }
+    &mut value[name]
+}

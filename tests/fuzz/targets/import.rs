@@ -1,0 +1,17 @@
+//! A file for `collective node import`: in the format that is recognised, and in one that its length chooses.
+
+#![no_main]
+
+use collective::nodes::inventory::FileFormat::{
+    Ansible, Clustershell, Confluent, Csv, Excel, Genders, Hosts, Names, Xcat,
+};
+use collective::nodes::inventory::{Import, ImportFormat, Reading, read};
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
+    let formats = [Ansible, Clustershell, Confluent, Csv, Excel, Genders, Hosts, Names, Xcat];
+    for format in [None, Some(formats[bytes.len() % formats.len()])] {
+        let format = ImportFormat::As(Box::new(Reading { format, base64: true, ..Reading::default() }));
+        let import = Import { format, document: data_encoding::BASE64.encode(bytes), dry_run: true };
+        let _ = read(&import).map_err(|error| error.to_string());
+    }
+});

@@ -1,0 +1,5 @@
+//! The record of an IPMI sensor, with a reading and an event.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| collective::bmc::fuzz::ipmi_record(bytes));

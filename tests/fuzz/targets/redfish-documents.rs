@@ -1,0 +1,5 @@
+//! All documents of a Redfish service.
+
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| collective::bmc::fuzz::redfish_documents(bytes));
