@@ -117,7 +117,11 @@ impl Expression {
     /// Returns the value that stands for exactly this text.
     pub fn literal(text: String) -> String {
         // A text that cannot be parsed as an expression is plain text anyway.
-        if matches!(Self::parse(&text), Ok(Some(_))) { text.replace('{', "{{").replace('}', "}}") } else { text }
+        if !matches!(Self::parse(&text), Ok(Some(_))) {
+            return text;
+        }
+        // Double braces before a space would pass for a template of Ansible, and stay double.
+        text.replace('{', "{{").replace('}', "}}").replace("{{ ", "{{{' '}")
     }
 
     /// Returns the text if it is the same for every node; none when there is something to compute.

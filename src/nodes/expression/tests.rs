@@ -108,7 +108,7 @@ fn a_short_text_cannot_ask_for_much() {
 
 #[test]
 fn a_text_can_be_written_so_that_it_stays_one() {
-    for text in ["{n1}", "{{n1}}", "a}b", "{never", "plain", "{\"a\": 1}", "{{ x }}"] {
+    for text in ["{n1}", "{{n1}}", "a}b", "{never", "plain", "{\"a\": 1}", "{{ x }}", "{n1}-{ n2 }"] {
         let written = Expression::literal(text.to_owned());
         let read = match Expression::parse(&written) {
             Ok(Some(expression)) => expression.evaluate(NODE, &mut |name| lookup(name)).expect(text),

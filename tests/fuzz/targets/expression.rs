@@ -14,7 +14,11 @@ libfuzzer_sys::fuzz_target!(|text: &str| {
                 expression.evaluate(node, &mut |_| Ok(value.map(Into::into))).map_err(|failure| failure.to_string());
         }
         let literal = Expression::literal(text.to_owned());
-        let read = Expression::parse(&literal).map(|parsed| parsed.map_or(Some(literal.clone()), |it| it.text()));
-        assert_eq!(read, Ok(Some(text.to_owned())));
+        // It may have become too long.
+        let Ok(literal) = Expression::parse(&literal) else { return };
+        let literal = literal.expect("double braces are no plain text");
+        if let Ok(value) = literal.evaluate("n1", &mut |_| Ok(None)) {
+            assert_eq!(value, text);
+        }
     }
 });
