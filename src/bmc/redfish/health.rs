@@ -17,8 +17,9 @@ const GOOD: Option<Severity> = Some(Severity::Good);
 pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
     let chassis = family::chassis(tree, system);
     let verdict = part::rollup(&system.document);
-    let (inner, gaps) = tree.apart(|| inner_parts(tree, system.document, verdict > GOOD));
+    // The sensors come first: a slow controller may have no time for more.
     let mut parts = sensors::read(tree, system, &chassis);
+    let (inner, gaps) = tree.apart(|| inner_parts(tree, system.document, verdict > GOOD));
     // The verdict stands in for what a controller cannot tell while the machine is off, or only slowly.
     tree.report(gaps.into_iter().map(|gap| {
         let is_excused = verdict.is_some() && (system.is_off() || gap.error == Some(too_late()));

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
-const FEW: usize = 4;
+/// As many as a browser opens to the web page of the controller.
+const FEW: usize = 6;
 /// Machines with accelerators have some hundred documents with a sensor each.
 const MOST: usize = 32;
 /// If a controller that needs this long answers requests one after the other, the last of a few would come too late.
-const SLOW: Duration = Duration::from_secs(3);
+const SLOW: Duration = Duration::from_secs(2);
 
 /// The number of requests at a time.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +23,7 @@ pub(super) struct Pace {
 
 impl Pace {
     pub(super) fn new(alone: Duration) -> Self {
-        let (width, most) = if alone < SLOW { (FEW, MOST) } else { (2, FEW) };
+        let (width, most) = if alone < SLOW { (FEW, MOST) } else { (3, FEW) };
         Self { width, most, alone }
     }
 
@@ -40,7 +41,7 @@ impl Pace {
         if took > self.alone * 3 {
             self.width = self.width.min(FEW.max(self.width / 2));
         } else if took < self.alone * 2 && together >= self.width && waiting > self.width {
-            self.width = self.most.min(self.width * 3);
+            self.width = self.most.min(self.width * 4);
         }
     }
 
@@ -74,6 +75,6 @@ mod tests {
         assert_eq!(width_after(pace, 2, 500), FEW);
         pace.limit(0);
         assert_eq!(width_after(pace, 100, 500), 1);
-        assert_eq!(Pace::new(SLOW).width(), 2);
+        assert_eq!(Pace::new(SLOW).width(), 3);
     }
 }

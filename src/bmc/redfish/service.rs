@@ -296,6 +296,7 @@ impl<'a> Service<'a> {
                     None => (matches!(answer.status, 429 | 503), BmcError::Refused(reason(self.access, &answer))),
                 },
                 Err(Trouble::NoAnswer) => (false, BmcError::silent()),
+                Err(_) if self.time_left().is_zero() => return Err(too_late()),
                 Err(Trouble::Failed(error)) => return Err(error),
             };
             let waits = is_busy && !is_expanded(path) && {
