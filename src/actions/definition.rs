@@ -10,7 +10,7 @@ use toml::Spanned;
 
 use super::script;
 use super::template::{Template, Values};
-use super::{Authority, Job, OUTPUT_BYTES_MAX, TIMEOUT, environment, shipped, trust};
+use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, shipped, trust};
 use crate::nodes::count::count;
 use crate::nodes::name::{AttributeName, NodeName};
 use crate::nodes::schema;
@@ -23,8 +23,10 @@ const MONITOR_MIN: Duration = Duration::from_secs(5);
 /// The maximum size of a definition in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The program that speaks to management controllers. These have few sessions, so each is called once at a time.
+/// The program that speaks to management controllers. Its calls wait in a [`Queue`] of the controller.
 const CONTROLLER_PROGRAM: &str = "bmc";
+/// The action that is urgent whatever program it starts.
+const POWER_ACTION: &str = "power";
 
 /// Why an action cannot be run. Nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -277,6 +279,22 @@ impl Action {
         self.changes && !self.reads.iter().any(|word| word == first) && self.complete(arguments).is_ok()
     }
 
+    /// Returns whether it never waits behind long actions: it is `power`, or another short call of a controller.
+    pub fn is_urgent_with(&self, arguments: &[String]) -> bool {
+        self.name == POWER_ACTION || self.queue_with(arguments).is_some_and(|queue| queue != Queue::Surveys)
+    }
+
+    /// Returns the queue in which it waits for a controller; none if it does not.
+    fn queue_with(&self, arguments: &[String]) -> Option<Queue> {
+        // A console stays open, and others must still be able to switch the machine off.
+        if self.program != CONTROLLER_PROGRAM || self.terminal {
+            return None;
+        }
+        let arguments = self.complete(arguments).ok()?;
+        let words: Vec<_> = self.command.iter().map(|template| template.outline(&arguments)).collect();
+        Some(Queue::of(words.iter().map(String::as_str)))
+    }
+
     /// Returns the arguments with what stands for missing ones.
     ///
     /// # Errors
@@ -331,11 +349,9 @@ impl Action {
         });
         let (deadline, timeout) = (authority.deadline, self.timeout);
         let part = |name: &str| env.get(name).map_or("", String::as_str);
-        // A console stays open, and others must still be able to switch the machine off.
-        let device = (self.program == CONTROLLER_PROGRAM && !self.terminal)
-            .then(|| format!("{} {}", part("BMC_HOST"), part("BMC_PORT")));
         Ok(Job {
-            device,
+            device: self.queue_with(arguments).map(|queue| Device::new(part("BMC_HOST"), part("BMC_PORT"), queue)),
+            is_urgent: self.is_urgent_with(arguments),
             node: Some(node.clone()),
             argv,
             env,

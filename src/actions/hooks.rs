@@ -64,6 +64,7 @@ impl Hooks {
         Job {
             node,
             device: None,
+            is_urgent: false,
             argv: vec![self.dir.join(&start.hook.name).to_string_lossy().into_owned()],
             env,
             stdin: lines.map(|line| line + "\n").collect(),

@@ -17,6 +17,7 @@ mod shipped;
 mod sweep;
 mod template;
 mod trust;
+mod turns;
 mod watchdog;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ pub use hook_runner::HookRunner;
 pub use hooks::Hooks;
 pub use output::LINE_BYTES_MAX;
 pub use runner::{Busy, Runner};
+pub use turns::{Device, Queue};
 pub use watchdog::{KILL_BEFORE, TERM_BEFORE};
 
 /// The default limit of a job's output in bytes.
@@ -50,7 +52,9 @@ pub struct Job {
     /// The node that the job acts for. The job's deadline moves with that node's claim.
     pub node: Option<NodeName>,
     /// The device that it calls, if that takes one call at a time.
-    pub device: Option<String>,
+    pub device: Option<Device>,
+    /// Whether it has places of its own in the runner, so that it never waits behind long jobs.
+    pub is_urgent: bool,
     /// The executable, as an absolute path, and its arguments.
     pub argv: Vec<String>,
     /// The whole environment; nothing is inherited.

@@ -14,7 +14,7 @@ use super::clock;
 use super::guard::Guard;
 use super::process::{supervise, too_late};
 use super::watchdog::{Control, GRACE};
-use super::{Job, Outcome, Stop, Stream};
+use super::{Device, Job, Outcome, Stop, Stream};
 use crate::nodes::name::NodeName;
 use crate::proto::time::Instant;
 
@@ -40,8 +40,10 @@ pub struct Runner(Arc<Inner>);
 struct Inner {
     /// One for each call of a management controller that may run. Any other job takes as many as stand in its place.
     permits: Semaphore,
+    /// As many again for urgent jobs.
+    urgent_permits: Semaphore,
     /// The turns of the devices that have jobs.
-    devices: Mutex<BTreeMap<String, Arc<Semaphore>>>,
+    devices: Mutex<BTreeMap<Device, Arc<Semaphore>>>,
     jobs_max: usize,
     next: AtomicU64,
     guard: Option<Arc<Guard>>,
@@ -54,7 +56,7 @@ struct Inner {
 type Place = (Option<NodeName>, u64);
 
 impl Runner {
-    /// Creates a runner of at most `concurrent` jobs at a time and `queued` waiting ones.
+    /// Creates a runner of at most `concurrent` jobs at a time, as many urgent ones, and `queued` waiting ones.
     pub fn new(concurrent: usize, queued: usize) -> Self {
         Self::with_guard(concurrent, queued, None)
     }
@@ -70,9 +72,11 @@ impl Runner {
     }
 
     fn with_guard(concurrent: usize, queued: usize, guard: Option<Arc<Guard>>) -> Self {
+        let permits = concurrent.clamp(1, Semaphore::MAX_PERMITS >> 3) * CALLS_A_JOB as usize;
         Self(Arc::new(Inner {
             guard,
-            permits: Semaphore::new(concurrent.clamp(1, Semaphore::MAX_PERMITS >> 3) * CALLS_A_JOB as usize),
+            permits: Semaphore::new(permits),
+            urgent_permits: Semaphore::new(permits),
             devices: Mutex::default(),
             jobs_max: concurrent.max(1) + queued,
             next: AtomicU64::new(0),
@@ -119,7 +123,8 @@ impl Runner {
                         (Some(_), None) => 1,
                         (None, None) => CALLS_A_JOB,
                     };
-                    (self.0.permits.acquire_many(share).await.ok(), turn)
+                    let permits = if job.is_urgent { &self.0.urgent_permits } else { &self.0.permits };
+                    (permits.acquire_many(share).await.ok(), turn)
                 } => turn,
             };
             supervise(job, &mut control, self.0.guard.as_deref(), on_line).await
@@ -181,11 +186,11 @@ impl Runner {
 
 impl Inner {
     /// Returns the turns of a device, which takes one job at a time.
-    fn turns_of(&self, device: &str) -> Arc<Semaphore> {
+    fn turns_of(&self, device: &Device) -> Arc<Semaphore> {
         let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
         // Devices for which nobody waits are forgotten.
         devices.retain(|_, turns| Arc::strong_count(turns) > 1);
-        Arc::clone(devices.entry(device.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(1))))
+        Arc::clone(devices.entry(device.clone()).or_insert_with(|| Arc::new(Semaphore::new(1))))
     }
 
     fn jobs(&self) -> MutexGuard<'_, BTreeMap<Place, watch::Sender<Control>>> {

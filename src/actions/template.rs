@@ -89,6 +89,16 @@ impl Template {
         self.0.iter().map(needs).max().unwrap_or(0)
     }
 
+    /// Returns the text as far as it is the same for all nodes, with `*` for the rest.
+    pub(super) fn outline(&self, arguments: &[String]) -> String {
+        let parts = self.0.iter().map(|part| match part {
+            Part::Text(text) => text.as_str(),
+            Part::Argument(number) => arguments.get(*number).map_or("", String::as_str),
+            Part::Node | Part::Attribute(_) => "*",
+        });
+        parts.collect()
+    }
+
     /// Replaces the placeholders by their values.
     pub(super) fn fill(&self, values: &Values<'_>) -> Result<String, ActionError> {
         let mut text = String::new();

@@ -28,6 +28,7 @@ fn shell(script: &str, arguments: &[&str], deadline: Instant) -> Job {
     Job {
         node: Some(node()),
         device: None,
+        is_urgent: false,
         argv,
         env: environment(&authority(deadline), Some(&node())),
         stdin: String::new(),
@@ -505,7 +506,7 @@ async fn one_call_at_a_time_reaches_a_device_and_others_go_on() {
     let runner = Runner::new(1, 100);
     let began = std::time::Instant::now();
     let call = |device: &str| {
-        let (runner, device) = (runner.clone(), Some(device.to_owned()));
+        let (runner, device) = (runner.clone(), Some(Device::new(device, "", Queue::Changes)));
         async move {
             let job = Job { device, ..shell("sleep 0.3", &[], now() + LONG) };
             runner.run(job, |_, _| ()).await.expect("there is room");

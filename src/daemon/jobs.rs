@@ -129,8 +129,10 @@ impl Jobs for Commands {
             Work::Weigh { action, arguments } => {
                 // An action that cannot run is refused when it is to begin.
                 let action = Actions::find(&self.actions_dir, &self.shared, action);
-                let changes = action.is_ok_and(|action| action.changes_with(arguments));
-                return done(ActionResult { status: Some(i32::from(changes)), ..result_of(job, member) });
+                let changes = action.as_ref().is_ok_and(|action| action.changes_with(arguments));
+                let is_urgent = action.is_ok_and(|action| action.is_urgent_with(arguments));
+                let output = is_urgent.then(|| Work::URGENT.to_owned()).into_iter().collect();
+                return done(ActionResult { status: Some(i32::from(changes)), output, ..result_of(job, member) });
             }
             Work::Answer { .. } | Work::Keep { .. } | Work::ReadReceipts(_) => {
                 return self.keep_or_read(job, member, done);

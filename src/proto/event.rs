@@ -357,7 +357,8 @@ pub enum Work {
     },
     /// List the actions that this member has, one a line.
     ListActions,
-    /// Tell whether an action may change machines: the status is 1 if so, and otherwise 0.
+    /// Tell whether an action may change machines: the status is 1 if so, and otherwise 0. The output is the line
+    /// [`Work::URGENT`] if it must not wait behind long actions.
     Weigh {
         /// The name of the action.
         action: String,
@@ -379,6 +380,9 @@ pub enum Work {
 }
 
 impl Work {
+    /// The answer to [`Work::Weigh`] for an urgent action.
+    pub const URGENT: &str = "urgent";
+
     /// Returns whether it is done for a node. Otherwise the job names the member itself.
     pub const fn is_for_node(&self) -> bool {
         matches!(self, Self::Run { .. } | Self::ListActions)

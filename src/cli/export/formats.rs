@@ -51,7 +51,7 @@ pub(in crate::cli) struct NodeValue {
 pub(in crate::cli) fn prometheus(site: &Site, managers: &BTreeMap<String, String>) -> String {
     let target = |node: &Node| {
         let address = node.attributes.get("hardwaremanagement.manager")?.value.as_deref()?;
-        let address = address.split('/').next().filter(|address| !address.is_empty())?;
+        let address = schema::address::without_url(address).split('/').next().filter(|address| !address.is_empty())?;
         let manager = managers.get(&node.name).map_or("", String::as_str);
         let labels = json!({ "node": node.name, "manager": manager, "groups": node.groups.join(",") });
         Some(json!({ "targets": [address], "labels": labels }))

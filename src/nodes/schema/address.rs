@@ -20,6 +20,11 @@ pub(crate) fn read(text: &str) -> Option<IpAddr> {
     prefix.is_none_or(is_prefix).then_some(address)
 }
 
+/// Returns the host of a URL, with its port if it has one. Any other value is returned unchanged.
+pub(crate) fn without_url(value: &str) -> &str {
+    value.split_once("://").and_then(|(_, rest)| rest.split(['/', '?', '#']).next()).unwrap_or(value)
+}
+
 /// Checks one address or host name.
 ///
 /// # Errors

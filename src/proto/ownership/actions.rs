@@ -28,7 +28,7 @@ use crate::proto::request::{ActionResult, CONSOLE_ACTION, ErrorCode, Ping, Ran, 
 use crate::proto::safeguards::ASK_EACH_TIME;
 use crate::proto::time::{Instant, millis};
 
-/// The maximum number of actions that run here at the same time. The others wait.
+/// The maximum number of actions that run here at the same time, and of urgent ones beside them. The others wait.
 const RUNNING_MAX: usize = 128;
 /// How much earlier another member must answer before this one gives up; never more than a quarter of the time left.
 const GRACE: Duration = Duration::from_millis(500);
@@ -44,6 +44,8 @@ pub(crate) struct Actions {
     batches: BTreeMap<u64, Batch>,
     /// The jobs that run here, each with its batch and node.
     jobs: BTreeMap<JobId, (u64, NodeName)>,
+    /// Those of them that are urgent. They may outlive their batch.
+    urgent: BTreeSet<JobId>,
     /// The jobs that run here, but not on a node.
     duties: BTreeMap<JobId, Duty>,
     /// The receipts of the jobs that run here.
@@ -89,6 +91,8 @@ struct Batch {
     task: Task,
     user: Option<String>,
     receipt: Receipt,
+    /// Whether its actions have places of their own, so that they never wait behind long ones.
+    is_urgent: bool,
     /// Nodes whose action waits to run here.
     queue: Vec<NodeName>,
     /// Nodes without a result yet, and whether each may still be sent to another member once.
@@ -197,6 +201,7 @@ impl Actions {
         let running: Vec<_> = self.jobs.iter().filter(|(_, (batch, _))| *batch == key).map(|(id, _)| *id).collect();
         for id in running {
             self.jobs.remove(&id);
+            self.urgent.remove(&id);
             cx.out.push(Effect::Extend { id, until: cx.now.boot });
         }
         let asked = self.calls.iter().filter_map(|(call, asked)| match asked {
@@ -222,6 +227,7 @@ impl Actions {
             task: order.task,
             user: order.user,
             receipt: Receipt::default(),
+            is_urgent: false,
             queue: Vec::new(),
             open: order.nodes.into_iter().map(|node| (node, may_move)).collect(),
             results: Vec::new(),
@@ -404,6 +410,7 @@ impl Actions {
             return;
         }
         self.note_end(cx, id, &result);
+        self.urgent.remove(&id);
         if let Some((batch, node)) = self.jobs.remove(&id) {
             self.close(batch, ActionResult { node, ..result });
         }
@@ -473,8 +480,11 @@ impl Actions {
         }
         let mut early = Vec::new();
         let mut keyring = None;
-        let consoles = self.jobs.values().filter(|(batch, _)| self.is_console(*batch)).count();
-        while self.jobs.len() - consoles + early.len() < RUNNING_MAX || self.is_console(key) {
+        let is_console = |(id, (batch, _)): &(&JobId, &(u64, _))| self.is_console(*batch) && !self.urgent.contains(id);
+        let consoles = self.jobs.iter().filter(is_console).count();
+        let is_urgent = self.batches.get(&key).is_some_and(|batch| batch.is_urgent);
+        let running = |all: &Self| if is_urgent { all.urgent.len() } else { all.jobs.len() - all.urgent.len() - consoles };
+        while running(self) + early.len() < RUNNING_MAX || self.is_console(key) {
             let Some(batch) = self.batches.get_mut(&key) else { return };
             let Some(node) = batch.queue.pop() else { break };
             if parts.ownership.is_about_to_act(&node) || parts.ownership.is_leaving(&node) {
@@ -514,6 +524,7 @@ impl Actions {
             };
             self.note_begin(id, key, &node);
             self.jobs.insert(id, (key, node));
+            self.urgent.extend(is_urgent.then_some(id));
             cx.out.push(Effect::Run { id, job, until });
         }
         if let Some(batch) = self.batches.get_mut(&key) {

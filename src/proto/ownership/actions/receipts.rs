@@ -54,7 +54,7 @@ pub(super) enum Receipt {
 /// What a job is for that does not run on a node.
 #[derive(Debug)]
 pub(super) enum Duty {
-    /// Finds out whether the action of a batch changes machines.
+    /// Finds out whether the action of a batch changes machines, and whether it is urgent.
     Weigh(u64),
     /// Writes this member's copy of a batch's receipt.
     Keep(u64),
@@ -92,6 +92,7 @@ impl Actions {
             Duty::Weigh(key) => {
                 if let Some(batch) = self.batches.get_mut(&key) {
                     batch.receipt = if succeeded { Receipt::Unneeded } else { Receipt::Needed };
+                    batch.is_urgent = result.output == [Work::URGENT];
                 }
             }
             Duty::Keep(key) if succeeded => {

@@ -1,0 +1,68 @@
+//! Who waits for whom at a management controller.
+//!
+//! A controller has few sessions, so it gets one call at a time in each of three queues. With a console, that makes four.
+
+use crate::nodes::schema::address::without_url;
+
+/// The queues of a controller.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Queue {
+    /// Calls that change something. They must not overtake each other.
+    Changes,
+    /// Questions with one short answer, such as whether the machine is on.
+    Questions,
+    /// Calls that read all parts or events, which may take a minute.
+    Surveys,
+}
+
+impl Queue {
+    /// Returns the queue for the arguments of the program `bmc`. What is not known to only read counts as a change.
+    pub(super) fn of<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
+        let words: Vec<_> = arguments.into_iter().filter(|word| !word.is_empty()).collect();
+        match words[..] {
+            ["inventory" | "sensors" | "health", ..] | ["events"] => Self::Surveys,
+            ["power" | "bootdev" | "certificate"] | ["power", "status" | "stat" | "state"] => Self::Questions,
+            _ => Self::Changes,
+        }
+    }
+}
+
+/// One queue of one controller. It takes one job at a time.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Device {
+    address: String,
+    queue: Queue,
+}
+
+impl Device {
+    /// Names a queue of the controller at this host and port. The URLs of its several machines mean one controller.
+    pub fn new(host: &str, port: &str, queue: Queue) -> Self {
+        let port = port.parse::<u16>().map(|port| port.to_string()).unwrap_or_default();
+        Self { address: format!("{} {port}", without_url(host)), queue }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_known_to_read_leaves_the_queue_of_changes() {
+        for (queue, lines) in [
+            (Queue::Surveys, &["inventory", "inventory model", "sensors fans", "health", "events "][..]),
+            (Queue::Questions, &["power", "power status", "bootdev   "]),
+            (Queue::Changes, &["power off", "bootdev hd", "events clear", "identify on", "restart", "new"]),
+        ] {
+            for line in lines {
+                assert_eq!(Queue::of(line.split(' ')), queue, "{line}");
+            }
+        }
+    }
+
+    #[test]
+    fn the_machines_of_one_controller_share_its_queues() {
+        let of = |host, port| Device::new(host, port, Queue::Surveys);
+        assert_eq!(of("redfish://b1/redfish/v1/Systems/1", "lom"), of("redfish://b1/redfish/v1/Systems/2", ""));
+        assert_ne!(of("b1", "9001"), of("b1", "9002"));
+    }
+}
