@@ -6,11 +6,11 @@
 //!
 //! | variable | |
 //! |---|---|
-//! | `BMC_HOST`, `BMC_PORT` | its address; port 623 for IPMI and 443 for Redfish if not set |
+//! | `BMC_HOST`, `BMC_PORT` | its address or URL; port 623 for IPMI and 443 for Redfish if not set |
 //! | `BMC_USER`, `BMC_PASSWORD` | the user |
 //! | `BMC_KG` | IPMI: the key K_G, if the controller has one |
 //! | `BMC_CACHE` | IPMI: where the descriptions of sensors are kept; `~/.cache/collective` if not set |
-//! | `BMC_METHOD` | `ipmi`, which is also meant if it is not set, or `redfish` |
+//! | `BMC_METHOD` | `ipmi`, or `redfish`; if it is not set, what the URL says, or else `ipmi` |
 //! | `BMC_PIN` | Redfish: the fingerprint of its certificate |
 //! | `BMC_SYSTEM` | Redfish: which machine is meant, if the controller has several |
 //! | `BMC_CONSOLE` | how the console is reached: `ipmi`, which is also meant if it is not set |
@@ -18,6 +18,8 @@
 //! The answer is one line on standard output, or one line for each sensor, event or part. If something goes wrong, standard
 //! error says why. `console` connects standard input and output with the serial console until the input ends.
 
+mod address;
+mod choice;
 mod controller;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
@@ -31,13 +33,16 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use address::Address;
 use task::Task;
 
 const USAGE: &str = "\
-usage: bmc power [status|on|off|shutdown|reset|boot|diag]
-       bmc bootdev [default|network|hd|cd|setup|floppy] [persistent] [bios]
-       bmc identify on|off
-       bmc sensors | health | inventory | restart | certificate
+usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
+       bmc bootdev [default|network|hd|cd|usb|http|setup|floppy] [persistent] [bios|uefi]
+       bmc identify on|off|blink
+       bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
+       bmc inventory [model|serial|uuid|mac|firmware]...
+       bmc health | restart | certificate
        bmc events [clear]
        bmc console
 The controller is in BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_KG, BMC_METHOD, BMC_PIN and BMC_SYSTEM.";
@@ -145,39 +150,34 @@ struct Access {
 impl Access {
     fn read(variable: impl Fn(&str) -> Option<String>) -> Result<Self, BmcError> {
         let text = |name: &str| variable(name).filter(|value| !value.is_empty());
-        let (method, usual_port) = match text("BMC_METHOD").map(|method| method.to_ascii_lowercase()).as_deref() {
-            None | Some("ipmi") => (Method::Ipmi, IPMI_PORT),
-            Some("redfish") => (Method::Redfish, 443),
+        let method = match text("BMC_METHOD").map(|method| method.to_ascii_lowercase()).as_deref() {
+            None => None,
+            Some("ipmi") => Some(Method::Ipmi),
+            Some("redfish") => Some(Method::Redfish),
             Some(other) => return Err(usage(&format!("BMC_METHOD={other} is not known; there are: ipmi, redfish"))),
         };
         let host = text("BMC_HOST").ok_or_else(|| usage("BMC_HOST is not set"))?;
-        let (host, own_port) = with_port(&host);
-        let port = text("BMC_PORT").map(|port| port.parse().map_err(|_| usage(&format!("BMC_PORT={port} is no port"))));
+        let address = Address::parse(&host)?;
+        let method = method.or(address.method).unwrap_or(Method::Ipmi);
+        // The port of a URL is that of its own protocol.
+        let own_port = address.port.filter(|_| address.method.is_none_or(|own| own == method));
+        let usual_port = if method == Method::Ipmi { IPMI_PORT } else { 443 };
+        // In Confluent the same attribute names the controller's network socket, such as `dedicated`.
+        let port = text("BMC_PORT").filter(|port| !port.starts_with(char::is_alphabetic));
+        let port = port.map(|port| port.parse().map_err(|_| usage(&format!("BMC_PORT={port} is no port"))));
         Ok(Self {
             method,
-            host: host.to_owned(),
+            host: address.host.to_owned(),
             port: port.unwrap_or(Ok(own_port.unwrap_or(usual_port)))?,
             user: text("BMC_USER").unwrap_or_default(),
             password: variable("BMC_PASSWORD").unwrap_or_default(),
             key: text("BMC_KG"),
             cache: text("BMC_CACHE").or_else(|| Some(text("HOME")? + "/.cache/collective")).map(PathBuf::from),
             pin: text("BMC_PIN"),
-            system: text("BMC_SYSTEM"),
+            system: text("BMC_SYSTEM").or(address.system.map(str::to_owned)),
             console: text("BMC_CONSOLE"),
             patience: PATIENCE,
         })
-    }
-}
-
-/// Separates a port from an address, as in `10.0.1.1:623` and `[2001:db8::1]:623`. A bare IPv6 address has none.
-fn with_port(host: &str) -> (&str, Option<u16>) {
-    let bare = |host: &str| host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).is_some();
-    match host.rsplit_once(':') {
-        Some((name, port)) if !name.contains(':') || bare(name) => match port.parse() {
-            Ok(port) => (name.trim_matches(['[', ']']), Some(port)),
-            Err(_) => (host, None),
-        },
-        _ => (host.trim_matches(['[', ']']), None),
     }
 }
 
@@ -210,7 +210,7 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
     if words == ["console"] {
         return console(access);
     }
-    let task = Task::parse(words).ok_or_else(|| usage(&format!("bmc {} is not known", words.join(" "))))?;
+    let task = Task::parse(words)?;
     match access.method {
         Method::Redfish => task.perform(&mut redfish::Machine::open(access)?, access.patience),
         Method::Ipmi => task.perform(&mut ipmi::Session::open(access, access.port)?, access.patience),
@@ -240,23 +240,4 @@ fn lines(lines: impl IntoIterator<Item = String>) -> String {
 
 fn printable(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::with_port;
-
-    #[test]
-    fn an_address_may_have_a_port() {
-        for (host, expected) in [
-            ("10.0.1.1", ("10.0.1.1", None)),
-            ("10.0.1.1:9623", ("10.0.1.1", Some(9_623))),
-            ("bmc1.lan:443", ("bmc1.lan", Some(443))),
-            ("2001:db8::1", ("2001:db8::1", None)),
-            ("[2001:db8::1]", ("2001:db8::1", None)),
-            ("[2001:db8::1]:443", ("2001:db8::1", Some(443))),
-        ] {
-            assert_eq!(with_port(host), expected, "{host}");
-        }
-    }
 }

@@ -2,11 +2,13 @@
 
 use std::time::Instant;
 
+use super::choice::Choice;
 use super::controller::{Boot, Controller, Device, Light, Mode, Power};
 use super::model;
-use super::{Answer, BmcError, Patience, lines};
+use super::{Answer, BmcError, Patience, lines, usage};
 
-const DEVICES: [(&str, Device); 8] = [
+/// The words for devices. The first one of each is printed; the others are those of Confluent and ipmitool.
+const DEVICES: [(&str, Device); 12] = [
     ("default", Device::Default),
     ("network", Device::Network),
     ("hd", Device::Disk),
@@ -15,57 +17,57 @@ const DEVICES: [(&str, Device); 8] = [
     ("floppy", Device::Floppy),
     ("usb", Device::Usb),
     ("http", Device::Http),
+    ("net", Device::Network),
+    ("pxe", Device::Network),
+    ("disk", Device::Disk),
+    ("cdrom", Device::Cd),
 ];
 
 /// One thing to ask of a controller.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Task {
     Status,
     Switch(Power),
     /// Reset a machine that is on, or switch it on.
     Boot,
+    /// Switch a machine off if it is on, and then on.
+    Cycle,
     ShowDevice,
     SetDevice(Boot),
     Identify(Light),
-    Sensors,
+    Sensors(Choice),
     Health,
     Events,
     ClearEvents,
     Restart,
-    Inventory,
+    Inventory(Choice),
 }
 
 impl Task {
-    pub(super) fn parse(words: &[&str]) -> Option<Self> {
-        Some(match words {
+    pub(super) fn parse(words: &[&str]) -> Result<Self, BmcError> {
+        let unknown = || usage(&format!("bmc {} is not known", words.join(" ")));
+        Ok(match words {
             // Confluent's command has the short words, too.
             ["power"] | ["power", "status" | "stat" | "state"] => Self::Status,
             ["power", "on"] => Self::Switch(Power::On),
             ["power", "off"] => Self::Switch(Power::Off),
-            ["power", "shutdown"] => Self::Switch(Power::ShutDown),
+            ["power", "shutdown" | "softoff"] => Self::Switch(Power::ShutDown),
             ["power", "reset"] => Self::Switch(Power::Reset),
             ["power", "diag"] => Self::Switch(Power::Diagnose),
             ["power", "boot"] => Self::Boot,
+            ["power", "cycle"] => Self::Cycle,
             ["bootdev"] => Self::ShowDevice,
-            ["bootdev", device, options @ ..] => Self::SetDevice(Boot {
-                device: DEVICES.iter().find(|(name, _)| name == device)?.1,
-                persistent: options.contains(&"persistent"),
-                mode: match options {
-                    _ if options.contains(&"bios") => Mode::Bios,
-                    _ if options.contains(&"uefi") => Mode::Uefi,
-                    _ => Mode::AsShown,
-                },
-            }),
+            ["bootdev", device, options @ ..] => Self::SetDevice(boot(device, options).ok_or_else(unknown)?),
             ["identify", "on"] => Self::Identify(Light::On),
             ["identify", "blink"] => Self::Identify(Light::Blink),
             ["identify", "off"] => Self::Identify(Light::Off),
-            ["sensors"] => Self::Sensors,
+            ["sensors", names @ ..] => Self::Sensors(Choice::of_sensors(names)),
             ["health"] => Self::Health,
             ["events"] => Self::Events,
             ["events", "clear"] => Self::ClearEvents,
             ["restart"] => Self::Restart,
-            ["inventory"] => Self::Inventory,
-            _ => return None,
+            ["inventory", names @ ..] => Self::Inventory(Choice::of_facts(names)?),
+            _ => return Err(unknown()),
         })
     }
 
@@ -76,10 +78,17 @@ impl Task {
             Self::Switch(power) => switch(controller, power, patience),
             Self::Boot if controller.is_on()? => switch(controller, Power::Reset, patience),
             Self::Boot => switch(controller, Power::On, patience),
+            Self::Cycle if controller.is_on()? => {
+                cycle(controller, Instant::now() + patience.machine, patience).and_then(|()| done("on->cycle"))
+            }
+            Self::Cycle => switch(controller, Power::On, patience),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),
             Self::SetDevice(boot) => controller.set_device(boot).and_then(|()| done(name_of(boot.device))),
-            Self::Identify(light) => controller.identify(light).and_then(|()| done(on_or_off(light != Light::Off))),
-            Self::Sensors => Ok((lines(controller.sensors()?.lines()), 0)),
+            Self::Identify(light) => controller.identify(light).and_then(|()| done(word_for(light))),
+            Self::Sensors(choice) => {
+                let (found, is_complete) = choice.sensors(&controller.sensors()?);
+                Ok((lines(found), u8::from(!is_complete)))
+            }
             Self::Health => match controller.health() {
                 Err(BmcError::Refused(why)) => Ok(model::unknown(&why)),
                 picture => Ok(picture?.health()),
@@ -91,8 +100,31 @@ impl Task {
                 Err(error) if error != BmcError::unknown_outcome() => Err(error),
                 _ => done("restarting"),
             },
-            Self::Inventory => Ok((lines(controller.inventory()?.lines()), 0)),
+            Self::Inventory(choice) => Ok((lines(choice.facts(&controller.inventory()?)), 0)),
         }
+    }
+}
+
+/// Reads a device and the words after it; none if one of them is not known.
+fn boot(device: &str, options: &[&str]) -> Option<Boot> {
+    let device = DEVICES.iter().find(|(name, _)| *name == device)?.1;
+    let mut boot = Boot { device, persistent: false, mode: Mode::AsShown };
+    for option in options {
+        match (*option, boot.mode) {
+            ("persistent", _) => boot.persistent = true,
+            ("bios", Mode::AsShown) => boot.mode = Mode::Bios,
+            ("uefi", Mode::AsShown) => boot.mode = Mode::Uefi,
+            _ => return None,
+        }
+    }
+    Some(boot)
+}
+
+const fn word_for(light: Light) -> &'static str {
+    match light {
+        Light::Off => "off",
+        Light::On => "on",
+        Light::Blink => "blink",
     }
 }
 
@@ -117,8 +149,7 @@ fn switch(controller: &mut dyn Controller, power: Power, patience: Patience) -> 
         }
         None if !was_on => return Err(BmcError::Refused("the machine is off".to_owned())),
         None if power == Power::Reset && !controller.can_reset()? => {
-            reach(controller, Power::Off, false, until, patience)?;
-            reach(controller, Power::On, true, until, patience)?;
+            cycle(controller, until, patience)?;
             "on->reset"
         }
         None => {
@@ -127,6 +158,14 @@ fn switch(controller: &mut dyn Controller, power: Power, patience: Patience) -> 
         }
     };
     Ok((format!("{answer}\n"), 0))
+}
+
+/// Switches a machine off and on again.
+fn cycle(controller: &mut dyn Controller, until: Instant, patience: Patience) -> Result<(), BmcError> {
+    reach(controller, Power::Off, false, until, patience)?;
+    // IPMI asks for a second without power.
+    std::thread::sleep(patience.pause * 2);
+    reach(controller, Power::On, true, until, patience)
 }
 
 fn reach(
@@ -144,4 +183,80 @@ fn reach(
         std::thread::sleep(patience.pause);
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(line: &str) -> Result<Task, BmcError> {
+        Task::parse(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_words_of_other_tools_mean_the_same() {
+        for (theirs, ours) in [
+            ("bootdev pxe", "bootdev network"),
+            ("bootdev net uefi persistent", "bootdev network persistent uefi"),
+            ("bootdev disk", "bootdev hd"),
+            ("power softoff", "power shutdown"),
+        ] {
+            assert_eq!(parsed(theirs), Ok(parsed(ours).expect(ours)));
+        }
+    }
+
+    /// A machine that follows at once, and remembers what it was told.
+    struct Switch(Vec<Power>);
+
+    impl Controller for Switch {
+        fn is_on(&mut self) -> Result<bool, BmcError> {
+            Ok(self.0.last() == Some(&Power::On))
+        }
+        fn switch(&mut self, power: Power) -> Result<(), BmcError> {
+            self.0.push(power);
+            Ok(())
+        }
+        fn device(&mut self) -> Result<Option<Device>, BmcError> {
+            Err(BmcError::silent())
+        }
+        fn set_device(&mut self, _: Boot) -> Result<(), BmcError> {
+            Err(BmcError::silent())
+        }
+        fn identify(&mut self, _: Light) -> Result<(), BmcError> {
+            Err(BmcError::silent())
+        }
+        fn sensors(&mut self) -> Result<model::Picture, BmcError> {
+            Err(BmcError::silent())
+        }
+        fn events(&mut self) -> Result<model::Log, BmcError> {
+            Err(BmcError::silent())
+        }
+        fn clear_events(&mut self) -> Result<(), BmcError> {
+            Err(BmcError::silent())
+        }
+        fn restart(&mut self) -> Result<(), BmcError> {
+            Err(BmcError::silent())
+        }
+        fn inventory(&mut self) -> Result<model::Inventory, BmcError> {
+            Err(BmcError::silent())
+        }
+    }
+
+    #[test]
+    fn a_cycle_takes_the_power_away_and_ends_with_a_machine_that_is_on() {
+        let mut machine = Switch(Vec::new());
+        let patience = Patience { pause: std::time::Duration::ZERO, ..crate::bmc::PATIENCE };
+        for answer in ["on\n", "on->cycle\n"] {
+            let task = parsed("power cycle").expect("a task");
+            assert_eq!(task.perform(&mut machine, patience), Ok((answer.to_owned(), 0)));
+        }
+        assert_eq!(machine.0, [Power::On, Power::Off, Power::On]);
+    }
+
+    #[test]
+    fn no_word_after_a_device_is_ignored() {
+        for line in ["bootdev hd persistant", "bootdev hd cd", "bootdev hd bios uefi", "bootdev persistent"] {
+            assert!(matches!(parsed(line), Err(BmcError::Usage(_))), "{line}");
+        }
+    }
 }

@@ -1,12 +1,13 @@
 //! Confluent's command names. If the program is called by one of them, the command line is translated.
 
 pub(super) mod answers;
+pub(super) mod options;
 
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 /// The supported names, for `collective gen links`.
-pub(super) const NAMES: [&str; 22] = [
+pub(super) const NAMES: [&str; 23] = [
     "nodeattrib",
     "nodegroupattrib",
     "nodelist",
@@ -20,6 +21,7 @@ pub(super) const NAMES: [&str; 22] = [
     "noderange",
     "nodepower",
     "nodesetboot",
+    "nodeboot",
     "nodeidentify",
     "nodesensors",
     "nodehealth",
@@ -75,6 +77,7 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
         "noderange" => &["range", "expand"],
         "nodepower" => &["power"],
         "nodesetboot" => &["setboot"],
+        "nodeboot" => &["setboot", "--now"],
         "nodeidentify" => &["identify"],
         "nodesensors" => &["sensors"],
         "nodehealth" => &["health"],

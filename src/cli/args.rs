@@ -13,7 +13,9 @@ use super::export::ExportArgs;
 use super::history::{HistoryArgs, UndoArgs};
 use super::import::ImportArgs;
 use super::log::LogArgs;
-use super::machines::{MachineArgs, SetbootArgs, ShellArgs};
+use super::machines::{
+    AliveArgs, EventlogArgs, InventoryArgs, MachineArgs, PowerArgs, SensorsArgs, SetbootArgs, ShellArgs,
+};
 use super::members::{InviteArgs, JoinArgs};
 use super::options::{Global, duration};
 use super::rebalance::RebalanceArgs;
@@ -205,22 +207,22 @@ pub(super) enum Command {
     },
     /// Run an action on nodes, each through its manager
     Run(RunArgs),
-    /// Show or switch the power of machines: status, on, off, shutdown, reset, boot or diag
-    Power(MachineArgs),
-    /// Show or set what machines start from next: default, network, hd, cd, setup or floppy
+    /// Show or switch the power of machines: status, on, off, shutdown, reset, cycle, boot or diag
+    Power(PowerArgs),
+    /// Show or set what machines start from next: default, network, hd, cd, usb, http, setup or floppy
     Setboot(SetbootArgs),
-    /// Switch the identification lights of machines on or off
+    /// Switch the identification lights of machines: on, off or blink
     Identify(MachineArgs),
     /// Read the sensors of machines
-    Sensors(MachineArgs),
+    Sensors(SensorsArgs),
     /// Say which machines have a sensor outside of its limits
     Health(MachineArgs),
     /// Show the event logs of machines, or clear them: clear
-    Eventlog(MachineArgs),
-    /// Show models, serial numbers and parts of machines
-    Inventory(MachineArgs),
+    Eventlog(EventlogArgs),
+    /// Show models, serial numbers and parts of machines, or store them as attributes
+    Inventory(InventoryArgs),
     /// Say which machines answer on the network
-    Alive(MachineArgs),
+    Alive(AliveArgs),
     /// Run a command on machines, through ssh from their managers
     Shell(ShellArgs),
     /// Connect this terminal with the serial console of a machine

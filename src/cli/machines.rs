@@ -1,18 +1,34 @@
 //! Commands for the machines themselves. Each runs a shipped action, through the managers of the nodes.
+//!
+//! An action of the site may stand in the place of a shipped one, and a manager may be of an older release. So words go to
+//! the action as they were typed, and options work on the lines that it prints.
+
+mod eventlog;
+mod inventory;
+mod sensors;
+mod shell;
+mod store;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 use clap::Args;
 
-use super::context::{Context, Failure};
-use super::run::{self, Manner, RunArgs};
+pub(super) use self::eventlog::{EventlogArgs, eventlog};
+pub(super) use self::inventory::{InventoryArgs, inventory};
+pub(super) use self::sensors::{SensorsArgs, sensors};
+pub(super) use self::shell::{ShellArgs, shell};
+use super::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use super::run::{Manner, Order, Run, trouble};
+use crate::nodes::name::NodeName;
+use crate::proto::request::{ActionResult, ErrorCode, Ran, Request, Response};
+
+/// How the line begins in which `bmc` names what it could not read.
+const NOT_READ: &str = "not read: ";
 
 /// Which machines, and what to do with them.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-Each node needs the address of its management controller and a user there:
-collective attrib rack1 bmc=ADDRESS bmcuser=NAME, and bmcpass as a secret.
-
-It is the same as `collective run NODERANGE ACTION`, with the same exit codes. An action of your
-own with the same name replaces it.")]
+#[command(after_help = HELP)]
 pub(super) struct MachineArgs {
     #[command(flatten)]
     manner: Manner,
@@ -22,57 +38,178 @@ pub(super) struct MachineArgs {
     word: Option<String>,
 }
 
+const HELP: &str = "\
+Each node needs the address of its management controller and a user there:
+collective attrib rack1 bmc=ADDRESS bmcuser=NAME, and bmcpass as a secret.
+
+It is the same as `collective run NODERANGE ACTION`, with the same exit codes. An action of your
+own with the same name replaces it.";
+
+/// What to do with the power of machines.
+#[derive(Debug, Args)]
+pub(super) struct PowerArgs {
+    #[command(flatten)]
+    machines: MachineArgs,
+    /// Show the state before, too: off->on
+    #[arg(short = 'p', long)]
+    showprevious: bool,
+}
+
 /// What machines start from next.
 #[derive(Debug, Args)]
 pub(super) struct SetbootArgs {
     #[command(flatten)]
     machines: MachineArgs,
     /// For every start from now on, not only for the next one
-    #[arg(short, long)]
+    #[arg(short, long, alias = "persist")]
     persistent: bool,
     /// Start in BIOS mode
     #[arg(short, long, conflicts_with = "uefi")]
     bios: bool,
-    /// Start in UEFI mode, which is the default
+    /// Start in UEFI mode
     #[arg(short, long)]
     uefi: bool,
+    /// Then reset the machines that took the device, or switch them on
+    #[arg(long)]
+    now: bool,
 }
 
-/// A command for the operating systems of machines.
+/// Which machines to look for on the network.
 #[derive(Debug, Args)]
-#[command(after_help = "\
-The manager of each node logs in with ssh, as the user that its daemon runs as has keys for. Options
-of `collective` stand before NODERANGE.")]
-pub(super) struct ShellArgs {
+pub(super) struct AliveArgs {
     #[command(flatten)]
-    manner: Manner,
-    /// Log in as this user
-    #[arg(short, long, value_name = "NAME", default_value = "root")]
-    login: String,
-    /// Which nodes
-    noderange: String,
-    /// The command, as a shell there reads it
-    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
-    command: Vec<String>,
-}
-
-/// Runs a command on machines.
-pub(super) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
-    let ShellArgs { manner, login, noderange, command } = args;
-    run::run(cx, RunArgs::of("shell", noderange, vec![login, command.join(" ")], manner))
+    machines: MachineArgs,
+    /// Ask at most this many machines at a time
+    #[arg(short, long, value_name = "N")]
+    count: Option<NonZeroUsize>,
 }
 
 /// Runs a shipped action.
 pub(super) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
     let MachineArgs { mut manner, noderange, word } = args;
     manner.is_verdict = action == "health";
-    run::run(cx, RunArgs::of(action, noderange, word.into_iter().collect(), manner))
+    let order = Order::new(&noderange, action, word);
+    let mut run = Run::allow(cx, manner, &order)?;
+    let ran = run.ask(cx, &order)?;
+    run.finish(cx, &ran)
+}
+
+/// Says which machines answer on the network.
+pub(super) fn alive(cx: &mut Context<'_, '_>, args: AliveArgs) -> Result<u8, Failure> {
+    let AliveArgs { machines, count: count @ Some(_) } = args else { return act(cx, "alive", args.machines) };
+    let order = Order::new(&machines.noderange, "alive", machines.word);
+    let mut run = Run::allow(cx, machines.manner, &order)?;
+    let orders = nodes_of(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone()))).collect();
+    let ran = run.ask_each(cx, &order.action, orders, count)?;
+    run.finish(cx, &ran)
+}
+
+/// Switches the power of machines, or shows it.
+pub(super) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
+    let PowerArgs { machines: MachineArgs { manner, noderange, word }, showprevious } = args;
+    let switches = !matches!(word.as_deref(), None | Some("status" | "stat" | "state"));
+    let order = Order::new(&noderange, "power", word);
+    let mut run = Run::allow(cx, manner, &order)?;
+    let mut before = Ran::default();
+    if showprevious && switches {
+        run.hold_back();
+        before = run.ask(cx, &Order::new(&noderange, "power", ["status"]))?;
+    }
+    let mut ran = ask_in_any_words(cx, &mut run, &order)?;
+    let states = before.results.iter().filter(|result| trouble(result).is_none());
+    let states: BTreeMap<_, _> =
+        states.filter_map(|result| Some((&result.node, result.lines(false).next()?))).collect();
+    for result in ran.results.iter_mut().filter(|result| trouble(result).is_none()) {
+        // `on->reset` has the state before already.
+        if let (Some(state), [line]) = (states.get(&result.node), &mut result.output[..])
+            && !line.contains("->")
+        {
+            *line = format!("{state}->{line}");
+        }
+    }
+    run.finish(cx, &ran)
 }
 
 /// Sets what machines start from next, or shows it.
 pub(super) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8, Failure> {
-    let SetbootArgs { machines: MachineArgs { manner, noderange, word }, persistent, bios, uefi: _ } = args;
-    let options = [(persistent, "persistent"), (bios, "bios")].into_iter().filter(|(is_set, _)| *is_set);
-    let words = word.into_iter().chain(options.map(|(_, option)| option.to_owned())).collect();
-    run::run(cx, RunArgs::of("setboot", noderange, words, manner))
+    let SetbootArgs { machines: MachineArgs { manner, noderange, word }, persistent, bios, uefi, now } = args;
+    let boot = Order::new(&noderange, "power", ["boot"]);
+    if now && word.is_none() && !(persistent || bios || uefi) {
+        return act(cx, "power", MachineArgs { manner, noderange, word: Some("boot".to_owned()) });
+    }
+    // Without a device, `--uefi` changes nothing.
+    let options = [(persistent, "persistent"), (bios, "bios"), (uefi && word.is_some(), "uefi")];
+    let options = options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option.to_owned());
+    let order = Order::new(&noderange, "setboot", word.into_iter().chain(options));
+    let mut run = Run::allow(cx, manner, if now { &boot } else { &order })?;
+    if now {
+        run.hold_back();
+    }
+    let mut ran = ask_in_any_words(cx, &mut run, &order)?;
+    if now {
+        let devices: BTreeMap<_, _> = ran.results.iter().map(|result| (result.node.clone(), result.clone())).collect();
+        run.ask_again(cx, &mut ran, |result| trouble(result).is_none(), (&boot.action, &boot.arguments))?;
+        for result in &mut ran.results {
+            let device = devices.get(&result.node).filter(|device| trouble(device).is_none());
+            let said: Vec<_> = device.into_iter().flat_map(|device| device.lines(false)).map(str::to_owned).collect();
+            result.stderr.iter_mut().for_each(|at| *at += said.len());
+            result.output.splice(..0, said);
+        }
+    }
+    run.finish(cx, &ran)
+}
+
+/// Has an order carried out. Where the action refuses its words, nothing was started, and it gets the usual ones.
+fn ask_in_any_words(cx: &mut Context<'_, '_>, run: &mut Run, order: &Order) -> Result<Ran, Failure> {
+    let mut ran = run.ask(cx, order)?;
+    let usual = order.arguments.iter().filter_map(|word| match word.as_str() {
+        "net" | "pxe" => Some("network"),
+        "disk" => Some("hd"),
+        "softoff" => Some("shutdown"),
+        // An action that takes no word for it has no choice.
+        "uefi" => None,
+        other => Some(other),
+    });
+    let usual: Vec<_> = usual.map(str::to_owned).collect();
+    if usual != order.arguments && !usual.is_empty() {
+        let is_refused = |result: &ActionResult| result.error.as_ref().is_some_and(|it| it.code == ErrorCode::Usage);
+        run.ask_again(cx, &mut ran, is_refused, (&order.action, &usual))?;
+    }
+    Ok(ran)
+}
+
+/// Returns the nodes of a noderange.
+fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+    match cx.ask(&Request::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)? {
+        Response::Nodes(found) => Ok(found.nodes),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Keeps those lines of the standard output for which `keep` is true, and all of standard error.
+fn keep_lines(result: &mut ActionResult, mut keep: impl FnMut(&str) -> bool) {
+    let (lines, stderr) = (std::mem::take(&mut result.output), std::mem::take(&mut result.stderr));
+    for (at, line) in lines.into_iter().enumerate() {
+        if stderr.contains(&at) {
+            result.stderr.push(result.output.len());
+        } else if !keep(&line) {
+            continue;
+        }
+        result.output.push(line);
+    }
+}
+
+/// Prints on stderr what controllers could not read, when their lines are not printed.
+fn note_unread(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failure> {
+    for result in &ran.results {
+        for line in result.lines(false).filter(|line| line.starts_with(NOT_READ)) {
+            cx.note(&format!("{}: {line}", result.node))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns words as one argument, separated by commas; none if there are none.
+fn listed(words: &[String]) -> Option<String> {
+    (!words.is_empty()).then(|| words.join(","))
 }

@@ -100,7 +100,10 @@ pub fn run(
     let confluents = aliases::confluent_name(&args);
     // There, `@` belongs to a noderange.
     let (args, other) = if confluents.is_some() { (args, None) } else { without_member(args) };
-    let args = with_options_first(aliases::translate(args));
+    let args = match aliases::options::translate(confluents.as_deref().unwrap_or_default(), &args) {
+        Ok(args) => with_options_first(aliases::translate(args)),
+        Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
+    };
     // Confluent's commands accept the beginning of an option, too.
     let parser = Cli::command().infer_long_args(confluents.is_some());
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
@@ -248,14 +251,14 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Rebalance(args) => rebalance::rebalance(cx, args),
         Command::Range { action } => data::range(cx, action),
         Command::Run(args) => run::run(cx, args),
-        Command::Power(args) => machines::act(cx, "power", args),
+        Command::Power(args) => machines::power(cx, args),
         Command::Setboot(args) => machines::set_boot(cx, args),
         Command::Identify(args) => machines::act(cx, "identify", args),
-        Command::Sensors(args) => machines::act(cx, "sensors", args),
+        Command::Sensors(args) => machines::sensors(cx, args),
         Command::Health(args) => machines::act(cx, "health", args),
-        Command::Eventlog(args) => machines::act(cx, "eventlog", args),
-        Command::Inventory(args) => machines::act(cx, "inventory", args),
-        Command::Alive(args) => machines::act(cx, "alive", args),
+        Command::Eventlog(args) => machines::eventlog(cx, args),
+        Command::Inventory(args) => machines::inventory(cx, args),
+        Command::Alive(args) => machines::alive(cx, args),
         Command::Shell(args) => machines::shell(cx, args),
         Command::Bmcreset(args) => machines::act(cx, "bmcreset", args),
         Command::Console(args) => console::console(cx, args),

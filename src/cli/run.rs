@@ -1,5 +1,6 @@
 //! `run`: runs an action on nodes, each through its manager.
 
+mod each;
 mod so_far;
 mod takeover;
 
@@ -34,6 +35,8 @@ pub(super) const SIGNALED: i32 = 128;
 /// The name in a line of that list that reports an error.
 const BROKEN: &str = "!";
 
+/// The exit status of a verdict on a machine with a critical fault.
+const VERDICT_CRITICAL: u8 = 2;
 /// The highest exit status of a verdict.
 const VERDICT_UNKNOWN: u8 = 3;
 
@@ -82,106 +85,175 @@ pub(super) struct RunArgs {
     arguments: Vec<String>,
 }
 
-impl RunArgs {
-    /// Runs one action on nodes.
-    pub(super) fn of(action: &str, nodes: String, arguments: Vec<String>, manner: Manner) -> Self {
-        Self { list: false, manner, noderange: Some(nodes), action: Some(action.to_owned()), arguments }
-    }
-}
-
 /// Runs an action. The exit code distinguishes a failed action from one that could not run.
 pub(super) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure> {
-    let RunArgs { list, manner: Manner { maxnodes, yes, fold, is_verdict }, noderange, action, arguments } = args;
+    let RunArgs { list, manner, noderange, action, arguments } = args;
     let nodes = noderange.unwrap_or_default();
     if list {
         return list_actions(cx, nodes);
     }
-    let action = action.unwrap_or_default();
-    if !yes && !ask_above(cx, maxnodes, &nodes)? {
-        ask_if_many(cx, &nodes, &action, arguments.first().map_or("", String::as_str))?;
+    let order = Order { nodes, action: action.unwrap_or_default(), arguments };
+    let mut run = Run::allow(cx, manner, &order)?;
+    run.meant = with_options_first(&order.nodes, &order.action, &order.arguments);
+    let ran = run.ask(cx, &order)?;
+    run.finish(cx, &ran)
+}
+
+/// An action with its arguments, and the nodes for it.
+#[derive(Clone, Debug)]
+pub(super) struct Order {
+    pub(super) nodes: String,
+    pub(super) action: String,
+    pub(super) arguments: Vec<String>,
+}
+
+impl Order {
+    /// Creates an order for the nodes of a noderange.
+    pub(super) fn new(nodes: &str, action: &str, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        let arguments = arguments.into_iter().map(Into::into).collect();
+        Self { nodes: nodes.to_owned(), action: action.to_owned(), arguments }
     }
-    data::note_expansion(cx, &nodes, "means")?;
-    exit_on_signal(action.clone());
-    let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
-    let mut so_far = SoFar::new(cx, fold);
-    let number = so_far.as_ref().map(SoFar::number);
-    let on = |nodes| Request::Run { nodes, action: action.clone(), arguments: arguments.clone(), number };
-    let request = on(nodes);
-    let answer = match &mut so_far {
-        Some(so_far) => so_far.ask(cx, &request, RUN_TIMEOUT),
-        None => cx.ask(&request, RUN_TIMEOUT),
-    };
-    let mut response = match answer {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
-            return Err(with_order_hint(cx, &request, refusal).into());
+
+    fn request(&self, nodes: String, number: Option<u64>) -> Request {
+        Request::Run { nodes, action: self.action.clone(), arguments: self.arguments.clone(), number }
+    }
+}
+
+/// One command that runs actions, from the question whether it may to the exit code.
+pub(super) struct Run {
+    manner: Manner,
+    so_far: Option<SoFar>,
+    /// The command that was probably meant, if the action refuses its arguments.
+    meant: Option<String>,
+}
+
+impl Run {
+    /// Asks the user if the order is for too many nodes.
+    pub(super) fn allow(cx: &mut Context<'_, '_>, manner: Manner, order: &Order) -> Result<Self, Failure> {
+        let Order { nodes, action, arguments } = order;
+        if !manner.yes && !ask_above(cx, manner.maxnodes, nodes)? {
+            ask_if_many(cx, nodes, action, arguments.first().map_or("", String::as_str))?;
         }
-        // This member's daemon ended meanwhile. Other managers go on.
-        Err(Failure::Refused(refusal))
-            if refusal.code == ErrorCode::Unreachable && start.elapsed() > ANSWERS_AT_ONCE =>
-        {
-            let message = format!("{}; the action may go on", refusal.message);
-            return Err(refuse(
-                refusal.code,
-                message,
-                "on another member: collective jobs, then collective log NODERANGE",
-            ));
+        data::note_expansion(cx, nodes, "means")?;
+        exit_on_signal(action.clone());
+        Ok(Self { so_far: SoFar::new(cx, manner.fold), manner, meant: None })
+    }
+
+    /// Prints no results as they come, because the caller has yet to work on them.
+    pub(super) fn hold_back(&mut self) {
+        if let Some(so_far) = &mut self.so_far {
+            so_far.only_count();
         }
-        answer => answer?,
-    };
-    if let Response::Ran(ran) = &mut response {
-        takeover::run_on_late_nodes(cx, ran, limit.saturating_sub(start.elapsed()), on)?;
     }
-    let Response::Ran(ran) = &response else { return Err(unexpected()) };
-    match &so_far {
-        Some(so_far) => cx.print(&Response::Ran(so_far.rest(ran)), if fold { Form::Folded } else { Form::Plain })?,
-        None => cx.print(&response, if fold { Form::Folded } else { Form::Plain })?,
+
+    /// Has an order carried out, and returns a result for each node.
+    pub(super) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
+        let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
+        let number = self.so_far.as_mut().map(SoFar::begin);
+        let request = order.request(order.nodes.clone(), number);
+        let answer = match &mut self.so_far {
+            Some(so_far) => so_far.ask(cx, &request, RUN_TIMEOUT),
+            None => cx.ask(&request, RUN_TIMEOUT),
+        };
+        let mut ran = match answer {
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
+                return Err(with_order_hint(cx, &request, refusal).into());
+            }
+            // This member's daemon ended meanwhile. Other managers go on.
+            Err(Failure::Refused(refusal))
+                if refusal.code == ErrorCode::Unreachable && start.elapsed() > ANSWERS_AT_ONCE =>
+            {
+                let message = format!("{}; the action may go on", refusal.message);
+                let hint = "on another member: collective jobs, then collective log NODERANGE";
+                return Err(refuse(refusal.code, message, hint));
+            }
+            Err(failure) => return Err(failure),
+            Ok(Response::Ran(ran)) => ran,
+            Ok(_) => return Err(unexpected()),
+        };
+        let left = limit.saturating_sub(start.elapsed());
+        takeover::run_on_late_nodes(cx, &mut ran, left, |nodes| order.request(nodes, number))?;
+        Ok(ran)
     }
-    if ran.results.is_empty() {
-        return Err(refuse(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));
-    }
-    let mut hints: BTreeMap<String, String> = BTreeMap::new();
-    let meant = match &request {
-        Request::Run { nodes, action, arguments, .. } => with_options_first(nodes, action, arguments),
-        _ => None,
-    };
-    // What keeps an action from running is mostly the same for many nodes.
-    let mut troubles: BTreeMap<String, (String, Vec<&str>)> = BTreeMap::new();
-    let results = ran.results.iter().filter(|_| matches!(cx.format, Format::Table | Format::Wide));
-    let results: Vec<_> = results.collect();
-    if fold {
-        cx.io.stderr.write_all(render::folded(&results, true).as_bytes())?;
-    }
-    for result in results {
-        for line in result.lines(true).filter(|_| !fold) {
-            writeln!(cx.io.stderr, "{}: {line}", result.node)?;
+
+    /// Has another action carried out on those nodes whose results are chosen, and takes its results in their place.
+    pub(super) fn ask_again(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        ran: &mut Ran,
+        is_chosen: impl Fn(&ActionResult) -> bool,
+        (action, arguments): (&str, &[String]),
+    ) -> Result<(), Failure> {
+        let chosen: Vec<_> = ran.results.iter().filter(|result| is_chosen(result)).map(|result| &result.node).collect();
+        if !chosen.is_empty() {
+            let again = self.ask(cx, &Order::new(&takeover::fold(chosen), action, arguments))?;
+            takeover::replace(ran, again.results);
         }
-        if let Some(trouble) = trouble(result).filter(|_| !is_verdict || result.error.is_some()) {
-            let same = without_name(&trouble, &result.node);
-            troubles.entry(same).or_insert((trouble, Vec::new())).1.push(result.node.as_str());
-            let hint = result.error.as_ref().map(|error| match &meant {
-                Some(meant) if error.code == ErrorCode::Usage => {
-                    format!("options of collective stand before the action: {meant}")
+        Ok(())
+    }
+
+    /// Prints the results and what went wrong, and returns the exit code.
+    pub(super) fn finish(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
+        let rest = self.so_far.as_ref().map_or_else(|| ran.clone(), |so_far| so_far.rest(ran));
+        cx.print(&Response::Ran(rest), if self.manner.fold { Form::Folded } else { Form::Plain })?;
+        self.judge(cx, ran)
+    }
+
+    /// Prints what went wrong, and returns the exit code.
+    pub(super) fn judge(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
+        let Manner { fold, is_verdict, .. } = self.manner;
+        let meant = &self.meant;
+        if ran.results.is_empty() {
+            return Err(refuse(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));
+        }
+        let mut hints: BTreeMap<String, String> = BTreeMap::new();
+        // What keeps an action from running is mostly the same for many nodes.
+        let mut troubles: BTreeMap<String, (String, Vec<&str>)> = BTreeMap::new();
+        let results = ran.results.iter().filter(|_| matches!(cx.format, Format::Table | Format::Wide));
+        let results: Vec<_> = results.collect();
+        if fold {
+            cx.io.stderr.write_all(render::folded(&results, true).as_bytes())?;
+        }
+        for result in results {
+            for line in result.lines(true).filter(|_| !fold) {
+                writeln!(cx.io.stderr, "{}: {line}", result.node)?;
+            }
+            if let Some(trouble) = trouble(result).filter(|_| !is_verdict || result.error.is_some()) {
+                let same = without_name(&trouble, &result.node);
+                troubles.entry(same).or_insert((trouble, Vec::new())).1.push(result.node.as_str());
+                let hint = result.error.as_ref().map(|error| match meant {
+                    Some(meant) if error.code == ErrorCode::Usage => {
+                        format!("options of collective stand before the action: {meant}")
+                    }
+                    _ => error.hint.clone(),
+                });
+                // One example is enough for thousands of nodes.
+                if let Some(hint) = hint.filter(|hint| !hint.is_empty()) {
+                    hints.entry(without_name(&hint, &result.node)).or_insert(hint);
                 }
-                _ => error.hint.clone(),
-            });
-            // One example is enough for thousands of nodes.
-            if let Some(hint) = hint.filter(|hint| !hint.is_empty()) {
-                hints.entry(without_name(&hint, &result.node)).or_insert(hint);
             }
         }
+        for (same, (first, nodes)) in troubles {
+            let trouble = if nodes.len() == 1 { first } else { same };
+            writeln!(cx.io.stderr, "{}: {}", fold_for_people(nodes), shown(&trouble))?;
+        }
+        for hint in hints.into_values() {
+            cx.note(&format!("hint: {hint}"))?;
+        }
+        Ok(if is_verdict { verdict(ran) } else { exit_code(ran) })
     }
-    for (same, (first, nodes)) in troubles {
-        let trouble = if nodes.len() == 1 { first } else { same };
-        writeln!(cx.io.stderr, "{}: {}", fold_for_people(nodes), shown(&trouble))?;
+}
+
+/// Returns the worst verdict on the machines. One that is critical counts more than others that do not say.
+fn verdict(ran: &Ran) -> u8 {
+    let statuses = || ran.results.iter().filter_map(|result| result.status);
+    if statuses().any(|status| status == i32::from(VERDICT_CRITICAL)) {
+        return VERDICT_CRITICAL;
     }
-    for hint in hints.into_values() {
-        cx.note(&format!("hint: {hint}"))?;
+    if ran.results.iter().any(|result| result.error.is_some()) {
+        return exit_code(ran);
     }
-    if is_verdict && ran.results.iter().all(|result| result.error.is_none()) {
-        let worst = ran.results.iter().filter_map(|result| result.status).max().unwrap_or_default();
-        return Ok(u8::try_from(worst).unwrap_or(VERDICT_UNKNOWN).min(VERDICT_UNKNOWN));
-    }
-    Ok(exit_code(ran))
+    u8::try_from(statuses().max().unwrap_or_default()).unwrap_or(VERDICT_UNKNOWN).min(VERDICT_UNKNOWN)
 }
 
 /// Returns a number that no other request has.
@@ -222,7 +294,7 @@ fn with_order_hint(cx: &mut Context<'_, '_>, request: &Request, refusal: Refusal
 }
 
 /// Returns what went wrong on a node, if anything.
-fn trouble(result: &ActionResult) -> Option<String> {
+pub(super) fn trouble(result: &ActionResult) -> Option<String> {
     match (&result.error, result.status) {
         (Some(error), _) => Some(error.message.clone()),
         (None, Some(0)) => None,
@@ -353,6 +425,20 @@ mod tests {
         let error = error.map(|code| Refusal::new(code, "no", ""));
         let node = NodeName::new("n1").expect("a name");
         ActionResult { node, manager: None, token: None, status, output: Vec::new(), stderr: Vec::new(), error }
+    }
+
+    #[test]
+    fn a_critical_machine_is_not_hidden_by_one_that_does_not_say() {
+        let said = |status| result(Some(status), None);
+        for (results, code) in [
+            (vec![said(0), said(1)], 1),
+            (vec![said(1), said(69)], 3),
+            (vec![said(2), said(69)], 2),
+            (vec![said(2), result(None, Some(ErrorCode::TryAgain))], 2),
+            (vec![said(0), result(None, Some(ErrorCode::TryAgain))], 75),
+        ] {
+            assert_eq!(verdict(&Ran { schema: Default::default(), results }), code);
+        }
     }
 
     #[test]

@@ -129,6 +129,11 @@ impl Expression {
         self.0.iter().map(|part| if let Part::Text(text) = part { Some(text.as_str()) } else { None }).collect()
     }
 
+    /// Returns whether the value depends on the node: on its name or on its attributes.
+    pub fn depends_on_node(&self) -> bool {
+        self.0.iter().any(|part| matches!(part, Part::Field(term, _) if term.depends_on_node()))
+    }
+
     /// Returns the attributes on which the value depends.
     pub fn attributes(&self) -> Vec<&str> {
         let mut found = Vec::new();
@@ -139,6 +144,21 @@ impl Expression {
 }
 
 impl Term {
+    fn depends_on_node(&self) -> bool {
+        match self {
+            Self::Number(_) | Self::Text(_) => false,
+            Self::Node | Self::NumberOfNode(_) | Self::Attribute(_) => true,
+            Self::Negative(term) => term.depends_on_node(),
+            Self::Binary(_, left, right) | Self::Letter(left, right) => {
+                left.depends_on_node() || right.depends_on_node()
+            }
+            Self::Slice(text, from, to) => {
+                [from, to].into_iter().flatten().chain([text]).any(|term| term.depends_on_node())
+            }
+            Self::Call(_, term, arguments) => term.depends_on_node() || arguments.iter().any(Self::depends_on_node),
+        }
+    }
+
     fn attributes<'a>(&'a self, found: &mut Vec<&'a str>) {
         let mut each = |terms: &[&'a Self]| terms.iter().for_each(|term| term.attributes(found));
         match self {

@@ -45,6 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::exported::ansible_host;
+pub use self::fields::hardware_address;
 pub use self::import::{Import, ImportFormat};
 pub use self::reading::{FileFormat, Reading, Replace};
 pub use self::table::is_no_value;

@@ -14,6 +14,7 @@ mod ipmi;
 mod joining;
 mod lab;
 mod layers;
+mod machines;
 mod manual;
 mod members;
 mod metrics;

@@ -244,6 +244,8 @@ impl Site {
             .arg(home.join("run"))
             .env("COLLECTIVE_HOOKS_DIR", home.join("hooks.d"))
             .env("COLLECTIVE_ACTIONS_DIR", home.join("actions.d"))
+            // Programs there take the place of those that shipped actions start.
+            .env("PATH", format!("{}:{}", home.join("bin").display(), std::env::var("PATH").unwrap_or_default()))
             // A separate process group, so that Ctrl-C in the terminal of the tests does not reach it.
             .process_group(0);
         if let Some((seeds, token)) = &self.plan.seeds {

@@ -81,7 +81,7 @@ pub(in crate::cli) fn csv(site: &Site) -> String {
 
 /// Formats a value so that a spreadsheet shows it unchanged. Spreadsheets evaluate formulas, turn `1-2` into a date,
 /// and remove zeros and blanks.
-fn cell(value: String) -> String {
+pub(in crate::cli) fn cell(value: String) -> String {
     let is_formula = value.starts_with(['=', '+', '-', '@', '\t', '\r']);
     let is_other_number = value.parse::<f64>().is_ok_and(|number| value.len() > 15 || number.to_string() != value);
     let is_date =

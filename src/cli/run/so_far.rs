@@ -35,12 +35,18 @@ impl SoFar {
         let is_seen = cx.io.stdout_is_terminal && std::io::stderr().is_terminal() && !cx.quiet;
         let prints = !fold && matches!(cx.format, Format::Table | Format::Wide);
         let (began, printed) = (Instant::now(), BTreeSet::new());
-        let (number, colored) = (own_number(), cx.colored);
+        let (number, colored) = (0, cx.colored);
         is_seen.then_some(Self { number, prints, colored, has_line: false, began, after: 0, printed })
     }
 
-    /// Returns the number that the request must have.
-    pub(super) const fn number(&self) -> u64 {
+    /// Prints no results from now on, only how many there are.
+    pub(super) const fn only_count(&mut self) {
+        self.prints = false;
+    }
+
+    /// Begins to count for another request, and returns the number that it must have.
+    pub(super) fn begin(&mut self) -> u64 {
+        (self.number, self.after) = (own_number(), 0);
         self.number
     }
 
@@ -61,7 +67,8 @@ impl SoFar {
         answer
     }
 
-    fn show(&mut self, found: RunSoFar, io: &mut Io<'_>) {
+    /// Prints new results, and how many there are.
+    pub(super) fn show(&mut self, found: RunSoFar, io: &mut Io<'_>) {
         self.erase();
         self.after += found.results.len();
         if self.prints && !found.results.is_empty() {
@@ -79,7 +86,8 @@ impl SoFar {
         self.has_line = true;
     }
 
-    fn erase(&mut self) {
+    /// Takes the line with the count away.
+    pub(super) fn erase(&mut self) {
         if std::mem::take(&mut self.has_line) {
             let _ = write!(std::io::stderr(), "\r\x1b[K");
         }

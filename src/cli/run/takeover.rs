@@ -24,21 +24,31 @@ pub(super) fn run_on_late_nodes(
     request: impl Fn(String) -> Request,
 ) -> Result<(), Failure> {
     let start = Instant::now();
-    let late = ran.results.iter().filter(|result| had_no_manager(result)).map(|result| &result.node);
-    let late: BTreeSet<_> = late.collect();
-    if late.is_empty() {
-        return Ok(());
-    }
-    let managed = wait_for_managers(cx, &late, start + left.min(WITHIN));
+    let managed = late_nodes(cx, ran, left);
     if managed.is_empty() {
         return Ok(());
     }
-    cx.timeout = Some(left.saturating_sub(start.elapsed()));
-    let Response::Ran(again) = cx.ask(&request(fold(&managed)), ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    ran.results.retain(|result| !managed.contains(&result.node));
-    ran.results.extend(again.results);
-    ran.results.sort_by(|a, b| a.node.cmp(&b.node));
+    let usual = cx.timeout.replace(left.saturating_sub(start.elapsed()));
+    let again = cx.ask(&request(fold(&managed)), ANSWER_TIMEOUT);
+    cx.timeout = usual;
+    let Response::Ran(again) = again? else { return Err(unexpected()) };
+    replace(ran, again.results);
     Ok(())
+}
+
+/// Returns the nodes that had no manager for an action and have one now, after at most the time that is `left`.
+pub(super) fn late_nodes(cx: &mut Context<'_, '_>, ran: &Ran, left: Duration) -> BTreeSet<NodeName> {
+    let late = ran.results.iter().filter(|result| had_no_manager(result)).map(|result| &result.node);
+    let late: BTreeSet<_> = late.collect();
+    if late.is_empty() { BTreeSet::new() } else { wait_for_managers(cx, &late, Instant::now() + left.min(WITHIN)) }
+}
+
+/// Puts newer results in the place of those of the same nodes.
+pub(super) fn replace(ran: &mut Ran, newer: Vec<ActionResult>) {
+    let nodes: BTreeSet<_> = newer.iter().map(|result| &result.node).collect();
+    ran.results.retain(|result| !nodes.contains(&result.node));
+    ran.results.extend(newer);
+    ran.results.sort_by(|a, b| a.node.cmp(&b.node));
 }
 
 /// Returns whether the action was not started because there was no manager, so that it may be requested again.
@@ -62,6 +72,7 @@ fn wait_for_managers(cx: &mut Context<'_, '_>, nodes: &BTreeSet<&NodeName>, unti
     }
 }
 
-fn fold<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+/// Returns a noderange of these nodes.
+pub(super) fn fold<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
     noderange::fold(nodes.into_iter().map(NodeName::as_str))
 }

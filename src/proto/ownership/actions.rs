@@ -483,7 +483,8 @@ impl Actions {
         let is_console = |(id, (batch, _)): &(&JobId, &(u64, _))| self.is_console(*batch) && !self.urgent.contains(id);
         let consoles = self.jobs.iter().filter(is_console).count();
         let is_urgent = self.batches.get(&key).is_some_and(|batch| batch.is_urgent);
-        let running = |all: &Self| if is_urgent { all.urgent.len() } else { all.jobs.len() - all.urgent.len() - consoles };
+        let running =
+            |all: &Self| if is_urgent { all.urgent.len() } else { all.jobs.len() - all.urgent.len() - consoles };
         while running(self) + early.len() < RUNNING_MAX || self.is_console(key) {
             let Some(batch) = self.batches.get_mut(&key) else { return };
             let Some(node) = batch.queue.pop() else { break };

@@ -1,0 +1,109 @@
+//! Where a controller is, as people and other tools write it: `10.0.1.1:623`, or `redfish://bmc1/redfish/v1/Systems/1`.
+
+use super::{BmcError, Method};
+
+/// What an address says.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Address<'a> {
+    pub(super) host: &'a str,
+    pub(super) port: Option<u16>,
+    pub(super) method: Option<Method>,
+    /// The id of the machine, if the address names one.
+    pub(super) system: Option<&'a str>,
+}
+
+impl<'a> Address<'a> {
+    /// Reads a host, perhaps with a port, or a URL.
+    pub(super) fn parse(text: &'a str) -> Result<Self, BmcError> {
+        let Some((scheme, rest)) = text.split_once("://") else {
+            let (host, port) = with_port(text);
+            return Ok(Self { host, port, method: None, system: None });
+        };
+        let wrong = |what: &str| Err(BmcError::Usage(format!("the URL of the controller {what}")));
+        let rest = rest.split(['?', '#']).next().unwrap_or_default();
+        let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+        if rest.contains('@') {
+            return wrong("has a user in it: set bmcuser and bmcpass instead");
+        }
+        let (host, port) = with_port(host);
+        if host.is_empty() {
+            return wrong("names no host");
+        }
+        // Metal3 and Ironic put a vendor and a transport around the protocol: `idrac-virtualmedia+https`.
+        let scheme = scheme.to_ascii_lowercase();
+        let has = |word: &str| scheme.split(['-', '+']).any(|part| part == word);
+        let method = match () {
+            () if has("ipmi") => Method::Ipmi,
+            () if ["redfish", "virtualmedia", "https", "http", "ilo5"].into_iter().any(has) => Method::Redfish,
+            () => return wrong("begins with none of https://, redfish:// and ipmi://"),
+        };
+        // The password is never sent without TLS, and the web page's port has none.
+        let port = port.filter(|port| *port != 80 || !has("http"));
+        let system = path.split('/').skip_while(|part| !part.eq_ignore_ascii_case("Systems")).nth(1);
+        Ok(Self { host, port, method: Some(method), system: system.filter(|system| !system.is_empty()) })
+    }
+}
+
+/// Separates a port from an address, as in `10.0.1.1:623` and `[2001:db8::1]:623`. A bare IPv6 address has none.
+fn with_port(host: &str) -> (&str, Option<u16>) {
+    let bare = |host: &str| host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).is_some();
+    match host.rsplit_once(':') {
+        Some((name, port)) if !name.contains(':') || bare(name) => match port.parse() {
+            Ok(port) => (name.trim_matches(['[', ']']), Some(port)),
+            Err(_) => (host, None),
+        },
+        _ => (host.trim_matches(['[', ']']), None),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bmc::Access;
+
+    #[test]
+    fn an_address_may_have_a_port() {
+        for (host, expected) in [
+            ("10.0.1.1", ("10.0.1.1", None)),
+            ("10.0.1.1:9623", ("10.0.1.1", Some(9_623))),
+            ("bmc1.lan:443", ("bmc1.lan", Some(443))),
+            ("2001:db8::1", ("2001:db8::1", None)),
+            ("[2001:db8::1]", ("2001:db8::1", None)),
+            ("[2001:db8::1]:443", ("2001:db8::1", Some(443))),
+        ] {
+            assert_eq!(with_port(host), expected, "{host}");
+        }
+    }
+
+    fn reached(variables: &str) -> Result<String, BmcError> {
+        let variables = format!("HOST={variables}");
+        let value = |name: &str| variables.split(' ').find_map(|pair| pair.strip_prefix(&name[4..])?.strip_prefix('='));
+        let Access { method, host, port, system, .. } = Access::read(|name| value(name).map(str::to_owned))?;
+        Ok(format!("{method:?} {host} {port} {}", system.unwrap_or_default()).trim_end().to_owned())
+    }
+
+    #[test]
+    fn a_url_says_what_the_other_settings_leave_open() {
+        for (variables, expected) in [
+            ("https://10.0.1.1/", "Redfish 10.0.1.1 443"),
+            ("http://b1:80/#/login", "Redfish b1 443"),
+            ("redfish://b1:8443/redfish/v1/Systems/Node.2/", "Redfish b1 8443 Node.2"),
+            ("idrac-virtualmedia+https://[2001:db8::1]/redfish/v1/Systems/1 SYSTEM=2", "Redfish 2001:db8::1 443 2"),
+            ("ipmi://b1:6230", "Ipmi b1 6230"),
+            ("https://b1:8443 METHOD=ipmi", "Ipmi b1 623"),
+            ("b1:6230 PORT=6231", "Ipmi b1 6231"),
+        ] {
+            assert_eq!(reached(variables).as_deref(), Ok(expected));
+        }
+        for variables in ["ftp://b1", "https:///", "https://admin:hush@b1", "b1 PORT=70000"] {
+            assert!(!reached(variables).expect_err(variables).to_string().contains("hush"));
+        }
+    }
+
+    #[test]
+    fn confluents_word_for_a_network_socket_is_no_port() {
+        for socket in ["ocp", "ml2", "lom", "dedicated"] {
+            assert_eq!(reached(&format!("b1:6230 PORT={socket}")).as_deref(), Ok("Ipmi b1 6230"));
+        }
+    }
+}

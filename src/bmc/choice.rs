@@ -1,0 +1,146 @@
+//! The sensors and facts that somebody has asked for by name.
+
+use super::BmcError;
+use super::model::{Inventory, Part, Picture, Quantity, not_read};
+
+const KINDS: [(&[&str], Quantity); 6] = [
+    (&["temperature", "temperatures", "temp"], Quantity::Temperature),
+    (&["fans", "fan", "fanspeed"], Quantity::FanSpeed),
+    (&["power"], Quantity::Power),
+    (&["energy"], Quantity::Energy),
+    (&["voltage", "voltages"], Quantity::Voltage),
+    (&["current"], Quantity::Current),
+];
+
+/// The words for facts, and the lines of the inventory that each stands for.
+const FACTS: [(&[&str], &[&str]); 12] = [
+    (&["model"], &["model"]),
+    (&["serial"], &["serial"]),
+    (&["uuid"], &["uuid"]),
+    (&["mac"], &["mac"]),
+    (&["firmware", "firm"], &["bmc", "bios"]),
+    (&["manufacturer"], &["manufacturer"]),
+    (&["part", "part_number"], &["part number"]),
+    (&["bmc"], &["bmc"]),
+    (&["bios"], &["bios"]),
+    (&["processors"], &["processors"]),
+    (&["accelerators"], &["accelerators"]),
+    (&["memory"], &["memory"]),
+];
+
+/// Names of what is wanted; everything if there are none.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Choice(Vec<String>);
+
+impl Choice {
+    /// Reads names or kinds of sensors, in words of their own or with commas between.
+    pub(super) fn of_sensors(words: &[&str]) -> Self {
+        let names = words.iter().flat_map(|word| word.split(',')).map(plain).filter(|name| !name.is_empty());
+        let names: Vec<_> = names.collect();
+        Self(if names.iter().any(|name| name == "all") { Vec::new() } else { names })
+    }
+
+    /// Reads words for facts in the same way.
+    pub(super) fn of_facts(words: &[&str]) -> Result<Self, BmcError> {
+        let mut names = Vec::new();
+        for word in Self::of_sensors(words).0 {
+            let Some((_, lines)) = FACTS.iter().find(|(words, _)| words.contains(&word.as_str())) else {
+                let known = FACTS.map(|(words, _)| words[0]).join(", ");
+                return Err(BmcError::Usage(format!("an inventory has no {word:?}, but: {known}")));
+            };
+            names.extend(lines.iter().map(|&name| name.to_owned()));
+        }
+        Ok(Self(names))
+    }
+
+    /// Returns the lines of the chosen sensors, and whether each name has one. A machine may lack a whole kind.
+    pub(super) fn sensors(&self, picture: &Picture) -> (Vec<String>, bool) {
+        if self.0.is_empty() && !picture.shown().is_empty() {
+            return (picture.lines(), true);
+        }
+        let parts = picture.shown();
+        let chosen = parts.iter().filter(|part| self.0.iter().any(|name| means(name, part)));
+        let mut lines: Vec<_> = chosen.map(Part::line).collect();
+        let unknown = self.0.iter().filter(|name| kind(name).is_none() && !parts.iter().any(|part| means(name, part)));
+        let unknown: Vec<_> = unknown.map(|name| format!("not read: no sensor is called {name}")).collect();
+        let is_complete = unknown.is_empty();
+        lines.extend(unknown.into_iter().chain(not_read(&picture.unread)));
+        if lines.is_empty() {
+            lines.push("no sensors".to_owned());
+        }
+        (lines, is_complete)
+    }
+
+    /// Returns the lines of the chosen facts, and says which of them the controller does not give.
+    pub(super) fn facts(&self, inventory: &Inventory) -> Vec<String> {
+        if self.0.is_empty() {
+            return inventory.lines();
+        }
+        let facts = inventory.facts();
+        let chosen = facts.iter().filter(|(name, _)| self.0.iter().any(|wanted| wanted == name));
+        let missing = self.0.iter().filter(|wanted| facts.iter().all(|(name, _)| name != wanted));
+        let missing: Vec<_> = missing.map(String::as_str).collect();
+        // A list of addresses may be incomplete; a serial number is there or not.
+        let may_lack =
+            !missing.is_empty() || self.0.iter().any(|name| ["mac", "processors", "accelerators"].contains(&&**name));
+        let gaps = not_read(&inventory.unread).filter(|_| may_lack);
+        let missing =
+            (!missing.is_empty()).then(|| format!("not read: the controller gives no {}", missing.join(", ")));
+        chosen.map(|(name, value)| format!("{name}: {value}")).chain(missing).chain(gaps).collect()
+    }
+}
+
+/// Returns a name as Confluent compares it: in small letters, with underscores for blanks.
+fn plain(name: &str) -> String {
+    name.trim().to_lowercase().replace(' ', "_")
+}
+
+fn kind(name: &str) -> Option<Quantity> {
+    KINDS.iter().find(|(words, _)| words.contains(&name)).map(|(_, quantity)| *quantity)
+}
+
+/// Returns whether a name stands for a part. One that several parts have stands for all, whatever their places.
+fn means(name: &str, part: &Part) -> bool {
+    let is_called = plain(&part.name).strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with("_("));
+    is_called || kind(name) == Some(part.quantity())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::bmc::model::{Fact, Kind, State};
+
+    #[test]
+    fn sensors_are_chosen_by_kind_or_name() {
+        let part = |(kind, name, unit): (_, _, &str)| Part {
+            reading: Some(7.0),
+            unit: unit.to_owned(),
+            ..Part::new(kind, name, State::Unrated)
+        };
+        let parts = [
+            (Kind::Sensor, "CPU Temp", "degrees C"),
+            (Kind::Sensor, "CPU Temp", "degrees C"),
+            (Kind::Fan, "Rear", "%"),
+        ];
+        let picture = Picture { parts: parts.map(part).to_vec(), ..Picture::default() };
+        for (words, expected, is_complete) in [
+            ("fans", "Rear: 7 %", true),
+            ("cpu_temp", "CPU Temp: 7 degrees C; CPU Temp (2): 7 degrees C", true),
+            ("CPU Temp (2),energy", "CPU Temp (2): 7 degrees C", true),
+            ("power", "no sensors", true),
+            ("rear,cpu", "Rear: 7 %; not read: no sensor is called cpu", false),
+        ] {
+            let found = Choice::of_sensors(&[words]).sensors(&picture);
+            assert_eq!((found.0.join("; ").as_str(), found.1), (expected, is_complete));
+        }
+    }
+
+    #[test]
+    fn facts_are_chosen_by_name_and_missing_ones_are_named() {
+        let inventory = Inventory { model: Fact::new("X1"), serial: Fact::new("S7"), ..Inventory::default() };
+        let lines = |words| Choice::of_facts(words).map(|choice| choice.facts(&inventory).join("; "));
+        assert_eq!(lines(&["model"]).as_deref(), Ok("model: X1"));
+        assert_eq!(lines(&["serial,uuid"]).as_deref(), Ok("serial: S7; not read: the controller gives no uuid"));
+        assert!(lines(&["colour"]).is_err());
+    }
+}

@@ -1,0 +1,165 @@
+//! Options of Confluent's commands for machines that have another meaning in `collective`, or none.
+
+use std::ffi::OsString;
+use std::os::unix::fs::FileTypeExt;
+
+use clap::ValueEnum;
+
+use crate::cli::options::Format;
+use crate::proto::request::{ErrorCode, Refusal};
+
+/// What becomes of an option.
+#[derive(Clone, Copy)]
+enum Fate {
+    /// It is this option here.
+    Becomes(&'static str),
+    /// It has no effect.
+    Dropped,
+    /// It cannot be done; this is the way out.
+    Refused(&'static str),
+}
+
+const REPEAT: &str = "it reads once; repeat it with watch, or let Prometheus ask: collective node export --help";
+const SSH: &str = "say Port or HostName in ~/.ssh/config of the daemon's user on the members";
+const PICTURES: &str = "only the serial console is shown; the controller's web page has the screen";
+
+/// The command, the letter and the name of each option.
+const OPTIONS: [(&str, char, &str, Fate); 16] = [
+    ("nodeinventory", 's', "store", Fate::Becomes("--store")),
+    ("nodesensors", 's', "skipnumberless", Fate::Becomes("--skipnumberless")),
+    ("nodesensors", 'i', "interval", Fate::Refused(REPEAT)),
+    ("nodesensors", 'n', "numreadings", Fate::Refused(REPEAT)),
+    ("nodeeventlog", 's', "source", Fate::Refused("the log with the machine's events is always the one shown")),
+    ("nodeping", 'f', "count", Fate::Becomes("--count")),
+    ("nodeping", 'o', "origname", Fate::Dropped),
+    ("nodeping", 's', "substitutename", Fate::Refused("give an action of your own the name alive")),
+    ("nodeshell", 'f', "count", Fate::Becomes("--count")),
+    ("nodeshell", 'p', "port", Fate::Refused(SSH)),
+    ("nodeshell", 's', "substitutename", Fate::Refused(SSH)),
+    ("nodeconsole", 'T', "Timestamp", Fate::Becomes("--log")),
+    ("nodeconsole", 'e', "headless", Fate::Dropped),
+    ("nodeconsole", 'a', "automation", Fate::Refused("pipe what is to be typed into it, or use expect")),
+    ("nodeconsole", 's', "screenshot", Fate::Refused(PICTURES)),
+    ("nodeconsole", 'i', "interval", Fate::Refused(PICTURES)),
+];
+
+/// The letters of options of these commands that take a value, beside those above.
+const WITH_VALUE: [&str; 5] = ["m", "l", "t", "o", "s"];
+/// The letters that may stand before another one in one word, as in `-js`.
+const FLAGS: [char; 5] = ['j', 'c', 'x', 'q', 'y'];
+
+/// Translates the options in the command line of one of Confluent's commands. The first word is the program.
+///
+/// # Errors
+/// A refusal with the way out, for an option that cannot be followed.
+pub(in crate::cli) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString>, Refusal> {
+    let options = || OPTIONS.iter().filter(|(of, ..)| *of == command);
+    let mut translated = args.iter().take(1).cloned().collect::<Vec<_>>();
+    let mut is_value = false;
+    for (at, arg) in args.iter().enumerate().skip(1) {
+        let word = arg.to_str().unwrap_or_default();
+        // What follows the nodes of `nodeshell` belongs to their command.
+        if word == "--" || command == "nodeshell" && !is_value && !word.starts_with('-') {
+            translated.extend_from_slice(&args[at..]);
+            break;
+        }
+        let next = args.get(at + 1).and_then(|next| next.to_str()).unwrap_or_default();
+        let found = options().find_map(|&(_, letter, name, fate)| {
+            let (before, after) = split(word, letter, name)?;
+            (!is_ours(word, letter, if after.is_empty() { next } else { after })).then_some((before, after, name, fate))
+        });
+        match found {
+            None => translated.push(arg.clone()),
+            Some((_, _, name, Fate::Refused(way_out))) => {
+                return Err(Refusal::new(ErrorCode::Usage, format!("{command} has no --{name} here"), way_out));
+            }
+            Some((before, after, name, fate)) => {
+                translated.extend((!before.is_empty()).then(|| format!("-{before}").into()));
+                translated.extend(if let Fate::Becomes(ours) = fate { Some(ours.into()) } else { None });
+                let dash = if name == "count" { "" } else { "-" };
+                translated.extend((!after.is_empty()).then(|| format!("{dash}{after}").into()));
+            }
+        }
+        is_value = translated.last().and_then(|last| last.to_str()).is_some_and(takes_value);
+    }
+    Ok(translated)
+}
+
+/// Returns the letters before and the text after an option in a word; none if the word does not have it.
+fn split<'a>(word: &'a str, letter: char, name: &str) -> Option<(&'a str, &'a str)> {
+    if let Some(long) = word.strip_prefix("--") {
+        let (typed, value) = long.split_once('=').unwrap_or((long, ""));
+        return (typed.len() > 2 && name.starts_with(typed)).then_some(("", value));
+    }
+    word.strip_prefix('-')?.split_once(letter).filter(|(before, _)| before.chars().all(|flag| FLAGS.contains(&flag)))
+}
+
+/// Returns whether a letter is meant as the option that `collective` has for it, to judge by the value after it.
+fn is_ours(word: &str, letter: char, value: &str) -> bool {
+    match letter {
+        _ if word.starts_with("--") => false,
+        's' => std::fs::metadata(value).is_ok_and(|file| file.file_type().is_socket()),
+        'o' => Format::from_str(value, false).is_ok(),
+        'f' => value.parse::<usize>().is_err(),
+        _ => false,
+    }
+}
+
+/// Returns whether the word after this option of `nodeshell` is its value.
+fn takes_value(word: &str) -> bool {
+    const NAMES: [&str; 7] = ["count", "loginname", "maxnodes", "timeout", "socket", "output", "color"];
+    match word.strip_prefix("--") {
+        Some(typed) => NAMES.iter().any(|name| name.starts_with(typed)),
+        None => word.strip_prefix('-').is_some_and(|letter| letter == "c" || WITH_VALUE.contains(&letter)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(line: &str) -> Result<String, Refusal> {
+        let args: Vec<_> = line.split(' ').map(OsString::from).collect();
+        let args = translate(line.split(' ').next().unwrap_or_default(), &args)?;
+        Ok(args[1..].join(" ".as_ref() as &std::ffi::OsStr).into_string().expect("text"))
+    }
+
+    #[test]
+    fn letters_mean_what_they_mean_in_confluent() {
+        for (theirs, ours) in [
+            ("nodeinventory -s n1", "--store n1"),
+            ("nodeinventory n1 -js", "n1 -j --store"),
+            ("nodesensors -sc n1", "--skipnumberless -c n1"),
+            ("nodesensors n1 -ojson --no-header", "n1 -ojson --no-header"),
+            ("nodeshell -l anna -f 4 n1 tail -f 4 -p -s", "-l anna --count 4 n1 tail -f 4 -p -s"),
+            ("nodeshell -f4 n1 ls -p", "--count 4 n1 ls -p"),
+            ("nodeshell --count=4 n1 ls -p", "--count 4 n1 ls -p"),
+            ("nodeshell -f n1 ls -p", "-f n1 ls -p"),
+            ("nodeping -o n1", "n1"),
+            ("nodeping -o json n1", "-o json n1"),
+            ("collective inventory -s path n1", "inventory -s path n1"),
+        ] {
+            assert_eq!(translated(theirs).as_deref(), Ok(ours));
+        }
+    }
+
+    #[test]
+    fn a_socket_is_still_named_with_its_letter() {
+        let dir = tempfile::tempdir().expect("writable");
+        let path = dir.path().join("admin.sock");
+        let _socket = std::os::unix::net::UnixListener::bind(&path).expect("free");
+        let options = format!("-s {} n1", path.display());
+        assert_eq!(translated(&format!("nodeinventory {options}")), Ok(options));
+    }
+
+    #[test]
+    fn what_cannot_be_done_is_refused_with_the_way_out() {
+        for (line, way_out) in [
+            ("nodesensors n1 -i 5", "watch"),
+            ("nodeshell -p 2222 n1 ls", ".ssh/config"),
+            ("nodeeventlog --source=list n1", "always the one"),
+        ] {
+            assert!(translated(line).expect_err(line).hint.contains(way_out), "{line}");
+        }
+    }
+}

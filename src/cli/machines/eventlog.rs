@@ -1,0 +1,62 @@
+//! `eventlog`: the event logs of machines, or their latest entries.
+
+use std::time::{Duration, SystemTime};
+
+use clap::Args;
+
+use super::{MachineArgs, NOT_READ, keep_lines};
+use crate::cli::context::{Context, Failure, refuse};
+use crate::cli::options::duration;
+use crate::cli::run::{Order, Run};
+use crate::proto::request::{ActionResult, ErrorCode};
+
+/// Which events of which machines.
+#[derive(Debug, Args)]
+pub(in crate::cli) struct EventlogArgs {
+    #[command(flatten)]
+    machines: MachineArgs,
+    /// Only the latest entries of each machine, up to this number
+    #[arg(short, long, value_name = "N")]
+    lines: Option<usize>,
+    /// Only the entries of the last hours or days, such as 12h or 7d
+    #[arg(short, long, value_name = "TIME", value_parser = duration)]
+    timeframe: Option<Duration>,
+}
+
+/// Prints event logs, or clears them.
+pub(in crate::cli) fn eventlog(cx: &mut Context<'_, '_>, args: EventlogArgs) -> Result<u8, Failure> {
+    let EventlogArgs { machines: MachineArgs { manner, noderange, word }, lines, timeframe } = args;
+    let chooses = lines.is_some() || timeframe.is_some();
+    if chooses && word.as_deref() == Some("clear") {
+        return Err(refuse(ErrorCode::Usage, "a log can only be cleared as a whole", "leave out -l and -t"));
+    }
+    let order = Order::new(&noderange, "eventlog", word);
+    let mut run = Run::allow(cx, manner, &order)?;
+    if chooses {
+        run.hold_back();
+    }
+    let mut ran = run.ask(cx, &order)?;
+    let since = timeframe.and_then(|timeframe| SystemTime::now().checked_sub(timeframe));
+    ran.results.iter_mut().for_each(|result| keep_latest(result, since, lines));
+    run.finish(cx, &ran)
+}
+
+/// Keeps the latest events. One without a time stays if the one before it does.
+fn keep_latest(result: &mut ActionResult, since: Option<SystemTime>, lines: Option<usize>) {
+    let is_event = |line: &str| !line.starts_with(NOT_READ);
+    if let Some(since) = since {
+        let mut is_recent = true;
+        keep_lines(result, |line| {
+            let time = humantime::parse_rfc3339_weak(line.split(' ').next().unwrap_or_default());
+            is_recent = time.map_or(is_recent, |time| time >= since);
+            is_recent || !is_event(line)
+        });
+    }
+    if let Some(lines) = lines {
+        let mut left = result.lines(false).filter(|line| is_event(line)).count();
+        keep_lines(result, |line| {
+            left -= usize::from(is_event(line));
+            left < lines || !is_event(line)
+        });
+    }
+}

@@ -1,0 +1,90 @@
+//! `inventory`: what machines are, as lines or in the JSON of Confluent.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use serde_json::json;
+
+use super::{HELP, NOT_READ, listed, note_unread, store};
+use crate::cli::context::{Context, Failure};
+use crate::cli::options::Format;
+use crate::cli::run::{Manner, Order, Run, trouble};
+use crate::proto::request::{ActionResult, Ran};
+
+/// What to learn of which machines.
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(in crate::cli) struct InventoryArgs {
+    #[command(flatten)]
+    manner: Manner,
+    /// Which nodes
+    noderange: String,
+    /// Only these: model, serial, uuid, mac, firmware, or the first word of another line; default: all
+    #[arg(value_name = "FACT")]
+    facts: Vec<String>,
+    /// Print JSON as Confluent does; with --store, the same as -o json
+    #[arg(short, long)]
+    json: bool,
+    /// Write serial number, model, UUID and MAC addresses into the attributes, and say what differs
+    #[arg(long)]
+    store: bool,
+    /// Only show what would be stored
+    #[arg(long, requires = "store")]
+    dry_run: bool,
+}
+
+/// Prints what machines are, or stores it.
+pub(in crate::cli) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result<u8, Failure> {
+    let InventoryArgs { manner, noderange, facts, json, store, dry_run } = args;
+    let order = Order::new(&noderange, "inventory", listed(&facts));
+    let mut run = Run::allow(cx, manner, &order)?;
+    if json || store {
+        run.hold_back();
+    }
+    let ran = run.ask(cx, &order)?;
+    if store {
+        if json {
+            cx.format = Format::Json;
+        }
+        store::store(cx, &ran, dry_run)?;
+    } else if json {
+        // This JSON has no place for what went wrong, so stderr gets it.
+        cx.format = Format::Table;
+        writeln!(cx.io.stdout, "{:#}", as_in_confluent(&ran))?;
+    } else {
+        return run.finish(cx, &ran);
+    }
+    note_unread(cx, &ran)?;
+    run.judge(cx, &ran)
+}
+
+/// Returns what a machine has said of itself, as names and values; nothing if its action failed.
+pub(super) fn facts(result: &ActionResult) -> impl Iterator<Item = (&str, &str)> {
+    let lines = result.lines(false).filter(|line| trouble(result).is_none() && !line.starts_with(NOT_READ));
+    let facts = lines.filter_map(|line| line.split_once(": ")).map(|(name, value)| (name, value.trim()));
+    facts.filter(|(_, value)| !value.is_empty())
+}
+
+/// Returns the facts of each machine under `System`, with the names that Confluent has for them.
+fn as_in_confluent(ran: &Ran) -> serde_json::Value {
+    let machine = |result: &ActionResult| {
+        let mut macs = 0;
+        let named = facts(result).map(|(name, value)| {
+            let name = match name {
+                "manufacturer" => "Manufacturer".to_owned(),
+                "model" => "Model".to_owned(),
+                "serial" => "Serial Number".to_owned(),
+                "uuid" => "UUID".to_owned(),
+                "mac" => {
+                    macs += 1;
+                    format!("MAC Address {macs}")
+                }
+                other => other.to_owned(),
+            };
+            (name, value)
+        });
+        let information: BTreeMap<_, _> = named.collect();
+        (result.node.to_string(), json!({"System": {"name": "System", "present": true, "information": information}}))
+    };
+    ran.results.iter().filter(|result| trouble(result).is_none()).map(machine).collect()
+}

@@ -1,0 +1,96 @@
+//! `shell`: runs a command on machines, with the attributes of each in it.
+
+mod command;
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+
+use clap::Args;
+
+use self::command::Command;
+use super::nodes_of;
+use crate::cli::attributes::MANY_TIMEOUT;
+use crate::cli::context::{Context, Failure, unexpected};
+use crate::cli::options::Format;
+use crate::cli::run::{Manner, Order, Run};
+use crate::cli::text::Text;
+use crate::proto::request::{EntityAttributes, Request, Response, Target};
+
+/// A command for the operating systems of machines.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The manager of each node logs in with ssh, as the user that its daemon runs as has keys for. Options
+of `collective` stand before NODERANGE.
+
+{node}, {n1}, {location.rack} and other expressions are replaced by each node's value, quoted for the
+shell. Other braces, such as those of awk and ${HOME}, stay as they are.")]
+pub(in crate::cli) struct ShellArgs {
+    #[command(flatten)]
+    manner: Manner,
+    /// Log in as this user
+    #[arg(short, long, alias = "loginname", value_name = "NAME", default_value = "root")]
+    login: String,
+    /// Run it on at most this many machines at a time
+    #[arg(short, long, value_name = "N")]
+    count: Option<NonZeroUsize>,
+    /// Print the lines without the names of the nodes
+    #[arg(short, long)]
+    nonodeprefix: bool,
+    /// Leave all braces as they are
+    #[arg(short = 'x', long)]
+    noexpression: bool,
+    /// Confluent's limit for connecting. It has no effect: the action has its own.
+    #[arg(short = 't', value_name = "SECONDS", hide = true)]
+    _connect_within: Option<u32>,
+    /// Which nodes
+    noderange: String,
+    /// The command, as a shell there reads it
+    #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<String>,
+}
+
+/// Runs a command on machines.
+pub(in crate::cli) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
+    let ShellArgs { manner, login, count, nonodeprefix, noexpression, noderange, command, .. } = args;
+    let text = command.join(" ");
+    let command = if noexpression { Command::plain(&text) } else { Command::parse(&text)? };
+    let order = Order::new(&noderange, "shell", [&login, &text]);
+    let mut run = Run::allow(cx, manner, &order)?;
+    let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
+    if is_bare {
+        run.hold_back();
+    }
+    let ran = if command.is_plain() && count.is_none() {
+        run.ask(cx, &order)?
+    } else {
+        let nodes = nodes_of(cx, &noderange)?;
+        let known = attributes(cx, &noderange, command.attributes())?;
+        let orders = nodes.into_iter().map(|node| {
+            let own = known.get(node.as_str());
+            let value = |name: &str| own?.attributes.iter().find(|(it, _)| it.as_str() == name)?.1.value.as_deref();
+            let arguments = command.fill(&node, &value).map(|text| vec![login.clone(), text]);
+            (node, arguments)
+        });
+        run.ask_each(cx, &order.action, orders.collect(), count)?
+    };
+    if !is_bare {
+        return run.finish(cx, &ran);
+    }
+    cx.io.stdout.write_all(Text::of_lines(ran.results.iter().flat_map(|result| result.lines(false))).as_bytes())?;
+    run.judge(cx, &ran)
+}
+
+/// Returns these attributes of each node.
+fn attributes(
+    cx: &mut Context<'_, '_>,
+    noderange: &str,
+    names: Vec<String>,
+) -> Result<BTreeMap<String, EntityAttributes>, Failure> {
+    if names.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let request =
+        Request::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
+    let Response::Attributes(found) = cx.ask(&request, MANY_TIMEOUT)? else { return Err(unexpected()) };
+    Ok(found.nodes.into_iter().map(|node| (node.node.clone(), node)).collect())
+}

@@ -1,0 +1,246 @@
+//! A command for a shell, with expressions such as `{location.rack}` in it.
+//!
+//! Braces belong to the shell and to its programs, unless they hold an expression about the node. A value is data: it is
+//! quoted as its place requires. Where that place is not certain, only values that need no quotes are accepted.
+
+use std::borrow::Cow;
+
+use crate::nodes::expression::Expression;
+use crate::nodes::name::NodeName;
+use crate::nodes::schema;
+use crate::proto::request::{ErrorCode, Refusal};
+
+/// Programs and keywords that read their arguments as a command once more, after the quotes are gone.
+const SHELLS: [&str; 24] = [
+    "ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh", "alias", "at", "eval", "flock", "let",
+    "parallel", "runuser", "screen", "script", "sg", "ssh", "su", "tmux", "trap", "watch",
+];
+/// After these, a shell has other rules for quotes.
+const OTHER_RULES: [&str; 9] = ["`", "$(", "${", "$[", "$'", "$\"", "((", "[[", "<<"];
+
+/// A command, the same for all nodes or not.
+#[derive(Debug)]
+pub(super) struct Command(Vec<Part>);
+
+#[derive(Debug)]
+enum Part {
+    Text(String),
+    Value { typed: String, expression: Expression, place: Place, touches: bool },
+}
+
+/// Where in a command a value stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Place {
+    /// Within these quotes, which are empty outside of any.
+    Within(&'static str),
+    Uncertain,
+}
+
+impl Command {
+    /// Takes a command as it is.
+    pub(super) fn plain(text: &str) -> Self {
+        Self(vec![Part::Text(text.to_owned())])
+    }
+
+    /// Finds the expressions in a command.
+    ///
+    /// # Errors
+    /// A refusal if it names a secret.
+    pub(super) fn parse(text: &str) -> Result<Self, Refusal> {
+        let words = text.split(|sign: char| sign.is_whitespace() || ";|&()<>'\"`\\".contains(sign));
+        let mut is_certain =
+            !words.map(|word| word.rsplit('/').next().unwrap_or(word)).any(|word| SHELLS.contains(&word));
+        let (mut parts, mut quote, mut start, mut at) = (Vec::new(), "", 0, 0);
+        while let Some(sign) = text[at..].chars().next() {
+            let (before, rest) = text.split_at(at);
+            let mut length = sign.len_utf8();
+            if let Some((typed, expression)) = expression_at(before, rest, !quote.is_empty())? {
+                let place = if is_certain { Place::Within(quote) } else { Place::Uncertain };
+                // Without quotes it would become part of a variable's name, or the number of a file.
+                let touches =
+                    before.trim_end_matches(is_of_name).ends_with('$') || rest[typed.len()..].starts_with(['<', '>']);
+                parts.push(Part::Text(text[start..at].to_owned()));
+                parts.push(Part::Value { typed: typed.to_owned(), expression, place, touches });
+                length = typed.len();
+                start = at + length;
+            } else if quote == "'" {
+                quote = if sign == '\'' { "" } else { quote };
+            } else if sign == '\\' {
+                length += rest[1..].chars().next().map_or(0, char::len_utf8);
+            } else if sign == '"' {
+                quote = if quote.is_empty() { "\"" } else { "" };
+            } else if sign == '\'' && quote.is_empty() {
+                quote = "'";
+            } else {
+                let is_variable =
+                    rest.strip_prefix("${").is_some_and(|it| it.trim_start_matches(is_of_name).starts_with('}'));
+                let is_comment = sign == '#' && quote.is_empty();
+                is_certain &= is_variable || !is_comment && !OTHER_RULES.iter().any(|begin| rest.starts_with(begin));
+            }
+            at += length;
+        }
+        parts.push(Part::Text(text[start..].to_owned()));
+        Ok(Self(parts))
+    }
+
+    /// Returns whether it is the same for all nodes.
+    pub(super) fn is_plain(&self) -> bool {
+        self.0.iter().all(|part| matches!(part, Part::Text(_)))
+    }
+
+    /// Returns the attributes that it needs.
+    pub(super) fn attributes(&self) -> Vec<String> {
+        let of = |part: &Part| match part {
+            Part::Text(_) => Vec::new(),
+            Part::Value { expression, .. } => expression.attributes().into_iter().map(str::to_owned).collect(),
+        };
+        self.0.iter().flat_map(of).collect()
+    }
+
+    /// Returns the command for a node, whose attributes `value` returns.
+    ///
+    /// # Errors
+    /// A refusal if a value is missing, or cannot stand in its place.
+    pub(super) fn fill<'a>(
+        &'a self,
+        node: &'a NodeName,
+        value: &dyn Fn(&str) -> Option<&'a str>,
+    ) -> Result<String, Refusal> {
+        let mut command = String::new();
+        for part in &self.0 {
+            let (typed, expression, place, touches) = match part {
+                Part::Text(text) => {
+                    command.push_str(text);
+                    continue;
+                }
+                Part::Value { typed, expression, place, touches } => (typed, expression, *place, *touches),
+            };
+            // `rm -r /data/{custom.user}` must not run without the name.
+            if let Some(name) = expression.attributes().into_iter().find(|name| value(name).is_none_or(str::is_empty)) {
+                let hint = format!("collective attrib {node} {name}=VALUE; or leave braces as they are with -x");
+                return Err(Refusal::new(ErrorCode::NotFound, format!("the command needs {name} of {node}"), hint));
+            }
+            let unfit = |why: &str, hint| Refusal::new(ErrorCode::BadData, format!("{typed} of {node} {why}"), hint);
+            let text = expression.evaluate(node.as_str(), &mut |name| Ok(value(name).map(Cow::Borrowed)));
+            let text =
+                text.map_err(|failure| unfit(&format!("has no value: {failure}"), "-x leaves braces as they are"))?;
+            let is_word = !text.is_empty() && text.chars().all(|sign| is_of_name(sign) || ".:/@+-".contains(sign));
+            match place {
+                Place::Uncertain if is_word => command.push_str(&text),
+                Place::Within(quote) if is_word && (!touches || quote == "'") => command.push_str(&text),
+                Place::Within(quote) if !text.contains(char::is_control) => {
+                    command.push_str(&format!("{quote}{}{quote}", quoted(&text)));
+                }
+                Place::Within(_) => {
+                    return Err(unfit("has control characters", "use an action, which passes it as it is"));
+                }
+                Place::Uncertain => {
+                    let hint = "use an action, or a command without a second shell, $(...) and <<";
+                    return Err(unfit("has signs that a shell might follow in this command", hint));
+                }
+            }
+        }
+        Ok(command)
+    }
+}
+
+fn is_of_name(sign: char) -> bool {
+    sign.is_ascii_alphanumeric() || sign == '_'
+}
+
+/// Returns the expression with which `rest` begins, and its text; none if these braces are somebody else's.
+fn expression_at<'a>(before: &str, rest: &'a str, is_quoted: bool) -> Result<Option<(&'a str, Expression)>, Refusal> {
+    let Some((inner, _)) = rest.strip_prefix('{').and_then(|rest| rest.split_once('}')) else { return Ok(None) };
+    if before.ends_with(['$', '{', '\\']) || inner.starts_with(' ') || inner.contains('{') {
+        return Ok(None);
+    }
+    let typed = &rest[..inner.len() + 2];
+    // Single words are also those of jq, rpm and git: '{model}', %{type}, @{u}.
+    let may_be_short = !is_quoted && !before.ends_with(['%', '@', '^']);
+    let name = if may_be_short { schema::resolve(inner) } else { schema::canonical(inner) };
+    if schema::is_sealed(name) && schema::is_known(name) {
+        let message = format!("{typed} is a secret, and everybody can read a command in the log and on the machine");
+        return Err(Refusal::new(
+            ErrorCode::Usage,
+            message,
+            "pass it in the env of an action: collective help actions",
+        ));
+    }
+    let is_ours = |expression: &Expression| {
+        expression.depends_on_node() && (may_be_short || expression.attributes().iter().all(|name| name.contains('.')))
+    };
+    Ok(Expression::parse(&format!("{{{name}}}")).ok().flatten().filter(is_ours).map(|expression| (typed, expression)))
+}
+
+/// Returns a text in single quotes. A backslash stands outside of them, because fish gives it a meaning within.
+fn quoted(text: &str) -> String {
+    let inner = text.chars().map(|sign| if matches!(sign, '\'' | '\\') { format!("'\\{sign}'") } else { sign.into() });
+    format!("'{}'", inner.collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(text: &str, note: &str) -> Result<String, Refusal> {
+        let (command, node) = (Command::parse(text)?, NodeName::new("r2n07").expect("a name"));
+        command.fill(&node, &|name| match name {
+            "info.note" => Some(note),
+            "location.rack" => Some("r2"),
+            "hardwaremanagement.manager" => Some("10.0.1.7"),
+            _ => None,
+        })
+    }
+
+    #[test]
+    fn expressions_about_the_node_are_replaced() {
+        for (text, expected) in [
+            ("echo {node} {n2+100} {location.rack} {rack} x@{bmc}", "echo r2n07 107 r2 r2 x@10.0.1.7"),
+            ("sh -c 'echo {node}' $(cat {location.rack})", "sh -c 'echo r2n07' $(cat r2)"),
+            ("awk '{print \"{node}\"}' ${HOME}/{node}", "awk '{print \"r2n07\"}' ${HOME}/r2n07"),
+            ("echo $a{node} {n1}>f", "echo $a'r2n07' '2'>f"),
+        ] {
+            assert_eq!(filled(text, "").as_deref(), Ok(expected));
+        }
+    }
+
+    #[test]
+    fn other_braces_stay() {
+        for text in [
+            "awk '{print $1}' f | awk '{print}' | awk '{n++} END {print n}' | awk '{{print $2}}'",
+            "echo ${HOME} ${node} ${n1:-x} {a,b} {1..3} {n1,n2} \\{node} {} { } é{",
+            "find . -exec rm {} \\; ; grep -E 'a{3}' f; f() { node; }",
+            "jq '{model}' f; jq '{type}' f; rpm -q --qf %{type} a; git log @{u}; docker ps --format {{node}}",
+            "jq \"{state}\" f",
+        ] {
+            assert!(Command::parse(text).expect(text).is_plain(), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_shell_takes_any_value_as_text() {
+        for note in ["a  b", "$(echo x) `echo y` $HOME", "'; echo x; '", "\"; echo x; \"", "\\", "\\'", "* ~ {a,b} #"] {
+            for place in ["{info.note}", "\"{info.note}\"", "'{info.note}'", "${NONE}\"\"''{info.note}"] {
+                let command = filled(&format!("printf %s/ {place}"), note).expect("it can be quoted");
+                let printed = std::process::Command::new("sh").args(["-c", &command]).output().expect("a shell");
+                assert_eq!(String::from_utf8_lossy(&printed.stdout), format!("{note}/"), "{command}");
+            }
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_made_safe_is_refused() {
+        for (text, note, code) in [
+            ("/bin/sh -c 'echo {info.note}'", "a;b", ErrorCode::BadData),
+            ("echo {info.note} | bash", "a;b", ErrorCode::BadData),
+            ("echo \"$(echo {info.note})\"", "a;b", ErrorCode::BadData),
+            ("cat <<E\n{info.note}\nE", "$(b)", ErrorCode::BadData),
+            ("true # it's\necho {info.note}", "a;b", ErrorCode::BadData),
+            ("echo {info.note}", "a\nb", ErrorCode::BadData),
+            ("ls /data/{info.note}", "", ErrorCode::NotFound),
+            ("echo {bmcpass}", "", ErrorCode::Usage),
+        ] {
+            assert_eq!(filled(text, note).expect_err(text).code, code, "{text}");
+        }
+    }
+}

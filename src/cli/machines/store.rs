@@ -1,0 +1,218 @@
+//! `inventory --store`: writes what machines have said of themselves into their attributes.
+//!
+//! It is one import, so it is made as a whole or not at all, and one `undo` takes it back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+use serde_json::json;
+
+use super::inventory::facts;
+use crate::cli::attributes::MANY_TIMEOUT;
+use crate::cli::context::{Context, Failure, unexpected};
+use crate::cli::format::fold_for_people;
+use crate::cli::options::Format;
+use crate::cli::run::trouble;
+use crate::cli::text::Text;
+use crate::nodes::attributes::EVERYTHING;
+use crate::nodes::count::count;
+use crate::nodes::expression::Expression;
+use crate::nodes::inventory::{FileFormat, OUR_SECTION, Reading, hardware_address};
+use crate::nodes::schema;
+use crate::proto::request::{
+    ActionResult, Done, EntityAttributes, Import, ImportFormat, Ran, Request, Response, Target,
+};
+
+/// The facts that have one attribute each.
+const IDENTITY: [(&str, &str); 3] = [("model", "id.model"), ("serial", "id.serial"), ("uuid", "id.uuid")];
+/// The networks that are made for addresses without one, before their number.
+const NETWORK: &str = "net.nic";
+
+/// What was stored, and what was not.
+#[derive(Debug, Default, Serialize)]
+struct Stored<'a> {
+    schema: &'static str,
+    dry_run: bool,
+    /// The label of the change, for `attrib undo`.
+    change: Option<String>,
+    values: Vec<Value<'a>>,
+    /// What differs, and was left as it is.
+    left: Vec<Remark<'a>>,
+    /// The machines that keep their values, because they gave no inventory.
+    unanswered: Vec<Remark<'a>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Value<'a> {
+    node: &'a str,
+    attribute: String,
+    old: Option<&'a str>,
+    new: String,
+}
+
+#[derive(Debug, Serialize)]
+struct Remark<'a> {
+    node: &'a str,
+    message: String,
+}
+
+/// Stores the facts of the machines that answered, and prints what is new and what differs.
+pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Result<(), Failure> {
+    // All nodes: another one may have a machine's address.
+    let names = ["id.*", "net.*hwaddr", &format!("{NETWORK}*")].map(str::to_owned).to_vec();
+    let target = Target::Nodes(format!("@{EVERYTHING}"));
+    let request = Request::Attributes { target, names, blame: false, stale: false };
+    let Response::Attributes(site) = cx.ask(&request, MANY_TIMEOUT)? else { return Err(unexpected()) };
+    let mut stored = Stored { schema: "collective.stored/1", dry_run, ..compare(ran, &site.nodes) };
+    if !dry_run && !stored.values.is_empty() {
+        let Response::Done(Done { change, .. }) = cx.ask(&import_of(&stored.values), MANY_TIMEOUT)? else {
+            return Err(unexpected());
+        };
+        stored.change = change;
+    }
+    let nodes: BTreeSet<_> = stored.values.iter().map(|value| value.node).collect();
+    let text = match cx.format {
+        Format::Names => Text::of_lines(&nodes),
+        Format::Fold => Text::of_lines([fold_for_people(nodes)]),
+        _ => stored.text(nodes.len()),
+    };
+    cx.print_document(&stored, &text)?;
+    if !stored.unanswered.is_empty() {
+        let nodes = fold_for_people(stored.unanswered.iter().map(|remark| remark.node));
+        cx.note(&format!("no inventory, so nothing is stored: {nodes}"))?;
+    }
+    stored
+        .change
+        .iter()
+        .try_for_each(|change| cx.note(&format!("to undo it: collective attrib undo --change {change}")))
+}
+
+/// Returns what to store, given the attributes of all nodes.
+fn compare<'a>(ran: &'a Ran, site: &'a [EntityAttributes]) -> Stored<'a> {
+    let known: BTreeMap<_, _> = site.iter().map(|node| (node.node.as_str(), node)).collect();
+    let mut holders = BTreeMap::new();
+    for node in site {
+        holders.extend(stored_macs(node).map(|(attribute, mac)| (mac, (node.node.as_str(), attribute))));
+    }
+    let mut claims: BTreeMap<String, usize> = BTreeMap::new();
+    ran.results.iter().flat_map(read_macs).for_each(|mac| *claims.entry(mac).or_default() += 1);
+    let mut stored = Stored::default();
+    for result in &ran.results {
+        let node = result.node.as_str();
+        // An import would define a node again that was removed meanwhile.
+        let Some(own) = known.get(node) else { continue };
+        if facts(result).next().is_none() {
+            let said = result.lines(true).last().filter(|_| result.error.is_none()).map(str::to_owned);
+            let message = said.or_else(|| trouble(result)).unwrap_or_else(|| "the controller knows nothing".to_owned());
+            stored.unanswered.push(Remark { node, message });
+            continue;
+        }
+        stored.compare_identity(result, own);
+        let (read, mut number) = (read_macs(result), 0);
+        let mut remarks = Vec::new();
+        for mac in read.iter().filter(|mac| stored_macs(own).all(|(_, held)| held != **mac)) {
+            if let Some((other, attribute)) = holders.get(mac) {
+                remarks.push(format!("{mac} is not stored: it is {attribute} of {other}"));
+            } else if claims.get(mac).is_some_and(|machines| *machines > 1) {
+                remarks.push(format!("{mac} is not stored: other machines have it, too"));
+            } else {
+                number = free_network(own, number);
+                let attribute = format!("{NETWORK}{number}.hwaddr");
+                stored.values.push(Value { node, attribute, old: None, new: mac.clone() });
+            }
+        }
+        let others = stored_macs(own).filter(|(_, mac)| !read.is_empty() && !read.contains(mac));
+        remarks.extend(
+            others.map(|(attribute, mac)| format!("{attribute} stays {mac}, which the controller does not list")),
+        );
+        stored.left.extend(remarks.into_iter().map(|message| Remark { node, message }));
+    }
+    stored
+}
+
+impl<'a> Stored<'a> {
+    fn compare_identity(&mut self, result: &'a ActionResult, own: &'a EntityAttributes) {
+        let node = result.node.as_str();
+        for (fact, attribute) in IDENTITY {
+            let Some((_, new)) = facts(result).find(|(name, _)| *name == fact) else { continue };
+            let old = values(own).find(|(name, _)| *name == attribute).map(|(_, value)| value);
+            if old.is_some_and(|old| old == new || fact == "uuid" && old.eq_ignore_ascii_case(new)) {
+                continue;
+            }
+            if can_be_stored(attribute, new) {
+                self.values.push(Value { node, attribute: attribute.to_owned(), old, new: new.to_owned() });
+            } else {
+                self.left.push(Remark { node, message: format!("{attribute} is not stored: it cannot hold {new:?}") });
+            }
+        }
+    }
+
+    /// Returns the lines for people. What differs comes last, so that thousands of new values do not hide it.
+    fn text(&self, nodes: usize) -> String {
+        let mut text = Text::default();
+        let (differing, new): (Vec<_>, Vec<_>) = self.values.iter().partition(|value| value.old.is_some());
+        for Value { node, attribute, old, new } in new.iter().chain(&differing) {
+            let old = old.map(|old| format!("{old} -> ")).unwrap_or_default();
+            text.line(format_args!("{node}: {attribute}: {old}{new}"));
+        }
+        self.left.iter().for_each(|Remark { node, message }| text.line(format_args!("{node}: {message}")));
+        let verb = if self.dry_run { "would be stored" } else { "stored" };
+        if self.values.is_empty() {
+            text.line("nothing new to store");
+        } else {
+            let (values, nodes) = (count(self.values.len(), "value"), count(nodes, "node"));
+            text.line(format_args!("{values} of {nodes} {verb}: {} new, {} changed", new.len(), differing.len()));
+        }
+        text.finish()
+    }
+}
+
+/// Returns the attributes of a node that have a value, its own or an inherited one.
+fn values(node: &EntityAttributes) -> impl Iterator<Item = (&str, &str)> {
+    let values = node.attributes.iter().filter_map(|(name, held)| Some((name.as_str(), held.value.as_deref()?)));
+    values.filter(|(_, value)| !value.is_empty())
+}
+
+/// Returns the hardware addresses in a node's attributes, in one spelling. A team of interfaces may have several.
+fn stored_macs(node: &EntityAttributes) -> impl Iterator<Item = (&str, String)> {
+    values(node).filter(|(name, _)| name.ends_with(".hwaddr")).flat_map(|(name, value)| {
+        let each = || value.split([',', ';', ' ', '|']).filter_map(hardware_address).collect();
+        hardware_address(value).map_or_else(each, |mac| vec![mac]).into_iter().map(move |mac| (name, mac))
+    })
+}
+
+/// Returns the hardware addresses that a machine has named, each once.
+fn read_macs(result: &ActionResult) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let macs = facts(result).filter(|(name, _)| *name == "mac").filter_map(|(_, mac)| hardware_address(mac));
+    macs.filter(|mac| mac.contains(|sign| !matches!(sign, '0' | ':')) && seen.insert(mac.clone())).collect()
+}
+
+/// Returns the next number of a network of which the node has no attribute: an address there may be another card's.
+fn free_network(node: &EntityAttributes, after: usize) -> usize {
+    let is_used = |number: &usize| {
+        let start = format!("{NETWORK}{number}.");
+        node.attributes.iter().any(|(name, held)| name.as_str().starts_with(&start) && *held != Default::default())
+    };
+    (after + 1..).find(|number| !is_used(number)).unwrap_or_default()
+}
+
+/// Returns whether an attribute gives this text back as it is.
+fn can_be_stored(attribute: &str, text: &str) -> bool {
+    let typed = Expression::literal(text.to_owned());
+    let read =
+        if let Ok(Some(expression)) = Expression::parse(&typed) { expression.text() } else { Some(typed.clone()) };
+    read.as_deref() == Some(text) && schema::check_value(attribute, &typed).is_ok()
+}
+
+/// Returns the request that writes the values. In a dump of Confluent, a `value` is never an expression.
+fn import_of(values: &[Value<'_>]) -> Request {
+    let mut nodes: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    for Value { node, attribute, new, .. } in values {
+        nodes.entry(node).or_default().insert(attribute, json!({ "value": new }));
+    }
+    // With our section, no text is taken for a secret.
+    let document = json!({ "nodegroups": {}, "nodes": nodes, OUR_SECTION: {} }).to_string();
+    let format = ImportFormat::As(Box::new(Reading::of(FileFormat::Confluent)));
+    Request::Import(Import { format, document, dry_run: false })
+}

@@ -1,0 +1,122 @@
+//! Runs an action with other arguments for each node, or on few nodes at a time. That takes several requests.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+
+use futures_util::{StreamExt, stream};
+
+use super::{RUN_TIMEOUT, Run, takeover};
+use crate::admin::Client;
+use crate::cli::context::{Context, Failure, refuse};
+use crate::nodes::name::NodeName;
+use crate::proto::request::{ActionResult, ErrorCode, Ran, Refusal, Refused, Request, Response, RunSoFar};
+
+/// How many requests are under way at once. The daemon's socket serves 64 clients, and others need it, too.
+const REQUESTS_MAX: usize = 24;
+/// How many nodes one request names.
+const NODES_A_REQUEST: usize = 1_000;
+
+/// A node with its arguments, or with the reason why there are none.
+type NodeOrder = (NodeName, Result<Vec<String>, Refusal>);
+
+impl Run {
+    /// Runs an action on nodes, on at most `at_once` of them at the same time.
+    pub(in crate::cli) fn ask_each(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        action: &str,
+        mut orders: Vec<NodeOrder>,
+        at_once: Option<NonZeroUsize>,
+    ) -> Result<Ran, Failure> {
+        let mut ran = Ran::default();
+        takeover::replace(&mut ran, self.send(cx, action, &orders, at_once)?);
+        let late = takeover::late_nodes(cx, &ran, RUN_TIMEOUT);
+        orders.retain(|(node, _)| late.contains(node));
+        takeover::replace(&mut ran, self.send(cx, action, &orders, at_once)?);
+        Ok(ran)
+    }
+
+    fn send(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        action: &str,
+        orders: &[NodeOrder],
+        at_once: Option<NonZeroUsize>,
+    ) -> Result<Vec<ActionResult>, Failure> {
+        let (nodes_max, requests_max) = shares(at_once);
+        let mut results = Vec::new();
+        let mut parts: Vec<(&[String], Vec<&NodeName>)> = Vec::new();
+        let mut last_parts = BTreeMap::new();
+        for (node, arguments) in orders {
+            match arguments {
+                Err(refusal) => results.push(not_run(node, refusal)),
+                Ok(arguments) => match last_parts.get(arguments).and_then(|at: &usize| parts.get_mut(*at)) {
+                    Some((_, nodes)) if nodes.len() < nodes_max => nodes.push(node),
+                    _ => {
+                        last_parts.insert(arguments, parts.len());
+                        parts.push((arguments, vec![node]));
+                    }
+                },
+            }
+        }
+        let (socket, command, limit) = (cx.socket().to_owned(), cx.command.clone(), cx.timeout.unwrap_or(RUN_TIMEOUT));
+        let ask = async |(arguments, nodes): (&[String], Vec<&NodeName>)| {
+            let (action, arguments) = (action.to_owned(), arguments.to_vec());
+            let request =
+                Request::Run { nodes: takeover::fold(nodes.iter().copied()), action, arguments, number: None };
+            let answer = async {
+                let mut client = Client::connect(&socket).await?;
+                client.set_command(&command);
+                client.request(&request, limit).await
+            };
+            let refusal = match answer.await {
+                Ok(Response::Ran(ran)) => return ran.results,
+                Ok(Response::Error(Refused { error })) => error,
+                Ok(_) => Refusal::new(ErrorCode::Internal, "unexpected answer from the daemon", ""),
+                Err(error) => error.into(),
+            };
+            nodes.into_iter().map(|node| not_run(node, &refusal)).collect()
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?;
+        runtime.block_on(async {
+            let mut answers = stream::iter(parts).map(|part| ask(part)).buffer_unordered(requests_max);
+            while let Some(more) = answers.next().await {
+                results.extend_from_slice(&more);
+                if let Some(so_far) = &mut self.so_far {
+                    let left = orders.len().saturating_sub(results.len());
+                    so_far.show(RunSoFar { results: more, left, ..RunSoFar::default() }, cx.io);
+                }
+            }
+        });
+        if let Some(so_far) = &mut self.so_far {
+            so_far.erase();
+        }
+        Ok(results)
+    }
+}
+
+/// Returns how many nodes a request may name, and how many requests may be under way.
+fn shares(at_once: Option<NonZeroUsize>) -> (usize, usize) {
+    let Some(at_once) = at_once.map(NonZeroUsize::get) else { return (NODES_A_REQUEST, REQUESTS_MAX) };
+    let nodes = at_once.div_ceil(REQUESTS_MAX);
+    (nodes.min(NODES_A_REQUEST), at_once / nodes)
+}
+
+fn not_run(node: &NodeName, refusal: &Refusal) -> ActionResult {
+    let (node, error) = (node.clone(), Some(refusal.clone()));
+    ActionResult { node, manager: None, token: None, status: None, output: Vec::new(), stderr: Vec::new(), error }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn never_more_nodes_are_under_way_than_were_allowed() {
+        for at_once in (1..2_000).chain([usize::MAX]) {
+            let (nodes, requests) = shares(NonZeroUsize::new(at_once));
+            assert!((1..=at_once).contains(&(nodes * requests)) && requests <= REQUESTS_MAX, "{at_once}");
+        }
+    }
+}

@@ -1,0 +1,222 @@
+//! Commands for machines, with the shipped actions. Scripts stand in the place of `bmc` and `ssh`.
+
+use std::fs::File;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Stdio};
+
+use rustix::fs::{FlockOperation, flock};
+use serde_json::json;
+
+use crate::actions::{action, script};
+use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, clean, run, wait_until};
+
+/// Notes each call, waits while its gate is closed, and prints the file `NODE.COMMAND`, or else its last word.
+const BMC: &str = r#"cd "$(dirname "$0")/.."
+echo "$COLLECTIVE_NODE" $* >>calls
+flock -s "gate.$1.$2" true
+[ "$BMC_HOST" = silent ] && { echo "the controller does not answer" >&2; exit 69; }
+[ "$1 $2" = "power status" ] && { echo off; exit; }
+cat "$COLLECTIVE_NODE.$1" 2>/dev/null || echo "$2""#;
+
+/// Runs the command here.
+const SSH: &str = r#"cd "$(dirname "$0")/.."; for last; do :; done; exec sh -c "$last""#;
+
+fn site_with(nodes: &str) -> Site {
+    let site = Plan::new("mgt1").lan().start();
+    std::fs::create_dir(site.home().join("bin")).expect("our own directory");
+    script(&site.home().join("bin/bmc"), BMC);
+    script(&site.home().join("bin/ssh"), SSH);
+    site.ok(&["node", "define", nodes, "bmc=bmc-{node}"]);
+    site.ok(&["wait", "--managed"]);
+    site
+}
+
+fn says(site: &Site, file: &str, lines: &[&str]) {
+    std::fs::write(site.home().join(file), lines.join("\n") + "\n").expect("our own directory");
+}
+
+fn calls(site: &Site, part: &str) -> Vec<String> {
+    let calls = std::fs::read_to_string(site.home().join("calls")).unwrap_or_default();
+    calls.lines().filter(|call| call.contains(part)).map(str::to_owned).collect()
+}
+
+/// Runs one of Confluent's commands.
+fn confluent(site: &Site, line: &str) -> Output {
+    let (name, words) = line.split_once(' ').expect("a command and its nodes");
+    run(clean(COLLECTIVE).arg0(name).args(words.split(' ')).env("COLLECTIVE_SOCKET", site.socket()))
+}
+
+/// Keeps calls of `bmc` from ending, until it is dropped.
+struct Gate(File);
+
+impl Gate {
+    fn close(site: &Site, call: &str) -> Self {
+        let file = File::create(site.home().join(format!("gate.{call}"))).expect("our own directory");
+        flock(&file, FlockOperation::LockExclusive).expect("nobody has it");
+        Self(file)
+    }
+}
+
+impl Drop for Gate {
+    fn drop(&mut self) {
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
+fn begin(site: &Site, words: &[&str]) -> Child {
+    site.client().args(words).stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the client is built")
+}
+
+#[test]
+fn power_waits_for_no_inventory_and_changes_wait_for_each_other() {
+    let site = site_with("n[1-200]");
+    let (inventories, switching_off) = (Gate::close(&site, "inventory."), Gate::close(&site, "power.off"));
+    let mut waiting = vec![begin(&site, &["inventory", "n1"])];
+    wait_until("n1 is read", PATIENCE, || calls(&site, "inventory").len() == 1);
+    waiting.push(begin(&site, &["sensors", "n1"]));
+    wait_until("its sensors are asked for", PATIENCE, || site.log().contains(r#""action":"sensors""#));
+    waiting.push(begin(&site, &["inventory", "n[2-200]"]));
+    // One of the 128 places is that of the sensors.
+    wait_until("all places are taken", PATIENCE, || calls(&site, "inventory").len() == 127);
+
+    assert_eq!(site.ok(&["power", "--timeout", "20s", "n1", "on"]), "n1: on\n");
+    waiting.push(begin(&site, &["power", "n1", "off"]));
+    wait_until("n1 is being switched off", PATIENCE, || calls(&site, "power off").len() == 1);
+    waiting.push(begin(&site, &["setboot", "n1", "hd"]));
+    wait_until("the next change is asked for", PATIENCE, || site.log().contains(r#""action":"setboot""#));
+    assert_eq!(site.ok(&["power", "--timeout", "20s", "n1"]), "n1: off\n");
+    assert_eq!(calls(&site, "n1 "), ["n1 inventory", "n1 power on", "n1 power off", "n1 power status"]);
+    assert_eq!(calls(&site, "inventory").len(), 127);
+
+    drop((inventories, switching_off));
+    for mut command in waiting {
+        assert!(command.wait().expect("our own child").success());
+    }
+}
+
+#[test]
+fn what_machines_say_is_stored_in_one_change() {
+    let site = site_with("n[1-4]");
+    let mac = |number: u8| format!("mac: 52:54:00:00:00:0{number}");
+    says(&site, "n1.inventory", &["model: X{n1}", "serial: NEW", "uuid: 0a-0b", &mac(1), &mac(2), &mac(3), &mac(9)]);
+    says(&site, "n2.inventory", &["serial: =0012", "model: a{b", &mac(4), &mac(9), "not read: disks"]);
+    site.ok(&[
+        "attrib",
+        "n1",
+        "id.serial=OLD",
+        "id.uuid=0A-0B",
+        "net.pxe.hwaddr=52-54-00-00-00-01",
+        "net.nic1.mtu=9000",
+    ]);
+    site.ok(&["attrib", "n2", "net.hwaddr=52:54:00:00:00:08"]);
+    site.ok(&["attrib", "n3", "bmc=silent", "id.serial=KEPT"]);
+    site.ok(&["attrib", "n4", "net.ib.hwaddr=52:54:00:00:00:03"]);
+    let before = site.ok(&["attrib", "everything"]);
+
+    let tried = site.run(&["inventory", "n[1-3]", "--store", "--dry-run"]);
+    assert_eq!(
+        tried.stdout.lines().collect::<Vec<_>>(),
+        [
+            "n1: id.model: X{n1}",
+            "n1: net.nic2.hwaddr: 52:54:00:00:00:02",
+            "n2: id.model: a{b",
+            "n2: id.serial: =0012",
+            "n2: net.nic1.hwaddr: 52:54:00:00:00:04",
+            "n1: id.serial: OLD -> NEW",
+            "n1: 52:54:00:00:00:03 is not stored: it is net.ib.hwaddr of n4",
+            "n1: 52:54:00:00:00:09 is not stored: other machines have it, too",
+            "n2: 52:54:00:00:00:09 is not stored: other machines have it, too",
+            "n2: net.hwaddr stays 52:54:00:00:00:08, which the controller does not list",
+            "6 values of 2 nodes would be stored: 5 new, 1 changed",
+        ]
+    );
+    assert!(
+        tried.stderr.contains("nothing is stored: n3") && tried.stderr.contains("n2: not read: disks"),
+        "{tried:?}"
+    );
+    assert_eq!(site.ok(&["attrib", "everything"]), before);
+
+    let stored = confluent(&site, "nodeinventory n[1-3] -s -o json");
+    let document: serde_json::Value = serde_json::from_str(&stored.stdout).expect("one document");
+    assert_eq!(stored.code, 1);
+    assert_eq!(document["unanswered"], json!([{"node": "n3", "message": "the controller does not answer"}]));
+    for value in document["values"].as_array().expect("a list") {
+        let text = |key: &str| value[key].as_str().expect("a text");
+        assert_eq!(site.attribute(text("node"), text("attribute")).as_deref(), Some(text("new")));
+    }
+    assert_eq!(site.attribute("n3", "id.serial").as_deref(), Some("KEPT"));
+    assert!(site.ok(&["inventory", "n1,n2", "--store"]).ends_with("nothing new to store\n"));
+
+    site.ok(&["attrib", "undo", "--change", document["change"].as_str().expect("a label")]);
+    assert_eq!(site.ok(&["attrib", "everything"]), before);
+}
+
+#[test]
+fn confluents_words_reach_the_controller() {
+    let site = site_with("n[1-2]");
+    for (line, printed, call) in [
+        ("nodesetboot n1 net -u", "n1: net\n", "n1 bootdev net uefi"),
+        ("nodesetboot --persist n1 usb", "n1: usb\n", "n1 bootdev usb persistent"),
+        ("nodeboot n1 http", "n1: http\nn1: boot\n", "n1 power boot"),
+        ("nodepower -p n1 on", "n1: off->on\n", "n1 power on"),
+        ("nodepower n1 cycle", "n1: cycle\n", "n1 power cycle"),
+        ("nodeidentify n1 blink", "n1: blink\n", "n1 identify blink"),
+        ("nodesensors n1 temp fans", "n1: temp,fans\n", "n1 sensors temp,fans"),
+        ("nodeinventory n1 model", "n1: model\n", "n1 inventory model"),
+    ] {
+        assert_eq!(confluent(&site, line).good(), printed, "{line}");
+        assert_eq!(calls(&site, "").last().map(String::as_str), Some(call));
+    }
+    assert!(confluent(&site, "nodesensors -i 5 n1").refused(64).contains("watch"));
+
+    site.ok(&["attrib", "n2", "bmc=silent"]);
+    assert_eq!(confluent(&site, "nodeboot n2 hd").code, 1);
+    assert_eq!(calls(&site, "n2"), ["n2 bootdev hd"], "it would start from another device");
+
+    // A site's own action, which knows neither of the words.
+    action(std::slice::from_ref(&site), "setboot", "echo own $1", ", \"{0}\"");
+    assert_eq!(site.ok(&["setboot", "n1", "pxe"]), "n1: own pxe\n");
+    assert_eq!(site.ok(&["setboot", "-u", "n1", "network"]), "n1: own network\n");
+}
+
+#[test]
+fn answers_come_in_the_forms_that_confluents_options_ask_for() {
+    let site = site_with("n[1-2]");
+    says(&site, "n1.sensors", &["Inlet: -3.5 degrees C (warning)", "=cmd|x: a \"b\", c", "Fan: 40 %", "not read: a"]);
+    says(&site, "n2.sensors", &["Inlet: no reading", "Fan: 900 RPM", "PSU (critical)"]);
+    assert_eq!(
+        confluent(&site, "nodesensors -c n1,n2").good().lines().collect::<Vec<_>>(),
+        [
+            r#"node,"=""=cmd|x""",Fan (%),Fan (RPM),Inlet (degrees C),PSU"#,
+            r#"n1,"a ""b"", c",40,N/A,-3.5,N/A"#,
+            "n2,N/A,N/A,900,no reading,critical",
+        ]
+    );
+    assert_eq!(confluent(&site, "nodesensors -s n2").good(), "n2: Fan: 900 RPM\n");
+
+    says(&site, "n1.events", &["2001-01-01T00:00:00Z a", "no-time b", "2999-01-01T00:00:00Z c", "not read: d"]);
+    let last = "n1: 2999-01-01T00:00:00Z c\nn1: not read: d\n";
+    assert_eq!(confluent(&site, "nodeeventlog -l 1 n1").good(), last);
+    assert_eq!(confluent(&site, "nodeeventlog -t 2d n1").good(), last);
+    site.refuses(&["eventlog", "-l", "1", "n1", "clear"], 64);
+
+    says(&site, "n1.inventory", &["serial: S1", "mac: 52:54:00:00:00:01"]);
+    let document: serde_json::Value =
+        serde_json::from_str(&confluent(&site, "nodeinventory -j n1").good()).expect("JSON");
+    let information = json!({"Serial Number": "S1", "MAC Address 1": "52:54:00:00:00:01"});
+    assert_eq!(document["n1"]["System"]["information"], information);
+}
+
+#[test]
+fn a_command_for_a_shell_has_the_attributes_of_each_node() {
+    let site = site_with("n[1-3]");
+    site.ok(&["attrib", "n1,n2", "info.note=it's $(echo {node})"]);
+    let output = site.run(&["shell", "n[1-3]", "echo {n1} {info.note} | awk '{print}'"]);
+    assert_eq!(output.stdout, "n1: 1 it's $(echo n1)\nn2: 2 it's $(echo n2)\n");
+    assert!(output.code == 105 && output.stderr.contains("needs info.note of n3"), "{output:?}");
+    assert_eq!(confluent(&site, "nodeshell -n -x -t 5 n1 echo {node}").good(), "{node}\n");
+
+    // A second command at the same time would find the directory.
+    let alone = "mkdir alone && sleep 0.1 && rmdir alone && echo ok";
+    assert_eq!(confluent(&site, &format!("nodeshell -f 1 --fold n[1-3] {alone}")).good(), "n[1-3]: ok\n");
+}
