@@ -197,7 +197,7 @@ impl Actions {
     /// Reads every `NAME.toml` in a directory. It replaces a definition of the same name that all members share, and that
     /// one a shipped action. A file that cannot be used is recorded as a problem and does not affect the others.
     pub fn load(dir: &Path, shared: &Definitions) -> Self {
-        let shipped = shipped::all().map(|action| (action.name.clone(), action));
+        let shipped = shipped::all().map(|action| (action.name.clone(), action.clone()));
         let mut loaded = Self { actions: shipped.collect(), problems: Vec::new() };
         for (name, text) in shared {
             match of_text(Path::new(name), name, text) {
@@ -230,7 +230,7 @@ impl Actions {
         if let Some(text) = shared.get(name) {
             return of_text(Path::new(name), name, text).map_err(ActionError::Broken);
         }
-        shipped::all().find(|action| action.name == name).ok_or_else(|| Self::load(dir, shared).unknown(name))
+        shipped::all().find(|action| action.name == name).cloned().ok_or_else(|| Self::load(dir, shared).unknown(name))
     }
 
     fn unknown(&self, name: &str) -> ActionError {

@@ -1,5 +1,7 @@
 //! The actions that every member has: those for the management controllers of nodes, through the program `bmc`.
 
+use std::sync::LazyLock;
+
 use super::definition::{Action, parse};
 
 /// The definitions, by name. A file of the same name in the directory of actions replaces one.
@@ -19,8 +21,11 @@ const SHIPPED: [(&str, &str); 12] = [
 ];
 
 /// Returns all of these actions.
-pub(super) fn all() -> impl Iterator<Item = Action> {
-    SHIPPED.into_iter().filter_map(|(name, text)| parse(name, text).ok())
+pub(super) fn all() -> impl Iterator<Item = &'static Action> {
+    // One is looked up for each node while the leases wait, so they are parsed only once.
+    static ALL: LazyLock<Vec<Action>> =
+        LazyLock::new(|| SHIPPED.into_iter().filter_map(|(name, text)| parse(name, text).ok()).collect());
+    ALL.iter()
 }
 
 #[cfg(test)]
