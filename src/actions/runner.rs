@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use super::clock;
 use super::guard::Guard;
@@ -38,10 +38,8 @@ pub struct Runner(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// One for each call of a management controller that may run. Any other job takes as many as stand in its place.
-    permits: Semaphore,
-    /// As many again for urgent jobs.
-    urgent_permits: Semaphore,
+    usual: Lane,
+    urgent: Lane,
     /// The turns of the devices that have jobs.
     devices: Mutex<BTreeMap<Device, Arc<Semaphore>>>,
     jobs_max: usize,
@@ -50,6 +48,30 @@ struct Inner {
     /// The control state of each job, by its node and number. A node may lose its manager while thousands of jobs are
     /// queued, so its jobs must be found quickly.
     jobs: Mutex<BTreeMap<Place, watch::Sender<Control>>>,
+}
+
+/// The places for jobs of one urgency.
+#[derive(Debug)]
+struct Lane {
+    /// One for each call of a management controller that may run. Any other job takes as many as stand in its place.
+    permits: Semaphore,
+    /// Held by the job that starts next.
+    start: Semaphore,
+}
+
+impl Lane {
+    fn new(permits: usize) -> Self {
+        Self { permits: Semaphore::new(permits), start: Semaphore::new(1) }
+    }
+
+    /// Waits until a job may start. Starting a process blocks the thread that renews the leases, so that gets its turn
+    /// between any two starts.
+    async fn enter(&self, share: u32) -> Option<SemaphorePermit<'_>> {
+        let permit = self.permits.acquire_many(share).await.ok();
+        let _start = self.start.acquire().await;
+        tokio::task::yield_now().await;
+        permit
+    }
 }
 
 /// The node that a job acts for, and the job's number.
@@ -75,8 +97,8 @@ impl Runner {
         let permits = concurrent.clamp(1, Semaphore::MAX_PERMITS >> 3) * CALLS_A_JOB as usize;
         Self(Arc::new(Inner {
             guard,
-            permits: Semaphore::new(permits),
-            urgent_permits: Semaphore::new(permits),
+            usual: Lane::new(permits),
+            urgent: Lane::new(permits),
             devices: Mutex::default(),
             jobs_max: concurrent.max(1) + queued,
             next: AtomicU64::new(0),
@@ -123,8 +145,8 @@ impl Runner {
                         (Some(_), None) => 1,
                         (None, None) => CALLS_A_JOB,
                     };
-                    let permits = if job.is_urgent { &self.0.urgent_permits } else { &self.0.permits };
-                    (permits.acquire_many(share).await.ok(), turn)
+                    let lane = if job.is_urgent { &self.0.urgent } else { &self.0.usual };
+                    (lane.enter(share).await, turn)
                 } => turn,
             };
             supervise(job, &mut control, self.0.guard.as_deref(), on_line).await

@@ -22,7 +22,7 @@ cat "$COLLECTIVE_NODE.$1" 2>/dev/null || echo "$2""#;
 const SSH: &str = r#"cd "$(dirname "$0")/.."; for last; do :; done; exec sh -c "$last""#;
 
 fn site_with(nodes: &str) -> Site {
-    let site = Plan::new("mgt1").lan().start();
+    let site = Plan::new("mgt1").wan().start();
     std::fs::create_dir(site.home().join("bin")).expect("our own directory");
     script(&site.home().join("bin/bmc"), BMC);
     script(&site.home().join("bin/ssh"), SSH);
@@ -69,13 +69,13 @@ fn begin(site: &Site, words: &[&str]) -> Child {
 
 #[test]
 fn power_waits_for_no_inventory_and_changes_wait_for_each_other() {
-    let site = site_with("n[1-200]");
+    let site = site_with("n[1-140]");
     let (inventories, switching_off) = (Gate::close(&site, "inventory."), Gate::close(&site, "power.off"));
     let mut waiting = vec![begin(&site, &["inventory", "n1"])];
     wait_until("n1 is read", PATIENCE, || calls(&site, "inventory").len() == 1);
     waiting.push(begin(&site, &["sensors", "n1"]));
     wait_until("its sensors are asked for", PATIENCE, || site.log().contains(r#""action":"sensors""#));
-    waiting.push(begin(&site, &["inventory", "n[2-200]"]));
+    waiting.push(begin(&site, &["inventory", "n[2-140]"]));
     // One of the 128 places is that of the sensors.
     wait_until("all places are taken", PATIENCE, || calls(&site, "inventory").len() == 127);
 

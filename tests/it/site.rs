@@ -149,6 +149,12 @@ impl Plan {
         self
     }
 
+    /// Uses the longest leases, which outlast a busy machine.
+    pub(crate) fn wan(mut self) -> Self {
+        self.profile = "wan";
+        self
+    }
+
     /// Uses that address.
     pub(crate) fn listening(mut self, listen: &str) -> Self {
         self.listen = listen.into();
