@@ -80,7 +80,7 @@ impl Run {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?;
         runtime.block_on(async {
-            let mut answers = stream::iter(parts).map(|part| ask(part)).buffer_unordered(requests_max);
+            let mut answers = stream::iter(parts).map(&ask).buffer_unordered(requests_max);
             while let Some(more) = answers.next().await {
                 results.extend_from_slice(&more);
                 if let Some(so_far) = &mut self.so_far {
