@@ -24,7 +24,6 @@ mod controller;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod ipmi;
-#[allow(dead_code, unused_imports)]
 mod model;
 mod redfish;
 mod task;
