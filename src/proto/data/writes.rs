@@ -21,7 +21,7 @@ use crate::proto::data::Data;
 use crate::proto::data::asked::Asked;
 use crate::proto::data::records::record_ahead;
 use crate::proto::document::{
-    Actor, Batch, ChangeId, DocumentError, Documents, Entity, Generation, NewChange, PRESENT, Put, ShardId,
+    Actor, Batch, ChangeId, DocumentError, Documents, Entity, Generation, NewChange, PRESENT, Put, Replaces, ShardId,
 };
 use crate::proto::election::{self, FencingToken};
 use crate::proto::event::RequestId;
@@ -332,6 +332,10 @@ impl Data {
         {
             puts += batch.puts();
             keep_newest_records(&self.documents, batch);
+            if write.asked.as_ref().is_some_and(|asked| asked.is_again) {
+                // Nobody knows whether the other write came before this one or at the same moment, so people shall see both.
+                batch.replace(Replaces::OwnIfHidden);
+            }
             write.has_left_lists |= self.leave_changed_lists(&write.lists, batch);
             let requester = write.then.request().and_then(|id| cx.requesters.get(&id));
             let written = self.documents.write_batch(batch, self.actor, cx.now.wall, requester)?;

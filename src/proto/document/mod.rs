@@ -103,9 +103,25 @@ pub struct Batch {
     shard: ShardId,
     /// At most one per attribute.
     puts: Vec<Put>,
+    replaces: Replaces,
+}
+
+/// Which versions of its values a write replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replaces {
+    /// All that are known here.
+    All,
+    /// If another member's version hides the same value of this author, only that value. It is visible again, and the other
+    /// one remains as a conflict.
+    OwnIfHidden,
 }
 
 impl Batch {
+    /// Sets which versions it replaces.
+    pub fn replace(&mut self, replaces: Replaces) {
+        self.replaces = replaces;
+    }
+
     /// Returns the number of values that it writes.
     pub fn puts(&self) -> usize {
         self.puts.len()
@@ -435,7 +451,7 @@ impl Documents {
             for put in puts {
                 let size = put.size();
                 match batches.back_mut() {
-                    Some(Batch { shard: same, puts })
+                    Some(Batch { shard: same, puts, .. })
                         if *same == shard && puts.len() < PUTS_MAX && bytes + size <= PUT_BYTES_MAX =>
                     {
                         bytes += size;
@@ -443,7 +459,7 @@ impl Documents {
                     }
                     _ => {
                         bytes = size;
-                        batches.push_back(Batch { shard, puts: vec![put] });
+                        batches.push_back(Batch { shard, puts: vec![put], replaces: Replaces::All });
                     }
                 }
             }
@@ -466,7 +482,7 @@ impl Documents {
     ) -> Result<Written, DocumentError> {
         let shard = Arc::make_mut(&mut self.shards[batch.shard.index()]);
         shard.check_writable(batch.puts.len())?;
-        Ok(match shard.write(&batch.puts, actor, wall, requester, &self.read)? {
+        Ok(match shard.write((&batch.puts, batch.replaces), actor, wall, requester, &self.read)? {
             Some(change) => Written { awaits: vec![change.id], changes: vec![change] },
             None => Written { awaits: shard.tips(), changes: Vec::new() },
         })

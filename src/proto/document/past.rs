@@ -207,6 +207,8 @@ pub(super) fn writings_in(
             values.apply(op, op_id, change.time);
             let versions = op.preds.iter().map(|pred| (pred.counter, pred.actor));
             let replaced = versions.max().and_then(|version| written.get(&version)).cloned();
+            // A hidden value that was written again took the place of the one that hid it.
+            let replaced = if replaced.is_some() && replaced == op.value { before.clone() } else { replaced };
             written.extend(op.value.clone().map(|value| ((op_id.counter, op_id.actor), value)));
             if change.actor == GENESIS {
                 // It ended while this member was away, and nobody told by whom.
@@ -232,9 +234,29 @@ pub(super) fn writings_in(
 mod tests {
     use automerge::Automerge;
 
-    use super::super::{NewChange, Put};
+    use super::super::{NewChange, Put, Replaces};
     use super::*;
     use crate::nodes::name::NodeName;
+
+    #[test]
+    fn a_hidden_value_that_is_written_again_leaves_a_conflict_and_can_be_undone() {
+        let node = Entity::Node(NodeName::new("n1").expect("a name"));
+        let put = |value: &str| Put { entity: node.clone(), attribute: "custom.a".into(), value: Some(value.into()) };
+        let (mut here, mut there, own) = (Documents::new(), Documents::new(), Actor([1; 16]));
+        let first = here.write(&[put("later")], own, WallTime(0)).expect("valid").changes.remove(0);
+        let other = there.write(&[put("earlier")], Actor([2; 16]), WallTime(0)).expect("valid").changes.remove(0);
+        here.receive(other.id.shard, other.id.generation, &other.bytes, &|_| true, false).expect("valid");
+        [first.id, other.id].iter().for_each(|id| drop(here.durable(id)));
+        assert_eq!(here.all(&node, "custom.a"), ["earlier", "later"]);
+
+        let mut batch = here.cut(vec![put("later")]).expect("valid").remove(0).expect("one document");
+        batch.replace(Replaces::OwnIfHidden);
+        let again = here.write_batch(&batch, own, WallTime(0), None).expect("valid");
+        drop(here.durable(&again.awaits[0]));
+        assert_eq!(here.all(&node, "custom.a"), ["later", "earlier"]);
+        let last = here.past([node.shard()]).writings(&node).pop().expect("it was written");
+        assert_eq!((last.is_in_force, last.replaced.as_deref()), (true, Some("earlier")));
+    }
 
     #[test]
     fn what_was_written_and_what_was_there_is_known() {

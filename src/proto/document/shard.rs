@@ -20,7 +20,8 @@ use super::requester::{Requester, is_about_requester, signed};
 use super::saved::{self, actor_of};
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of};
 use super::vet::{self, GENESIS, Op, OpId, Parsed};
-use super::{DocumentError, Lacking, Missing, NewChange, Put, Received, Rejected, Vector};
+use super::{DocumentError, Lacking, Missing, NewChange, Put, Received, Rejected, Replaces, Vector};
+use crate::nodes::attributes::GROUPS;
 use crate::proto::time::WallTime;
 
 /// One document of the database.
@@ -216,7 +217,7 @@ impl Shard {
     /// Writes puts as one change, unless all of their values exist already. Call [`Self::check_writable`] first.
     pub(super) fn write(
         &mut self,
-        puts: &[Put],
+        (puts, replaces): (&[Put], Replaces),
         actor: Actor,
         wall: WallTime,
         requester: Option<&Requester>,
@@ -224,15 +225,16 @@ impl Shard {
     ) -> Result<Option<NewChange>, DocumentError> {
         // Automerge's convention for the time of a change is whole seconds.
         let seconds = i64::try_from(wall.0 / 1000).unwrap_or(i64::MAX);
-        let ops = self.ops_of(&signed(puts, requester, self.max_op()), read);
+        let own = (replaces == Replaces::OwnIfHidden).then_some(actor);
+        let ops = self.ops_of(&signed(puts, requester, self.max_op()), own, read);
         if ops.iter().all(is_about_requester) {
             return Ok(None);
         }
         self.compose(ops, actor, seconds).map(Some)
     }
 
-    /// Returns the operations that Automerge would write for puts.
-    fn ops_of(&self, puts: &[Put], read: &Values) -> Vec<Op> {
+    /// Returns the operations that Automerge would write for puts; see [`Replaces`] for `own`.
+    fn ops_of(&self, puts: &[Put], own: Option<Actor>, read: &Values) -> Vec<Op> {
         let mut ops = Vec::with_capacity(puts.len());
         let values: Vec<_> = puts.iter().map(|put| (&put.entity, &*put.attribute)).collect();
         for (put, mut versions) in puts.iter().zip(self.versions_of(&values, read)) {
@@ -246,7 +248,14 @@ impl Shard {
                     versions.pop();
                     value = None;
                 }
-                _ => {}
+                // Lists of groups are merged, and internal values have rules of their own.
+                _ if put.attribute.starts_with('!') || &*put.attribute == GROUPS => {}
+                _ => {
+                    let is_own = |(id, same): &&(OpId, &str)| Some(id.actor) == own && value.as_deref() == Some(same);
+                    if let Some(hidden) = versions.iter().find(is_own) {
+                        versions = vec![*hidden];
+                    }
+                }
             }
             let (entity, attribute) = (put.entity.clone(), put.attribute.to_string());
             ops.push(Op { entity, attribute, value, preds: versions.into_iter().map(|(id, _)| id).collect() });

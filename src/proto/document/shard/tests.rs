@@ -64,7 +64,7 @@ fn what_is_composed_is_what_automerge_writes() {
         let puts: Vec<_> = (0..count).map(|more| put(step * step / 5 + more)).collect();
         let actor = Actor([1 + (step % 5 / 3) as u8; 16]);
         let time = WallTime(1_700_000_000_000 + u64::from(step) * 500);
-        let ours = composed.write(&puts, actor, time, None, &read).expect("writable");
+        let ours = composed.write((&puts, Replaces::All), actor, time, None, &read).expect("writable");
         let theirs = automerge.write(&puts, actor, time.0 as i64 / 1000);
         assert_eq!(ours.as_ref().map(|change| &change.bytes), theirs.as_ref(), "step {step}");
         // Every other change becomes durable two writes later.
@@ -83,7 +83,8 @@ fn a_conflict_ends_as_automerge_ends_it() {
         let read = Values::default();
         let (mut here, mut there, mut automerge) = (shard(), shard(), Peer::new());
         let mut write = |shard: &mut Shard, value: &str, member: u8| {
-            let change = shard.write(&[put("custom.x", value)], Actor([member; 16]), WallTime(0), None, &read);
+            let change =
+                shard.write((&[put("custom.x", value)], Replaces::All), Actor([member; 16]), WallTime(0), None, &read);
             let change = change.expect("writable").expect("a change");
             automerge.take(&change.bytes);
             change
@@ -92,7 +93,7 @@ fn a_conflict_ends_as_automerge_ends_it() {
         let theirs = write(&mut there, "2", 2);
         here.receive(&theirs.bytes, &|_| true, false).expect("vetted");
         let puts = ["custom.w", "custom.x", "custom.y"].map(|attribute| put(attribute, value));
-        let ours = here.write(&puts, Actor([1; 16]), WallTime(5_000), None, &read).expect("writable");
+        let ours = here.write((&puts, Replaces::All), Actor([1; 16]), WallTime(5_000), None, &read).expect("writable");
         assert_eq!(ours.map(|change| change.bytes), automerge.write(&puts, Actor([1; 16]), 5));
         assert_eq!(here.versions(&read, &Entity::Settings, "custom.x").len(), 1, "one value is left");
     }
@@ -102,7 +103,13 @@ fn a_conflict_ends_as_automerge_ends_it() {
 fn what_was_forgotten_is_merged_and_recent_changes_are_sent() {
     let (mut read, mut shard) = (Values::default(), shard());
     let mut write = |shard: &mut Shard, value: u32| {
-        let change = shard.write(&[put("custom.x", &*value.to_string())], Actor([1; 16]), WallTime(0), None, &read);
+        let change = shard.write(
+            (&[put("custom.x", &*value.to_string())], Replaces::All),
+            Actor([1; 16]),
+            WallTime(0),
+            None,
+            &read,
+        );
         let id = change.expect("writable").expect("a change").id;
         shard.durable(&id, |written| read.apply(&written.op, written.id, written.time).replaced);
         shard.take_snapshot(&read).past.len()

@@ -152,7 +152,10 @@ impl Undo<'_> {
         }
         let reverted = Reverted::find(&entries, is_earlier);
         let mut back = Restoration::default();
-        for writing in of_command().filter(|of| !schema::is_internal(&of.attribute)) {
+        // A command writes a value twice if that of another member hid it.
+        let last: BTreeMap<_, _> = of_command().map(|of| (&of.attribute, of.change)).collect();
+        let is_last = |of: &&Writing| last.get(&of.attribute) == Some(&of.change);
+        for writing in of_command().filter(|of| !schema::is_internal(&of.attribute)).filter(is_last) {
             self.give_back(writing, &entries, &reverted, &mut back);
         }
         let overwritten = std::mem::take(&mut back.overwritten);
