@@ -44,6 +44,7 @@ pub use crate::proto::api::lookups::{Answer, AnswerStream, members_of};
 pub use crate::proto::api::stored::Stored;
 use crate::proto::context::{Changed, Context, Outbox};
 use crate::proto::core::orders::Deferred;
+use crate::proto::core::orders::catching_up::CatchingUp;
 use crate::proto::core::orders::imports::Imports;
 use crate::proto::core::wake::Derived;
 use crate::proto::data::Data;
@@ -81,6 +82,8 @@ pub struct Core {
     pub(super) actions: Actions,
     /// Requests that arrived while this member waits for its first grants under a new roster.
     pub(super) deferred: Vec<Deferred>,
+    /// Orders that wait until this member has what a majority has.
+    pub(super) catching_up: Vec<CatchingUp>,
     /// Requests that set the first secrets and wait for a key to seal them with.
     pub(super) awaiting_key: Vec<Deferred>,
     pub(super) imports: Imports,
@@ -119,6 +122,7 @@ impl Core {
             ownership: Ownership::new(rng),
             actions: Actions::default(),
             deferred: Vec::new(),
+            catching_up: Vec::new(),
             awaiting_key: Vec::new(),
             imports: Imports::new(),
             machine: MachineTrouble::default(),
@@ -335,6 +339,7 @@ impl Core {
             }
             Event::Abandoned { id } => {
                 self.deferred.retain(|deferred| deferred.id != id);
+                self.catching_up.retain(|waiting| waiting.order.id != id);
                 self.actions.stop_request(&mut self.cx, id);
             }
             Event::Machine { trouble } => {

@@ -375,6 +375,9 @@ pub enum Request {
         /// Whether to only report what would change.
         dry_run: bool,
     },
+    /// Waits until this member has everything that was acknowledged before. Needs quorum. Clients cannot send it.
+    #[serde(skip)]
+    CatchUp,
     /// Lists groups. Needs quorum, unless `stale`.
     ListGroups {
         /// Whether the local copy may be used if there is no quorum.

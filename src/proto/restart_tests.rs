@@ -12,7 +12,7 @@ use super::facts::{Facts, PeerRecord};
 use super::identity::{Fingerprint, InviteId, MemberId, SessionId};
 use super::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
 use super::record::Record;
-use super::request::{Request, Standing};
+use super::request::{Request, Standing, Target, Wait};
 use super::roster::tests::{add, member, voters};
 use super::roster::{Change, Role, Roster};
 use super::time::{Instant, Now, WallTime};
@@ -22,7 +22,7 @@ use crate::proto::protocols::epoch::{AcceptorState, Ballot, EpochMessage};
 use crate::proto::protocols::invite::{ATTEMPTS_MAX, Invite, JoinHello, JoinProof, Seed};
 use crate::proto::protocols::lease::{ClaimSet, LeaseAck, LeaseRequest, OldDisk, Stamp, Verdict};
 use crate::proto::protocols::swim::SwimFrame;
-use crate::proto::protocols::sync::{self, SyncMessage};
+use crate::proto::protocols::sync::SyncMessage;
 
 /// Long after everything that waits has waited.
 const LATE: Duration = Duration::from_secs(10);
@@ -251,16 +251,15 @@ fn nothing_more_is_said_to_a_key_that_its_member_has_dropped() {
 }
 
 impl Running {
-    /// Lets a member answer the latest comparison of documents. It has the same ones.
+    /// Lets a member answer the latest comparison of documents. It has what this one had when it asked.
     fn compare(&mut self, peer: u8) {
         let asked = self.said.iter().rev().find_map(|(to, message)| match message {
-            Message::Sync(question @ SyncMessage::Compare { .. }) if *to == key(peer) => Some(question.clone()),
+            Message::Sync(SyncMessage::Compare { round, root }) if *to == key(peer) => Some((*round, *root)),
             _ => None,
         });
-        let answers = sync::answer(&asked.expect("documents are compared on every new link"), &Documents::new());
-        for answer in answers.expect("both are of this release") {
-            self.handle(Event::Received { peer: key(peer), message: Message::Sync(answer) });
-        }
+        let (round, root) = asked.expect("documents are compared on every new link");
+        let message = Message::Sync(SyncMessage::Digests { round, root, digests: Vec::new() });
+        self.handle(Event::Received { peer: key(peer), message });
     }
 
     /// Returns whether this member grants leases. What was said before is kept.
@@ -324,6 +323,43 @@ fn a_member_has_its_seat_once_it_knows_what_a_majority_of_the_voters_holds() {
     assert_eq!(standing_after(&[]), Standing::Rejoining);
     assert_eq!(standing_after(&[4, 5]), Standing::Rejoining, "members without a vote may lack acknowledged writes");
     assert_eq!(standing_after(&[2]), Standing::Seated);
+}
+
+#[test]
+fn an_order_that_depends_on_what_is_stored_waits_for_a_majority_and_a_plain_one_does_not() {
+    // R14.
+    let mut member = Running::start(birth());
+    (2..=3).for_each(|peer| member.link(peer));
+    member.wait(Duration::from_secs(4));
+    member.be_granted(2);
+    (2..=3).for_each(|peer| member.compare(peer));
+    member.wait(Duration::from_millis(1));
+    // Returns whether an order is written at once, and whether it is after a comparison.
+    let mut writes = |request: Request| {
+        let changes =
+            |member: &Running| member.kept.iter().filter(|kept| matches!(kept, Record::Change { .. })).count();
+        let (before, entropy) = (changes(&member), Box::new([0; 40]));
+        member.handle(Event::Request { id: RequestId(1), request, requester: None, within_ms: 1_000, entropy });
+        let at_once = changes(&member) > before;
+        (2..=3).for_each(|peer| member.compare(peer));
+        (at_once, changes(&member) > before)
+    };
+    let set = |nodes: &str, assignment: &str| Request::SetAttributes {
+        target: Target::Nodes(nodes.into()),
+        assignments: vec![assignment.into()],
+        clear: Vec::new(),
+        wait: Wait::Majority,
+        dry_run: false,
+        yes: false,
+    };
+    assert_eq!(writes(Request::DefineNodes { nodes: "n[1-2]".into(), assignments: Vec::new() }), (false, true));
+    assert_eq!(writes(Request::DefineGroups { groups: "gpu".into(), assignments: Vec::new() }), (false, true));
+    assert_eq!(writes(set("n1", "groups,=gpu")), (false, true));
+    for (nodes, at_once) in
+        [("n1", true), ("n[1-2]", true), ("gpu", false), ("everything", false), ("n[1-2],-gpu", false), ("~n.", false)]
+    {
+        assert_eq!(writes(set(nodes, &format!("custom.by={nodes}"))), (at_once, true), "{nodes}");
+    }
 }
 
 /// Returns what this member reports about old disks.

@@ -21,6 +21,7 @@ impl Driver {
             Request::Gencert { rotate: false } => {
                 let _ = asked.answer.send(self.keeps_its_key().into());
             }
+            Request::PlanUndo { .. } | Request::Undo { .. } => self.catch_up_first(asked),
             _ => self.on_request(asked),
         }
     }

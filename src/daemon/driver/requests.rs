@@ -152,6 +152,20 @@ impl Driver {
         self.handle(Event::Request { id, request, requester, within_ms, entropy: Box::new(entropy) });
     }
 
+    /// Serves a request once this member has all that was acknowledged: the last change may be one that it has not heard of.
+    pub(super) fn catch_up_first(&mut self, asked: Asked) {
+        let (answer, answered) = oneshot::channel();
+        self.pass_on(Asked { request: Request::CatchUp, by: RequestOrigin::default(), within: asked.within, answer });
+        let to_loop = self.to_loop.clone();
+        tokio::spawn(async move {
+            match answered.await.map(Answer::whole) {
+                Ok(Response::Done(_)) => drop(to_loop.send(LoopEvent::Asked(asked))),
+                Ok(refusal) => drop(asked.answer.send(refusal.into())),
+                Err(_) => {}
+            }
+        });
+    }
+
     /// Finds out what undoes a change, outside the loop because that takes all documents, and lets the core write it.
     fn undo(&mut self, asked: Asked) {
         let Request::Undo { change, nodes, dry_run } = asked.request.clone() else { return };

@@ -1,5 +1,6 @@
 //! Orders of administrators: they become writes, roster changes and actions. Questions go on to `api`, which only reads.
 
+pub(crate) mod catching_up;
 pub(crate) mod imports;
 mod rename;
 mod secrets;
@@ -26,7 +27,7 @@ use crate::proto::time::Instant;
 /// How many lines of receipts each member reads unless told otherwise.
 const LOG_LINES: usize = 10_000;
 
-/// A request that waits for the first grants under a new roster.
+/// A request that may have to wait.
 #[derive(Debug)]
 pub(crate) struct Deferred {
     pub(crate) id: RequestId,
@@ -60,20 +61,25 @@ impl Core {
             self.cx.reply(id, response);
             return false;
         }
-        if secrets::are_set_by(&request) && !self.data.has_key() {
-            self.await_key(Deferred { id, request, until: self.cx.now.boot + within, entropy });
-            return true;
+        self.obey_in_order(Deferred { id, request, until: self.cx.now.boot + within, entropy });
+        true
+    }
+
+    /// Carries out an order that is allowed.
+    fn obey(&mut self, order: Deferred) {
+        if secrets::are_set_by(&order.request) && !self.data.has_key() {
+            return self.await_key(order);
         }
-        match self.obey(id, request, within, &entropy) {
+        let Deferred { id, request, until, entropy } = order;
+        match self.begin_order(id, request, until.since(self.cx.now.boot), &entropy) {
             Ok(Some(response)) => self.cx.reply(id, response),
             Ok(None) => {}
             Err(refusal) => self.cx.reply(id, refusal),
         }
-        true
     }
 
     /// Begins with an order. Returns the answer unless that comes later.
-    fn obey(
+    fn begin_order(
         &mut self,
         id: RequestId,
         order: Request,
@@ -121,6 +127,7 @@ impl Core {
                 self.actions.ask_member(&mut self.cx, id, member, question, within);
                 None
             }),
+            Request::CatchUp => Ok(Some(Response::done("this member has all that was acknowledged"))),
             Request::Converge => {
                 self.data.exchange(&self.cx, id, within);
                 Ok(None)

@@ -24,6 +24,7 @@ impl Core {
             self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
             self.imports_due(),
+            self.catching_up_due(),
             self.data.next_due(&self.cx),
             self.may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
             self.actions.next_due(),

@@ -57,6 +57,8 @@ pub(crate) struct Comparison {
     pub(crate) resync: Resync,
     /// Whether everything was received that the member had when the comparison began.
     pub(crate) is_done: bool,
+    /// The number of the last comparison that was done. It still counts while the next one is under way.
+    pub(crate) last_done: u64,
     /// When the current comparison began.
     pub(crate) began: Instant,
     /// Whether no event reports it: nothing was wrong, a user only asked.
@@ -68,7 +70,7 @@ impl Data {
     pub(crate) fn meet(&mut self, cx: &Context, peer: MemberId) {
         self.comparisons.round += 1;
         let (resync, _) = Resync::start(self.comparisons.round, &self.documents);
-        let comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent: false };
+        let comparison = Comparison { resync, is_done: false, last_done: 0, began: cx.now.boot, is_silent: false };
         self.comparisons.with.insert(peer, comparison);
     }
 
@@ -90,7 +92,7 @@ impl Data {
         self.comparisons.round += 1;
         let (resync, question) = Resync::start(self.comparisons.round, &self.documents);
         let Some(comparison) = self.comparisons.with.get_mut(&peer) else { return };
-        *comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent };
+        *comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent, ..*comparison };
         self.comparisons.comparing.insert(peer);
         cx.send(peer, Message::Sync(question));
     }
@@ -225,7 +227,7 @@ impl Data {
             if !comparison.resync.is_done(&self.documents) {
                 continue;
             }
-            comparison.is_done = true;
+            (comparison.is_done, comparison.last_done) = (true, comparison.resync.round());
             self.handover.on_resynced(id, comparison.resync.round(), cx.now.boot);
             self.comparisons.comparing.remove(&id);
             self.resynced.insert(id);

@@ -13,7 +13,8 @@
 //! happen at the same moment may end in either order.
 //!
 //! What a request finds as it should be is not written, and no voter would tell anything. In this case the author first
-//! compares its documents with a majority of the voters.
+//! compares its documents with a majority of the voters. So does an order whose meaning depends on what is stored
+//! (`core/orders/catching_up.rs`).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -110,7 +111,7 @@ impl Data {
     }
 
     /// Returns whether everything that a majority of the voters had is here, according to comparisons after that one.
-    pub(super) fn has_caught_up(&self, cx: &Context, after: u64) -> bool {
+    pub(crate) fn has_caught_up(&self, cx: &Context, after: u64) -> bool {
         let has_all = |voter: &&MemberId| **voter == cx.me || self.is_compared_since(**voter, after);
         let voters = cx.roster.voters();
         let known = voters.iter().filter(|voter| self.vouches(cx, **voter)).filter(has_all);
@@ -119,14 +120,13 @@ impl Data {
 
     /// Compares with the voters with which no comparison began after that one. Those under way end first: others wait for
     /// them.
-    pub(super) fn catch_up(&mut self, cx: &mut Context, after: u64) {
+    pub(crate) fn catch_up(&mut self, cx: &mut Context, after: u64) {
         let is_due = |id: &MemberId| self.is_compared(*id) && !self.is_compared_since(*id, after);
         let due: Vec<_> = cx.roster.voters().iter().copied().filter(is_due).collect();
         due.into_iter().for_each(|id| self.compare_silently(cx, id));
     }
 
     fn is_compared_since(&self, with: MemberId, after: u64) -> bool {
-        let comparison = self.comparisons.with.get(&with).filter(|comparison| comparison.is_done);
-        comparison.is_some_and(|comparison| comparison.resync.round() > after)
+        self.comparisons.with.get(&with).is_some_and(|comparison| comparison.last_done > after)
     }
 }

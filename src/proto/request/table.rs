@@ -60,6 +60,7 @@ impl Request {
             Self::View => Row("view", Nothing, Parts, Anyone),
             Self::Quorum { .. } => Row("quorum", Nothing, Parts, Anyone),
             Self::Converge => Row("converge", Seat, Order, Anyone),
+            Self::CatchUp => Row("catch-up", Seat, Order, Admin),
             Self::Ping { .. } => Row("ping", Nothing, Order, Admin),
             Self::Events { .. } => Row("events", Nothing, Parts, Anyone),
             // Members.

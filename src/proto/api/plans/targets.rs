@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::attributes::{self, EVERYTHING, Owner};
+use crate::nodes::attributes::{self, Assignment, EVERYTHING, GROUPS, NODES, Owner, Source};
 use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::noderange::{self, Meaning};
 use crate::proto::api::plans::count;
 use crate::proto::api::refusals::refuse_range;
 use crate::proto::document::{Entity, Put};
 use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, NODES_UNASKED_MAX, Refusal};
+use crate::proto::request::{ErrorCode, NODES_UNASKED_MAX, Refusal, Target};
 
 /// Maximum number of names that a request for confirmation lists.
 const LISTED_MAX: usize = 5;
@@ -53,6 +53,31 @@ impl Parts<'_> {
             }
         }
         Ok(Selection { nodes: found.names.iter().filter_map(|name| NodeName::new(name).ok()).collect(), groups })
+    }
+
+    /// Returns whether an expression consists of the names of nodes that are known here. Others select nodes by what is
+    /// stored, or may name nodes that this member has not heard of.
+    pub(crate) fn names_its_nodes(&self, expression: &str) -> bool {
+        if NodeName::new(expression).is_ok_and(|node| self.data.documents.node_exists(&node)) {
+            return true;
+        }
+        let is_of_names = |letter: char| letter.is_ascii_alphanumeric() || "._-[]:,".contains(letter);
+        expression.chars().all(is_of_names)
+            && !expression.contains(",-")
+            && self.select_nodes(expression).is_ok_and(|found| found.groups.is_empty() && !found.nodes.is_empty())
+    }
+
+    /// Returns whether a request sets values of nodes or a group that it names, whatever they were before.
+    pub(crate) fn is_plain(&self, target: &Target, assignments: &[String]) -> bool {
+        let sets_value = |text: &String| {
+            matches!(attributes::parse_assignment(text),
+                Ok(Assignment::Set { attribute, .. }) if ![GROUPS, NODES].contains(&attribute.as_str()))
+        };
+        assignments.iter().all(sets_value)
+            && match target {
+                Target::Nodes(expression) => self.names_its_nodes(expression),
+                Target::Group(group) => attributes::group_exists(&self.data.documents, group),
+            }
     }
 
     /// Returns whether a node of this name existed and is gone.

@@ -1,0 +1,88 @@
+//! Orders whose meaning depends on what is stored: they wait until this member has all that was acknowledged before they came
+//! (R14).
+//!
+//! Voters tell the author of a value what it did not know about that value. Nobody would tell it that `rack1` has other nodes
+//! by now, that a name is taken, or which change was the last. So it compares its documents with a majority first.
+
+use super::{Deferred, secrets};
+use crate::proto::core::Core;
+use crate::proto::request::{ErrorCode, Refusal, Request, Wait};
+use crate::proto::time::Instant;
+
+/// An order that waits for comparisons of documents.
+#[derive(Debug)]
+pub(crate) struct CatchingUp {
+    pub(crate) order: Deferred,
+    /// Only comparisons after this one tell what was there when the order came.
+    after: u64,
+}
+
+impl Core {
+    /// Carries an order out, at once or when this member has caught up.
+    pub(super) fn obey_in_order(&mut self, order: Deferred) {
+        let after = self.data.comparisons.round;
+        if self.may_catch_up() && !self.data.has_caught_up(&self.cx, after) && self.depends_on_data(&order.request) {
+            self.catching_up.push(CatchingUp { order, after });
+        } else {
+            self.obey(order);
+        }
+    }
+
+    /// Returns whether it is of any use to wait. With a full disk, nothing that is fetched becomes visible.
+    fn may_catch_up(&self) -> bool {
+        self.cx.out.disk_trouble.is_none() && self.is_quorate(self.cx.now.boot)
+    }
+
+    /// Returns whether an order may mean something else on a member that lacks a write.
+    fn depends_on_data(&self, order: &Request) -> bool {
+        match order {
+            Request::SetAttributes { wait: Wait::Local, .. } => false,
+            // Only the sealed form shows that a secret seems to be set already.
+            Request::SetAttributes { target, assignments, .. } => {
+                secrets::are_set_by(order) || !self.parts().is_plain(target, assignments)
+            }
+            Request::Run { nodes, .. } => !self.parts().names_its_nodes(nodes),
+            Request::CatchUp
+            | Request::DefineNodes { .. }
+            | Request::DefineGroups { .. }
+            | Request::RemoveNodes { .. }
+            | Request::RemoveGroups { .. }
+            | Request::RenameNode { .. }
+            | Request::RenameGroup { .. }
+            | Request::ImportParsed { .. }
+            | Request::Move { .. }
+            | Request::Drain { .. }
+            | Request::ShareAction { .. }
+            | Request::Voters { .. } => true,
+            _ => false,
+        }
+    }
+
+    /// Carries out the orders that have waited for long enough, and goes on comparing for the others.
+    pub(crate) fn continue_catching_up(&mut self) {
+        let now = self.cx.now.boot;
+        for CatchingUp { order, after } in std::mem::take(&mut self.catching_up) {
+            if now >= order.until {
+                let message = "this member did not get the latest changes from a majority in time; nothing was done";
+                let hint = "look with `collective status`, then try again";
+                self.cx.reply(order.id, Refusal::new(ErrorCode::TryAgain, message, hint));
+            } else if self.leases.changing_over.is_some() {
+                self.deferred.push(order);
+            } else if let Err(refusal) = self.parts().check_allowed(&order.request) {
+                self.cx.reply(order.id, refusal);
+            } else if self.may_catch_up() && !self.data.has_caught_up(&self.cx, after) {
+                self.catching_up.push(CatchingUp { order, after });
+            } else {
+                self.obey(order);
+            }
+        }
+        if let Some(last) = self.catching_up.last() {
+            self.data.catch_up(&mut self.cx, last.after);
+        }
+    }
+
+    /// Returns when the time of the first waiting order is over.
+    pub(crate) fn catching_up_due(&self) -> Option<Instant> {
+        self.catching_up.iter().map(|waiting| waiting.order.until).min()
+    }
+}
