@@ -385,6 +385,7 @@ fn a_member_with_an_old_disk_vouches_for_no_write_before_it_has_what_it_forgot()
     member.compare(2);
     assert!(!vouches(&mut member), "the third voter may be the only one with a write");
     member.compare(3);
+    member.wait(Duration::from_millis(1));
     assert!(vouches(&mut member));
 }
 

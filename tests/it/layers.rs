@@ -94,6 +94,7 @@ fn a_wrong_import_is_found() {
         ("src/proto/leases/mod.rs", "use super::core;"),
         ("src/proto/leases.rs", "use super::{core, quorum};"),
         ("src/proto/leases.rs", "use super::super::{net as network, store};"),
+        ("src/proto/api/answers.rs", "use crate::proto::core::Core;"),
         ("src/nodes/name.rs", "use crate::proto::roster::Roster;"),
         ("src/nodes/inventory/csv.rs", "pub use super::super::super::proto::{time, roster};"),
         ("src/cli/nodes.rs", "use crate::proto::name::NodeName;"),
@@ -106,7 +107,7 @@ fn a_wrong_import_is_found() {
         ("src/proto/roster.rs", "use crate::nodes::name::NodeName;"),
         ("src/proto/ownership/claims.rs", "use crate::proto::leases::Leases;"),
         ("src/proto/ownership/claims.rs", "use super::{Ownership, failback::FailBacks};"),
-        ("src/proto/api/answers.rs", "use crate::proto::core::Core;"),
+        ("src/proto/api/answers.rs", "use crate::proto::parts::Parts;"),
         ("src/nodes/schema.rs", "use super::expression::Expression;"),
     ] {
         assert_eq!(wrong_imports(path, code), Vec::<String>::new(), "{path}: {code}");

@@ -128,8 +128,7 @@ fn the_manual_describes_each_request() {
     let examples: BTreeMap<_, _> = REQUESTS.lines().map(|line| (line.split('"').nth(3), line)).collect();
     let mut page = String::from(PAGE);
     for (name, about, keys) in described(include_str!("../request.rs")) {
-        // Clients cannot send it.
-        if name == "import-parsed" {
+        if about.ends_with("Clients cannot send it.") {
             continue;
         }
         let example = examples.get(&Some(&*name)).unwrap_or_else(|| panic!("REQUESTS lacks {name}"));
