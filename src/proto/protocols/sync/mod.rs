@@ -208,10 +208,7 @@ impl Resync {
         let packed = self.parts.remove(&shard).unwrap_or_default();
         match documents.merge(shard, &packed, known_actor) {
             Ok(merged) => {
-                let new = merged.iter().flat_map(|(_, new)| new);
-                if self.owed.contains(&shard) {
-                    self.unsaved.extend(new.map(|id| ((shard, id.actor), *id)));
-                }
+                self.await_unsaved(shard, documents);
                 step.merged = merged;
                 self.frame_done(shard, false);
             }
@@ -263,20 +260,22 @@ impl Resync {
         }
     }
 
+    /// Notes what is not durable yet of a document that is owed. It may have come on another link. Then the peer does not send it
+    /// again, or its snapshot adds nothing, and yet it counts only once it is durable.
+    fn await_unsaved(&mut self, shard: ShardId, documents: &Documents) {
+        if self.owed.contains(&shard) {
+            let applied = documents.applied(shard).into_iter().map(|(actor, seq)| ChangeId::new(shard, actor, seq));
+            self.unsaved.extend(applied.filter(|id| !documents.is_durable(id)).map(|id| ((shard, id.actor), id)));
+        }
+    }
+
     fn pull(&mut self, documents: &Documents, send: &mut Vec<SyncMessage>) {
         while self.in_flight.len() < IN_FLIGHT_MAX {
             let Some(shard) = self.queue.pop_first() else { break };
             self.in_flight.insert(shard, false);
             self.parts.remove(&shard);
+            self.await_unsaved(shard, documents);
             let vector = documents.applied(shard);
-            if self.owed.contains(&shard) {
-                // Changes that arrived on another link, before or while this document was queued, may not be durable
-                // yet. They are not sent again, and count only once they are durable.
-                let durable = documents.vector(shard);
-                let unsaved = vector.iter().filter(|(actor, seq)| durable.get(actor) < Some(seq));
-                let id = |(actor, seq): (&Actor, &u64)| ChangeId::new(shard, *actor, *seq);
-                self.unsaved.extend(unsaved.map(id).map(|id| ((shard, id.actor), id)));
-            }
             let generation = Generation::default();
             send.push(SyncMessage::Pull { round: self.round, shard, generation, vector, merges: true });
         }

@@ -665,3 +665,20 @@ fn what_came_on_another_way_while_documents_waited_their_turn_counts_once_it_is_
     a.save();
     assert!(with_b.resyncs[0].is_done(&a.documents));
 }
+
+#[test]
+fn a_snapshot_that_adds_nothing_counts_once_what_came_on_another_way_is_durable() {
+    let (mut a, mut b) = (Site::new(1), Site::new(2));
+    let change = b.set("n1", "custom.x", "1").remove(0);
+    forget(&mut b);
+    let (of_a, of_b) = (a.id, b.id);
+    let mut link = Link::open([&a, &b]);
+    while link.deliver(1, &mut b, of_a) {}
+    while link.deliver(0, &mut a, of_b) {}
+    // `a` has asked for the document when the change arrives from another member.
+    a.documents.receive(change.id.shard, change.id.generation, &change.bytes, &|_| true, false).expect("valid");
+    while link.deliver(1, &mut b, of_a) | link.deliver(0, &mut a, of_b) {}
+    assert!(link.resyncs[0].owed().is_empty() && !link.resyncs[0].is_done(&a.documents));
+    a.documents.durable(&change.id);
+    assert!(link.resyncs[0].is_done(&a.documents));
+}
