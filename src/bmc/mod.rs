@@ -117,6 +117,10 @@ struct Patience {
     recovery: Duration,
     /// For the machine, until it has reached the state that it was switched to.
     machine: Duration,
+    /// For a whole reading. Then what was read is printed, before the action is ended.
+    reading: Duration,
+    /// For a reading with the documents that it can do without.
+    extras: Duration,
     /// Between two questions.
     pause: Duration,
 }
@@ -126,6 +130,8 @@ const PATIENCE: Patience = Patience {
     answer: Duration::from_secs(15),
     recovery: Duration::from_secs(10),
     machine: Duration::from_secs(60),
+    reading: Duration::from_secs(52),
+    extras: Duration::from_millis(4_600),
     pause: Duration::from_millis(500),
 };
 
@@ -195,6 +201,9 @@ pub type Answer = (String, u8);
 pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Result<Answer, BmcError> {
     // An action passes an empty word for an argument that nobody gave.
     let words: Vec<_> = arguments.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
+    if matches!(words[..], ["help" | "--help" | "-h"]) {
+        return Ok((format!("{USAGE}\n"), 0));
+    }
     let access = Access::read(variable)?;
     perform(&words, &access).map_err(|error| if access.user.is_empty() { error.without_user() } else { error })
 }
@@ -238,5 +247,22 @@ fn lines(lines: impl IntoIterator<Item = String>) -> String {
 }
 
 fn printable(text: &str) -> String {
-    text.chars().filter(|letter| !letter.is_control()).collect()
+    // These turn the direction of writing, or begin a line.
+    let steers = |letter| matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    text.chars().filter(|letter| !letter.is_control() && !steers(*letter)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_that_steers_a_terminal_is_printed() {
+        assert_eq!(printable("Lü\u{202e}f\u{2067}t\x1ber"), "Lüfter");
+    }
+
+    #[test]
+    fn help_needs_no_controller() {
+        assert_eq!(run(&["--help".to_owned()], |_| None), Ok((format!("{USAGE}\n"), 0)));
+    }
 }

@@ -133,6 +133,18 @@ pub(super) fn describe(entry: &Entry, sensors: &[Sensor]) -> (String, Severity) 
     (format!("{} {name}: {words}{details}{over}", class.subject_name()), severity)
 }
 
+/// Returns what the data of an event mean, for those who have no more of its record; none if the standard does not say.
+///
+/// Without the kind of reading, it is a crossed limit if the data have a reading, and else a state of that kind of sensor.
+pub(in crate::bmc) fn meaning(subject: u8, reading: Option<u8>, data: [u8; 3]) -> Option<(String, Severity)> {
+    let has_reading = data[0] >> 4 == TRIGGER << 2 | TRIGGER;
+    let class = Class { subject, reading: reading.unwrap_or(if has_reading { THRESHOLD } else { SPECIFIC }) };
+    let number = data[0] & 15;
+    let (words, state) = if class.reading == THRESHOLD { crossing(number, class) } else { class.state(number) };
+    let severity = if let State::Rated(severity) = state { severity } else { Severity::Good };
+    (words != format!("state {number}")).then_some((words, severity))
+}
+
 fn is_text(bytes: &[u8]) -> bool {
     let text = text::letters(bytes);
     !text.is_empty() && text.chars().all(|letter| letter.is_ascii_graphic() || letter.is_ascii_whitespace())

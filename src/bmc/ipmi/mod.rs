@@ -34,6 +34,7 @@ use super::controller::{Boot, Controller, Device, Light, Mode, Power};
 use super::model::{Inventory, Log, Picture};
 
 pub(super) use console::relay;
+pub(super) use events::meaning;
 pub(super) use session::Session;
 
 const fn number_of(power: Power) -> u8 {

@@ -1,5 +1,6 @@
 //! The events of a machine, their order and their lines.
 
+use std::fmt;
 use std::time::Duration;
 
 use super::{Severity, Unread, not_read, one_line};
@@ -31,6 +32,16 @@ impl When {
     }
 }
 
+impl fmt::Display for When {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::At(time) => f.write_str(&time_text(*time)),
+            Self::SinceStart(since) => write!(f, "start+{}s", since.as_secs()),
+            Self::Unknown => f.write_str("no-time"),
+        }
+    }
+}
+
 /// An entry of the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::bmc) struct Event {
@@ -42,12 +53,7 @@ pub(in crate::bmc) struct Event {
 impl Event {
     /// Returns the line for it. The time is always one word, so that scripts find the text.
     pub(in crate::bmc) fn line(&self) -> String {
-        let when = match self.when {
-            When::At(time) => time_text(time),
-            When::SinceStart(since) => format!("start+{}s", since.as_secs()),
-            When::Unknown => "no-time".to_owned(),
-        };
-        format!("{when} {}{}", one_line(&self.text), self.severity.mark())
+        format!("{} {}{}", self.when, one_line(&self.text), self.severity.mark())
     }
 }
 

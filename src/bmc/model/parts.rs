@@ -89,13 +89,15 @@ pub(in crate::bmc) struct Part {
     pub(in crate::bmc) state: State,
     /// Its state in words, such as `present` and `input lost`. Beside a reading they are shown only if it is not well.
     pub(in crate::bmc) words: Vec<String>,
+    /// How bad the controller calls it although it is absent or not in use. That may be left over, so it is only a hint.
+    pub(in crate::bmc) mark: Option<Severity>,
 }
 
 impl Part {
     /// Creates a part of which nothing else is known.
     pub(in crate::bmc) fn new(kind: Kind, name: &str, state: State) -> Self {
         let (unit, limits, words) = Default::default();
-        Self { kind, name: one_line(name), place: None, reading: None, unit, limits, state, words }
+        Self { kind, name: one_line(name), place: None, reading: None, unit, limits, state, words, mark: None }
     }
 
     /// Returns what the part measures.
@@ -158,9 +160,16 @@ pub(in crate::bmc) struct Picture {
 
 impl Picture {
     /// Returns the parts to show, each with a name of its own. An empty place is shown only if there are words for it.
+    pub(in crate::bmc) fn shown(&self) -> Vec<Part> {
+        let mut parts = self.named();
+        parts.retain(|part| part.state != State::Absent || !part.words.is_empty());
+        parts
+    }
+
+    /// Returns all parts, each with a name of its own.
     ///
     /// Parts with one name get their place. Where that does not help, they get their number among those of that name.
-    pub(in crate::bmc) fn shown(&self) -> Vec<Part> {
+    pub(in crate::bmc) fn named(&self) -> Vec<Part> {
         let mut places = BTreeMap::<_, Vec<_>>::new();
         for part in &self.parts {
             places.entry(&part.name).or_default().push(&part.place);
@@ -178,7 +187,6 @@ impl Picture {
                 part.name = format!("{} ({count})", part.name);
             }
         }
-        parts.retain(|part| part.state != State::Absent || !part.words.is_empty());
         parts
     }
 

@@ -39,6 +39,10 @@ pub(super) fn device(machine: &mut Machine<'_>) -> Result<Option<Device>, BmcErr
 
 pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError> {
     let (document, system) = (document(machine)?, machine.system()?);
+    let fields = [&document, &system].into_iter().filter_map(|owner| owner.at("/Boot")?.as_object()).flatten();
+    if !fields.into_iter().any(|(name, _)| name.starts_with("BootSourceOverride")) {
+        return Err(BmcError::Refused("the controller cannot tell this machine what to start from".to_owned()));
+    }
     let enabled = match boot {
         Boot { device: Device::Default, .. } => "Disabled",
         Boot { persistent: true, .. } => "Continuous",

@@ -8,17 +8,54 @@ use super::document::{Document, Fields as _};
 use super::family::{self, System};
 use super::service::too_late;
 use super::tree::Tree;
-use super::{logs, part, sensors};
+use super::{causes, logs, part, sensors};
 use crate::bmc::model::{Kind, Part, Severity, State};
 
 const GOOD: Option<Severity> = Some(Severity::Good);
 
 /// Reads everything that has a state.
 pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
+    let verdict = part::rollup(&system.document);
     let chassis = family::chassis(tree, system);
+    let present = || chassis.iter().filter(|chassis| chassis.text("/Status/State") != Some("Absent"));
+    let mut parts = usual_parts(tree, system, &chassis);
+    let worst = |parts: &[Part]| parts.iter().filter_map(Part::severity).max().max(GOOD);
+    let said = present().filter_map(|chassis| part::rollup(chassis)).max().max(verdict);
+    if said > worst(&parts) && tree.is_settled() {
+        let mut found = causes::search(tree, system.document, &present().copied().collect::<Vec<_>>());
+        // A card that is less bad is no cause: some have a warning for a port without a cable.
+        found.retain(|part| part.severity() > worst(&parts) && (part.kind != Kind::Chassis || part.severity() >= said));
+        parts.extend(found);
+    }
+    for chassis in present() {
+        // Where the system is as bad, the chassis only repeats it.
+        let own = part::rollup(chassis).filter(|own| Some(*own) > verdict || *own == Severity::Good);
+        add_unexplained(&mut parts, None, &format!("Chassis {}", chassis.id()), own);
+    }
+    add_unexplained(&mut parts, None, "System", verdict);
+    // Some controllers repeat the machine's verdict as their own.
+    let controllers = tree.apart(|| tree.if_time("", || family::managers(tree, system))).0;
+    let controllers = controllers.into_iter().filter_map(read_controller);
+    parts.extend(controllers.filter(|controller| controller.severity() > GOOD && controller.severity() != verdict));
+    parts
+}
+
+/// Reads how well a controller itself is. One that starts has not failed yet.
+fn read_controller(manager: Document<'_>) -> Option<Part> {
+    let said = part::read(Kind::Chassis, &manager, "");
+    let part = Part { name: format!("Controller {}", manager.id()), place: None, ..said };
+    let severity = part.severity()?;
+    if manager.text("/Status/State") != Some("Starting") {
+        return Some(part);
+    }
+    Some(Part { state: State::Rated(severity.min(Severity::Warning)), words: vec!["starting".to_owned()], ..part })
+}
+
+/// Reads what is read of every machine.
+fn usual_parts<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a>]) -> Vec<Part> {
     let verdict = part::rollup(&system.document);
     // The sensors come first: a slow controller may have no time for more.
-    let mut parts = sensors::read(tree, system, &chassis);
+    let mut parts = sensors::read(tree, system, chassis);
     let (inner, gaps) = tree.apart(|| inner_parts(tree, system.document, verdict > GOOD));
     // The verdict stands in for what a controller cannot tell while the machine is off, or only slowly.
     tree.report(gaps.into_iter().map(|gap| {
@@ -35,15 +72,9 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
         }
     }
     summaries(&system.document, verdict > GOOD, &mut parts);
-    for chassis in &chassis {
+    for chassis in chassis {
         of_chassis(tree, *chassis, &mut parts);
     }
-    for chassis in chassis.iter().filter(|chassis| chassis.text("/Status/State") != Some("Absent")) {
-        // Where the system is as bad, the chassis only repeats it.
-        let own = part::rollup(chassis).filter(|own| Some(*own) > verdict || *own == Severity::Good);
-        add_unexplained(&mut parts, None, &format!("Chassis {}", chassis.id()), own);
-    }
-    add_unexplained(&mut parts, None, "System", verdict);
     parts
 }
 
@@ -51,7 +82,8 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
 fn add_unexplained(parts: &mut Vec<Part>, of: Option<Kind>, name: &str, verdict: Option<Severity>) {
     let causes = parts.iter().filter(|part| of.is_none_or(|kind| part.kind == kind));
     if let Some(verdict) = verdict.filter(|verdict| Some(*verdict) > causes.filter_map(Part::severity).max()) {
-        parts.push(Part::new(of.unwrap_or(Kind::Chassis), name, State::Rated(verdict)));
+        let words = causes::suspects(parts, of, verdict).into_iter().collect();
+        parts.push(Part { words, ..Part::new(of.unwrap_or(Kind::Chassis), name, State::Rated(verdict)) });
     }
 }
 
@@ -66,18 +98,20 @@ fn add_words(parts: &mut Vec<Part>, name: &str, severity: Severity, text: String
     }
 }
 
-/// Reads processors, memory and disks. While the machine is well, a summary that says so saves reading each module or disk.
+/// Reads processors, memory and disks. A summary that calls them well stands in for modules and disks if time is short.
 fn inner_parts<'a>(tree: &'a Tree, system: Document<'a>, is_bad: bool) -> Vec<Part> {
     let link = |place| system.json.link(place);
     let members = |kind, link| tree.members(link).into_iter().map(move |member| part::read_member(kind, &member));
     let mut parts: Vec<_> = members(Kind::Processor, link("/Processors")).collect();
     let is_memory_well = system.at("/MemorySummary").and_then(part::rollup) == GOOD;
-    parts.extend(members(Kind::Memory, link("/Memory").filter(|_| is_bad || !is_memory_well)));
+    let modules = || members(Kind::Memory, link("/Memory"));
+    parts.extend(if is_memory_well && !is_bad { tree.if_time("", modules) } else { modules() });
     let storages = tree.settled(|| tree.members(link("/Storage")));
     for storage in storages.iter().flatten() {
         let verdict = part::rollup(storage);
         let is_well = !is_bad && verdict == GOOD && storage.text("/Status/HealthRollup").is_some();
-        let drives = if is_well { Vec::new() } else { tree.find_all(storage.json.links("/Drives")) };
+        let drives = || tree.find_all(storage.json.links("/Drives"));
+        let drives = if is_well { tree.if_time("", drives) } else { drives() };
         let mut own: Vec<_> = drives.iter().map(|drive| read_disk(drive)).collect();
         let volumes = members(Kind::Disk, storage.json.link("/Volumes").filter(|_| is_bad || verdict > GOOD));
         own.extend(volumes.map(|volume| Part { name: format!("Volume {}", volume.name), ..volume }));
@@ -107,7 +141,7 @@ fn inner_parts<'a>(tree: &'a Tree, system: Document<'a>, is_bad: bool) -> Vec<Pa
 }
 
 /// Reads a disk. Its name is often only its model, so the place is always part of it.
-fn read_disk(json: &Value) -> Part {
+pub(super) fn read_disk(json: &Value) -> Part {
     let disk = part::read_member(Kind::Disk, json);
     match &disk.place {
         Some(place) if Some(place.as_str()) != json.text("/Id") && !disk.name.contains(place) => {
@@ -157,10 +191,9 @@ fn of_chassis<'a>(tree: &'a Tree, chassis: Document<'a>, parts: &mut Vec<Part>) 
     for (severity, text) in part::conditions(&chassis) {
         add_words(parts, &name, severity, text);
     }
-    // Many machines were opened once, and nobody has reset the sensor. It counts if the chassis minds.
-    let verdict = part::rollup(&chassis).filter(|verdict| *verdict > Severity::Good);
-    let cover = chassis.text("/PhysicalSecurity/IntrusionSensor");
-    if let (Some(verdict), Some("HardwareIntrusion" | "TamperingDetected")) = (verdict, cover) {
+    // Many machines were opened once, and nobody has reset the sensor. It is critical only if the chassis says so.
+    let verdict = part::rollup(&chassis).unwrap_or(Severity::Good).max(Severity::Warning);
+    if let Some("HardwareIntrusion" | "TamperingDetected") = chassis.text("/PhysicalSecurity/IntrusionSensor") {
         add_words(parts, &name, verdict, "intrusion detected".to_owned());
     }
     redundancy(tree, chassis, parts);

@@ -133,23 +133,31 @@ fn memory<'a>(tree: &'a Tree, system: Document<'a>) -> Option<f64> {
 
 /// Returns the addresses of the machine's network cards.
 fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
-    let address = |json: &Value| {
-        ["/PermanentMACAddress", "/MACAddress", "/MacAddress"]
-            .into_iter()
-            .find_map(|place| Mac::parse(json.text(place)?))
-    };
     let interfaces = tree.settled(|| tree.members(system.document.json.link("/EthernetInterfaces")));
     let Some(interfaces) = interfaces else { return Vec::new() };
     let outer = interfaces.iter().filter(|interface| !leads_to_controller(**interface));
     let mut macs: Vec<_> = outer.filter_map(|interface| address(interface)).collect();
-    if !macs.is_empty() || system.document.path.is_empty() {
+    if system.document.path.is_empty() {
         return macs;
     }
-    // Newer services have them only at the cards.
+    // Newer services have them only at the cards, and others have some only there: virtual ones, or those of InfiniBand cards.
+    let of_cards = || macs_of_cards(tree, system);
+    macs.extend(if macs.is_empty() { of_cards() } else { tree.if_time("the addresses of network cards", of_cards) });
+    macs
+}
+
+fn address(json: &Value) -> Option<Mac> {
+    ["/PermanentMACAddress", "/MACAddress", "/MacAddress"].into_iter().find_map(|place| Mac::parse(json.text(place)?))
+}
+
+fn macs_of_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
+    let mut macs = Vec::new();
     let own = chassis(tree, system).into_iter().filter(|chassis| system.owns(*chassis));
     for card in own.flat_map(|chassis| tree.members(chassis.json.link("/NetworkAdapters"))) {
         let functions = tree.members(card.json.link("/NetworkDeviceFunctions"));
-        macs.extend(functions.iter().filter_map(|function| address(function.at("/Ethernet")?)));
+        // A card that can be divided lists all its parts, also while it is not.
+        let in_use = functions.iter().filter(|function| function.at("/DeviceEnabled") != Some(&Value::Bool(false)));
+        macs.extend(in_use.filter_map(|function| address(function.at("/Ethernet")?)));
         let ports = card.json.link("/Ports").or(card.json.link("/NetworkPorts")).filter(|_| functions.is_empty());
         for port in tree.members(ports) {
             let lists =

@@ -1,12 +1,13 @@
 //! Which of a controller's logs has the machine's events.
 
-use super::document::{Document, Fields as _, bare, id_of, plain};
-use super::events;
-use super::family::{self, System};
-use super::tree::Tree;
-use crate::bmc::model::{Event, Severity};
+use std::collections::BTreeMap;
 
-pub(super) const NONE: &str = "the controller has no event log";
+use super::document::{Document, Fields as _, bare, id_of, plain};
+use super::family::{self, System};
+use super::service::ROOT;
+use super::tree::Tree;
+use super::{events, sentence};
+use crate::bmc::model::{Event, Severity};
 
 /// The names of event logs, the best first.
 const NAMES: [&str; 10] =
@@ -46,9 +47,12 @@ fn candidates<'a>(tree: &'a Tree, mut logs: Vec<&'a str>) -> Vec<&'a str> {
 /// Returns the log that `events` shows and clears.
 pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a>> {
     let (logs, unlisted) = tree.apart(|| listed(tree, system));
-    let logs = candidates(tree, logs?);
+    let mut logs = tree.settled(|| Some(candidates(tree, logs?)))??;
+    if logs.is_empty() && unlisted.iter().all(|gap| gap.error.is_none()) {
+        logs = tree.settled(|| candidates(tree, of_chassis(tree, system)))?;
+    }
     tree.report(unlisted.into_iter().filter(|gap| gap.error.is_some() || logs.is_empty()));
-    let mut spare = None;
+    let (mut spare, mut is_emptied) = (None, false);
     for path in logs {
         let read = || {
             let log = tree.find(Some(path))?;
@@ -62,16 +66,47 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
         }
         let Some((log, page)) = found else { continue };
         let entries = page.list("/Members");
-        if plain(id_of(path)) != "sel" {
+        if !is_sel(path) {
+            // Beside a SEL with IPMI's records, a controller's other log is about itself. Clearing twice must not erase it.
+            if is_emptied && is_controllers(path) && !entries.is_empty() {
+                tree.lacks(bare(path).trim_start_matches(ROOT));
+                return spare;
+            }
             return spare.filter(|_| entries.is_empty()).or(Some(log));
         }
         // Many keep a SEL only for IPMI's sake: it is empty, or has no words. Any other log that is empty has been cleared.
-        if !entries.is_empty() && !entries.iter().any(events::is_mute) {
+        if !entries.is_empty() && !entries.iter().any(sentence::is_mute) {
             return Some(log);
         }
+        is_emptied |= entries.is_empty() && is_controllers(path) && log.text("/LogEntryType") == Some("SEL");
         spare = spare.or(Some(log));
     }
     spare
+}
+
+fn is_sel(log: &str) -> bool {
+    plain(id_of(log)) == "sel"
+}
+
+fn is_controllers(log: &str) -> bool {
+    log.contains("/Managers/")
+}
+
+/// Returns where the logs of the machine's own chassis are.
+fn of_chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<&'a str> {
+    let own = tree.apart(|| family::chassis(tree, system)).0.into_iter().filter(|chassis| system.owns(*chassis));
+    own.flat_map(|chassis| tree.listed(chassis.json.link("/LogServices"))).collect()
+}
+
+/// Replaces entries without words by their copies in the SEL, which name the sensor.
+fn add_sensors<'a>(tree: &'a Tree, system: System<'a>, entries: &mut [Document<'a>]) {
+    let sel = listed(tree, system).into_iter().flatten().find(|log| is_sel(log));
+    let key = |entry: Document<'a>| Some((entry.json.text("/Id")?, entry.json.text("/Created")?));
+    let copies = tree.entries(tree.find(sel).and_then(|sel| sel.json.link("/Entries")));
+    let copies: BTreeMap<_, _> = copies.into_iter().filter_map(|copy| Some((key(copy)?, copy))).collect();
+    for entry in entries.iter_mut().filter(|entry| sentence::is_mute(entry)) {
+        *entry = key(*entry).and_then(|key| copies.get(&key)).copied().unwrap_or(*entry);
+    }
 }
 
 /// Reads the events; none if there is no log.
@@ -79,14 +114,17 @@ pub(super) fn events<'a>(tree: &'a Tree, system: System<'a>) -> Option<Vec<Event
     let log = best(tree, system)?;
     let managers = tree.apart(|| family::managers(tree, system)).0;
     let zone = std::iter::once(&log).chain(&managers).find_map(|clock| events::zone_of(clock));
-    Some(events::read(tree.entries(log.json.link("/Entries")), zone.unwrap_or(0), system.neighbours))
+    let mut entries = tree.entries(log.json.link("/Entries"));
+    if !is_sel(log.path) && entries.iter().any(|entry| sentence::is_mute(entry)) {
+        tree.apart(|| add_sensors(tree, system, &mut entries));
+    }
+    Some(events::read(entries, zone.unwrap_or(0), system))
 }
 
 /// Reads what the controller lists as wrong now.
 pub(super) fn faults<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Event> {
     let list = listed(tree, system).into_iter().flatten().find(|log| FAULTS.contains(&&*plain(id_of(log))));
-    let mut faults =
-        events::read(tree.entries(tree.find(list).and_then(|list| list.json.link("/Entries"))), 0, system.neighbours);
+    let mut faults = events::read(tree.entries(tree.find(list).and_then(|list| list.json.link("/Entries"))), 0, system);
     faults.retain(|fault| fault.severity > Severity::Good);
     faults
 }

@@ -4,6 +4,7 @@
 //! that a strict reader would refuse most of them.
 
 mod boot;
+mod causes;
 mod connection;
 mod document;
 mod events;
@@ -20,6 +21,7 @@ mod pace;
 mod part;
 mod power;
 mod sensors;
+mod sentence;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -29,12 +31,12 @@ mod wire;
 use serde_json::{Value, json};
 
 use super::controller::{Boot, Controller, Device, Light, Power};
-use super::model::{Inventory, Log, Picture, Unread, not_read};
+use super::model::{Inventory, Log, Picture, State, Unread, not_read};
 use super::{Access, Answer, BmcError, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
 use service::{ROOT, Resource, Service};
-use tree::{Gap, Tree};
+use tree::{Budget, Gap, Tree};
 
 const SYSTEMS: &str = "/redfish/v1/Systems";
 
@@ -65,6 +67,8 @@ impl<'a> Machine<'a> {
                 root => Some(service.get(root.as_ref().and_then(|root| root.link("/Systems")).unwrap_or(SYSTEMS))?),
             },
         };
+        let began = service.began;
+        tree.budget = Some(Budget { began, usual: access.patience.extras, alone: began.elapsed() });
         let Some(list) = list else {
             return Ok(Self { service, tree, path: None, neighbours: Vec::new(), system: None });
         };
@@ -149,6 +153,11 @@ fn first_error(gaps: &[Gap]) -> Result<(), BmcError> {
     gaps.iter().find_map(|gap| gap.error.clone()).map_or(Ok(()), Err)
 }
 
+fn no_log(unread: &[Unread]) -> BmcError {
+    let none = "the controller has no event log".to_owned();
+    BmcError::Refused(printable(&not_read(unread).map_or(none, |gaps| format!("no event log was found; {gaps}"))))
+}
+
 /// Returns each gap once.
 fn unread(gaps: &[Gap]) -> Vec<Unread> {
     let mut seen = std::collections::BTreeSet::new();
@@ -186,14 +195,16 @@ impl Controller for Machine<'_> {
             first_error(&gaps)?;
         }
         let mut unread = unread(&gaps);
-        if parts.is_empty() && unread.is_empty() {
+        if parts.iter().all(|part| part.state == State::Absent) && unread.is_empty() {
             unread.push(Unread::missing("sensors: the controller lists none"));
         }
         Ok(Picture { parts, unread })
     }
 
     fn health(&mut self) -> Result<Picture, BmcError> {
-        let (parts, gaps) = self.gather(health::read)?;
+        let (parts, mut gaps) = self.gather(health::read)?;
+        // The controller's summaries stand in for them.
+        gaps.retain(|gap| !gap.is_skipped);
         Ok(Picture { parts, unread: unread(&gaps) })
     }
 
@@ -203,19 +214,17 @@ impl Controller for Machine<'_> {
             first_error(&gaps)?;
         }
         let unread = unread(&gaps);
-        let Some(events) = events else {
-            let none = not_read(&unread)
-                .map_or_else(|| logs::NONE.to_owned(), |gaps| format!("no event log was found; {gaps}"));
-            return Err(BmcError::Refused(printable(&none)));
-        };
+        let events = events.ok_or_else(|| no_log(&unread))?;
         let mut log = Log { events, unread };
         log.sort();
         Ok(log)
     }
 
     fn clear_events(&mut self) -> Result<(), BmcError> {
-        let target =
-            self.look_for(logs::NONE, |tree, system| Some(logs::best(tree, system)?.target("LogService.ClearLog")))?;
+        let (target, gaps) =
+            self.gather(|tree, system| Some(logs::best(tree, system)?.target("LogService.ClearLog")))?;
+        first_error(&gaps)?;
+        let target = target.ok_or_else(|| no_log(&unread(&gaps)))?;
         self.service.post(&target, &json!({}))?.done()
     }
 
@@ -230,6 +239,8 @@ impl Controller for Machine<'_> {
     }
 
     fn inventory(&mut self) -> Result<Inventory, BmcError> {
+        // Nobody waits for an inventory as for the health.
+        self.tree.budget = self.tree.budget.map(|budget| Budget { usual: budget.usual * 2, ..budget });
         let (inventory, gaps) = self.gather(inventory::read)?;
         Ok(Inventory { unread: unread(&gaps), ..inventory })
     }

@@ -51,13 +51,42 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
         words.push("failure predicted".to_owned());
     }
     let is_bad = health > Some(Severity::Good);
-    let vendor = ["/Oem/Hpe/PowerSupplyStatus/State", "/Oem/Hpe/DIMMStatus"].into_iter();
-    words.extend(vendor.filter_map(|place| json.text(place)).filter(|_| is_bad).map(in_words));
-    let state = state(kind, said, health);
+    let vendor = ["/Oem/Hpe/PowerSupplyStatus/State", "/Oem/Hpe/DIMMStatus"].map(|place| json.text(place));
+    let is_cause = |word: &&str| {
+        !word.starts_with("Good") && !["Ok", "OK", "Unknown", "Other", "PresentSpare", "PresentUnused"].contains(word)
+    };
+    words.extend(vendor.into_iter().flatten().filter(|word| is_bad && is_cause(word)).map(in_words));
+    let state = match health {
+        // Its place is not meant to be empty.
+        Some(health) if is_bad && vendor.contains(&Some("ExpectedButMissing")) => State::Rated(health),
+        _ => state(kind, said, health),
+    };
     if !matches!(state, State::Rated(_)) {
         words.clear();
     }
-    Part { place: place(json), words, ..Part::new(kind, name(json).unwrap_or(unnamed), state) }
+    let mark = health.filter(|_| is_bad && kind != Kind::Sensor && matches!(state, State::Absent | State::NotInUse));
+    let part = Part { place: place(json), words, mark, ..Part::new(kind, name(json).unwrap_or(unnamed), state) };
+    match json.text("/LineInputStatus") {
+        Some("LossOfInput") => with_bad_input(part, json, INPUT_LOST, Severity::Critical),
+        Some("OutOfRange") => with_bad_input(part, json, "input out of range", Severity::Warning),
+        _ => part,
+    }
+}
+
+pub(super) const INPUT_LOST: &str = "input lost";
+
+/// Adds that the input of a supply is not right, unless nobody expects it to work. If it is called well, that is a warning.
+pub(super) fn with_bad_input(mut supply: Part, json: &Value, words: &str, severity: Severity) -> Part {
+    supply.state = match supply.state {
+        State::Absent | State::NotInUse | State::Unreadable => return supply,
+        State::Off if json.text("/Status/State") == Some("StandbyOffline") => return supply,
+        State::Rated(said) => State::Rated(said.max(Severity::Warning)),
+        State::Off | State::Unrated => State::Rated(severity),
+    };
+    if supply.words.is_empty() {
+        supply.words.push(words.to_owned());
+    }
+    supply
 }
 
 fn state(kind: Kind, state: Option<&str>, health: Option<Severity>) -> State {
@@ -125,6 +154,8 @@ pub(super) fn measured(part: Part, json: &Value, readings: &[&str], usual: &str)
         high_critical: limit("UpperThresholdCritical", "UpperCritical").or(limit("UpperThresholdFatal", "UpperFatal")),
     };
     let reading = readings.iter().find_map(|place| json.number(place));
+    // HPE says 0 for a thermometer without power.
+    let reading = reading.filter(|reading| *reading != 0.0 || unit != "degrees C" || !json.is_made_by("hp"));
     // A voltage may be only good or bad, and a supply may have no meter. But this one should have a number, so its `OK` says nothing.
     let is_mute = reading.is_none() && matches!(unit, "degrees C" | "RPM" | "%" | "Pa");
     let state = if is_mute && part.kind == Kind::Sensor && part.state == State::Rated(Severity::Good) {

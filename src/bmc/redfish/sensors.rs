@@ -3,7 +3,7 @@
 //! | kind of documents | cost | read |
 //! |---|---|---|
 //! | `Thermal` and `Power`, with lists in them | two requests | always |
-//! | `Sensors`, with a document for each | up to some hundred | for what the lists lack or get wrong |
+//! | `Sensors`, with a document for each | up to some hundred | for what the lists lack or get wrong; the others if there is time |
 //! | `ThermalSubsystem` and `PowerSubsystem` | one for each fan and supply | if the lists have none; leak detectors always |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,7 @@ use serde_json::Value;
 use super::document::{Document, Fields as _, id_of, plain};
 use super::family::{System, is_small};
 use super::part;
+use super::service::ROOT;
 use super::tree::Tree;
 use crate::bmc::model::{Kind, Limits, Part, Quantity, Severity, State};
 
@@ -29,6 +30,9 @@ struct List {
 
 /// How far back a fan is looked for that is listed twice.
 const FANS_MAX: usize = 256;
+
+/// How many requests are spent on sensors that mostly repeat the lists.
+const FURTHER_MAX: usize = 200;
 
 const CONSUMPTION: &str = "/PowerControl";
 
@@ -119,6 +123,9 @@ fn of_chassis<'a>(tree: &'a Tree, chassis: Document<'a>, has_subsystems: bool) -
         new.unit != "V" || new.severity() > Some(Severity::Good) || !parts.iter().any(is_same)
     });
     merge(&mut parts, newer);
+    if let Some(link) = link("/Sensors").filter(|_| is_whole) {
+        add_further(tree, link, &mut parts);
+    }
     if !has_subsystems {
         return parts;
     }
@@ -145,8 +152,16 @@ fn listed(document: &Value) -> Vec<Part> {
     for list in &LISTS {
         // Old firmware has the only entry without a list around it.
         let single = document.at(list.place).filter(|entry| entry.is_object());
+        let mut has_input = None;
         for (at, entry) in document.list(list.place).iter().chain(single).enumerate() {
             let mut part = part::measured(part::read(list.kind, entry, list.unnamed), entry, list.readings, list.unit);
+            // Supplies without a meter all say 0.
+            let is_fed = |supply: &Value| supply.number("/LineInputVoltage") > Some(0.0);
+            if entry.number("/LineInputVoltage") == Some(0.0)
+                && *has_input.get_or_insert_with(|| document.list(list.place).iter().any(is_fed))
+            {
+                part = part::with_bad_input(part, entry, part::INPUT_LOST, Severity::Critical);
+            }
             if list.place == CONSUMPTION {
                 // The state is that of the power limit. The consumption is measured without one, too.
                 if part.state == State::NotInUse && part.reading > Some(0.0) {
@@ -203,6 +218,31 @@ fn supplements<'a>(tree: &'a Tree, link: Option<&'a str>, parts: &[Part]) -> Vec
     tree.find_all(links)
 }
 
+/// Adds the sensors that the lists do not have, and faults that they do not know.
+fn add_further<'a>(tree: &'a Tree, link: &'a str, parts: &mut Vec<Part>) {
+    let rest = format!("the rest of {}", link.trim_start_matches(ROOT));
+    let Some(sensors) = tree.if_time(&rest, || tree.members_up_to(Some(link), FURTHER_MAX)) else {
+        return tree.skips(&rest);
+    };
+    let known: BTreeMap<_, _> = parts.iter().map(|part| (plain(&part.name), part)).collect();
+    let mut further: Vec<_> = sensors.iter().filter_map(|sensor| read_sensor(sensor)).collect();
+    further.retain(|new| {
+        let name = plain(&new.name);
+        // The older name may go on with what is measured, as in `12V Voltage Input`.
+        let longer =
+            ["temperature", "voltage", "voltageinput", "voltageoutput"].map(|end| known.get(&(name.clone() + end)));
+        let is_same = |old: &&&Part| old.unit == new.unit && old.reading.is_some();
+        match known.get(&name).or_else(|| longer.into_iter().flatten().find(is_same)) {
+            Some(old) if matches!(old.state, State::Rated(_) | State::Unrated) => {
+                new.severity() > old.severity().max(Some(Severity::Good))
+            }
+            Some(_) => false,
+            None => new.severity().is_some(),
+        }
+    });
+    merge(parts, further);
+}
+
 /// Adds what newer documents say. They replace an older entry with the same name, unless that one is worse and sure.
 fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
     let mut older: BTreeMap<_, _> = parts.iter().enumerate().rev().map(|(at, part)| (plain(&part.name), at)).collect();
@@ -225,7 +265,7 @@ fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
 }
 
 /// Reads a document of `Sensors`; none if it says nothing.
-fn read_sensor(json: &Value) -> Option<Part> {
+pub(super) fn read_sensor(json: &Value) -> Option<Part> {
     let is_fan = json.text("/ReadingType") == Some("Rotational") || json.text("/PhysicalContext") == Some("Fan");
     let kind = if is_fan { Kind::Fan } else { Kind::Sensor };
     let mut part = part::measured(part::read_member(kind, json), json, &["/Reading"], "");

@@ -113,7 +113,7 @@ pub(super) struct Service<'a> {
     /// The one that was used last is at the end.
     idle: Vec<Connection>,
     session: Option<Session>,
-    began: Instant,
+    pub(super) began: Instant,
     connected_in: Duration,
     /// None before the first document.
     pace: Option<Pace>,
@@ -191,8 +191,8 @@ impl<'a> Service<'a> {
     /// Returns how long the next answer of [`Self::read_some`] may take. What was read by then is printed, before the action
     /// is ended.
     fn time_left(&self) -> Duration {
-        let answer = self.access.patience.answer;
-        (answer * 7 / 2).saturating_sub(self.began.elapsed()).min(answer)
+        let patience = self.access.patience;
+        patience.reading.saturating_sub(self.began.elapsed()).min(patience.answer)
     }
 
     /// Reads the first few of some documents side by side: at least one.

@@ -6,6 +6,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
@@ -24,6 +25,8 @@ pub(super) struct Gap {
     what: String,
     /// None if the service does not have it.
     pub(super) error: Option<BmcError>,
+    /// Whether it was not asked for, to save time.
+    pub(super) is_skipped: bool,
 }
 
 impl Gap {
@@ -37,12 +40,36 @@ impl Gap {
     }
 }
 
+/// How soon a document is wanted.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Need {
+    First,
+    Later,
+    IfTime,
+}
+
+/// The time for documents that a reader can do without.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    pub(super) began: Instant,
+    /// With a controller that answers in a fifteenth of it. A slower one gets up to three times as much.
+    pub(super) usual: Duration,
+    /// How long the first answer took, with its connection.
+    pub(super) alone: Duration,
+}
+
 /// What a service has answered.
 #[derive(Default)]
 pub(super) struct Tree {
     found: BTreeMap<String, Found>,
-    /// The paths that the reader has missed, each with whether it can wait.
-    wanted: RefCell<Vec<(bool, String)>>,
+    /// The paths that the reader has missed, each with how soon it is wanted.
+    wanted: RefCell<Vec<(Need, String)>>,
+    /// None if there is time for everything.
+    pub(super) budget: Option<Budget>,
+    /// How long the quickest and the slowest round of requests took.
+    rounds: Option<(Duration, Duration)>,
+    /// The most documents that one round has brought.
+    widest: usize,
     gaps: RefCell<Vec<Gap>>,
     /// Whether the service has failed to give a list with its members, though it offers that.
     expands_badly: Cell<bool>,
@@ -66,13 +93,55 @@ impl Tree {
             if wanted.is_empty() {
                 return (result, gaps);
             }
-            wanted.sort_by_key(|(can_wait, _)| *can_wait);
+            wanted.sort_by_key(|(need, _)| *need);
+            // Extras would hold up the others at a controller that answers in turn.
+            if (self.widest < 3 || self.is_uneven()) && wanted.iter().any(|(need, _)| *need != Need::IfTime) {
+                wanted.retain(|(need, _)| *need != Need::IfTime);
+            }
             let mut seen = BTreeSet::new();
             let paths: Vec<_> = wanted.iter().map(|(_, path)| &**path).filter(|path| seen.insert(bare(path))).collect();
-            for (path, found) in read_some(&paths) {
+            let began = Instant::now();
+            let read = read_some(&paths);
+            self.widest = self.widest.max(read.len());
+            for (path, found) in read {
                 self.found.insert(bare(path).to_owned(), found);
             }
+            let took = began.elapsed();
+            let (least, most) = self.rounds.unwrap_or((self.budget.map_or(took, |budget| budget.alone), took));
+            self.rounds = Some((least.min(took), most.max(took)));
         }
+    }
+
+    /// Takes a step that a reader can do without, as far as there is time. Links that lead nowhere are no loss in it.
+    pub(super) fn if_time<T>(&self, what: &str, step: impl FnOnce() -> T) -> T {
+        let before = self.wanted.borrow().len();
+        let (result, gaps) = self.apart(step);
+        self.report(gaps.into_iter().filter(|gap| gap.error.is_some() || gap.is_skipped));
+        let missed = self.wanted.borrow_mut().split_off(before);
+        if self.has_time() {
+            self.wanted.borrow_mut().extend(missed.into_iter().map(|(_, path)| (Need::IfTime, path)));
+        } else if !missed.is_empty() {
+            self.skips(what);
+        }
+        result
+    }
+
+    /// Returns whether some rounds took much longer than others.
+    fn is_uneven(&self) -> bool {
+        self.rounds.is_some_and(|(least, most)| most > least * 5 / 2)
+    }
+
+    fn has_time(&self) -> bool {
+        let (least, most) = self.rounds.unwrap_or_default();
+        // A controller that answers in turn needs longer for a full round than for any so far.
+        let next = if self.is_uneven() { most * 2 } else { most };
+        self.budget
+            .is_none_or(|Budget { began, usual, .. }| began.elapsed() + next < (least * 15).clamp(usual, usual * 3))
+    }
+
+    /// Reports that something is not asked for, to save time.
+    pub(super) fn skips(&self, what: &str) {
+        self.report([Gap { what: what.to_owned(), error: None, is_skipped: true }]);
     }
 
     /// Returns none if a step has missed a document. Whoever decides by what is not there must wait for that.
@@ -80,6 +149,11 @@ impl Tree {
         let before = self.wanted.borrow().len();
         let result = step();
         (self.wanted.borrow().len() == before).then_some(result)
+    }
+
+    /// Returns whether the reader has missed nothing so far that it cannot do without.
+    pub(super) fn is_settled(&self) -> bool {
+        self.wanted.borrow().iter().all(|(need, _)| *need == Need::IfTime)
     }
 
     /// Returns what a step could not read, instead of reporting it.
@@ -95,7 +169,7 @@ impl Tree {
 
     /// Reports that the service does not have something.
     pub(super) fn lacks(&self, what: &str) {
-        self.report([Gap { what: what.to_owned(), error: None }]);
+        self.report([Gap { what: what.to_owned(), error: None, is_skipped: false }]);
     }
 
     /// Returns the document behind a link, if there is a link.
@@ -117,14 +191,14 @@ impl Tree {
             Err(error) => Some(error.clone()),
         };
         let what = bare(path).trim_start_matches(ROOT).to_owned();
-        self.report([Gap { what, error }]);
+        self.report([Gap { what, error, is_skipped: false }]);
         None
     }
 
     fn answer(&self, path: &str, can_wait: bool) -> Option<&Found> {
         let found = self.found.get(bare(path));
         if found.is_none() {
-            self.wanted.borrow_mut().push((can_wait, path.to_owned()));
+            self.wanted.borrow_mut().push((if can_wait { Need::Later } else { Need::First }, path.to_owned()));
         }
         found
     }
@@ -141,14 +215,22 @@ impl Tree {
 
     /// Returns the members of a list, in one request if the service can do that.
     pub(super) fn members<'a>(&'a self, link: Option<&'a str>) -> Vec<Document<'a>> {
-        let Some(first) = link.and_then(|link| self.expanded(link)) else { return Vec::new() };
+        self.members_up_to(link, MEMBERS_MAX).unwrap_or_default()
+    }
+
+    /// Does the same, but returns none if that takes more requests than given.
+    pub(super) fn members_up_to<'a>(&'a self, link: Option<&'a str>, requests: usize) -> Option<Vec<Document<'a>>> {
+        let Some(first) = link.and_then(|link| self.expanded(link)) else { return Some(Vec::new()) };
         let listed = self.pages(first);
+        if listed.iter().filter(|member| !is_whole(member)).count() > requests {
+            return None;
+        }
         let can_wait = listed.len() > SHORT_LIST;
         let whole = |json: &'a Value| match link_of(json) {
             Some(link) if !is_whole(json) => self.look_up(link, can_wait),
             link => Some(Document { path: link.unwrap_or_default(), json }),
         };
-        listed.into_iter().filter_map(whole).collect()
+        Some(listed.into_iter().filter_map(whole).collect())
     }
 
     /// Returns the members of a list that usually has them in it, such as a log. Some services refuse to expand those.

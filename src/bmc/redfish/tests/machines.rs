@@ -16,7 +16,7 @@ pub(super) fn list(paths: &[&str]) -> Value {
     json!({ "Members": paths.iter().map(|path| link(path)).collect::<Vec<_>>() })
 }
 
-fn status(state: &str, health: &str) -> Value {
+pub(super) fn status(state: &str, health: &str) -> Value {
     json!({ "State": state, "Health": health })
 }
 
@@ -35,12 +35,12 @@ pub(super) fn put_all(fake: &Fake, path: &str, members: impl IntoIterator<Item =
     link(path)
 }
 
-fn set(fake: &Fake, place: &str, value: Value) {
+pub(super) fn set(fake: &Fake, place: &str, value: Value) {
     fake.state().edit(SYSTEM, place, value);
 }
 
 /// Returns a machine that is on and well.
-fn well() -> Fake {
+pub(super) fn well() -> Fake {
     let fake = Fake::good();
     set(&fake, "/PowerState", "On".into());
     put(&fake, "Chassis/1U/Thermal", json!({ "Temperatures": [{ "Name": "Air", "ReadingCelsius": 20 }] }));
@@ -48,7 +48,7 @@ fn well() -> Fake {
     fake
 }
 
-fn verdict(text: &str, code: u8) -> Result<Answer, BmcError> {
+pub(super) fn verdict(text: &str, code: u8) -> Result<Answer, BmcError> {
     Ok((format!("{text}\n"), code))
 }
 
@@ -146,7 +146,7 @@ fn a_bad_verdict_gets_the_closest_cause() {
 }
 
 /// Gives the machine logs with that many entries; one without a number has no list of them.
-fn with_logs(logs: &[(&str, Option<usize>)]) -> Fake {
+pub(super) fn with_logs(logs: &[(&str, Option<usize>)]) -> Fake {
     let fake = well();
     let paths: Vec<_> = logs.iter().map(|(name, _)| format!("Logs/{name}")).collect();
     put(&fake, &format!("{OWN}/LogServices"), list(&paths.iter().map(String::as_str).collect::<Vec<_>>()));

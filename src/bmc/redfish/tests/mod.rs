@@ -1,7 +1,9 @@
 //! The client against services that misbehave as real ones do.
 
+mod causes;
 mod fake;
 mod keys;
+mod logs;
 mod machines;
 mod requests;
 
@@ -19,6 +21,8 @@ const PATIENCE: Patience = Patience {
     answer: Duration::from_secs(5),
     recovery: Duration::from_millis(300),
     machine: Duration::from_millis(300),
+    reading: Duration::from_secs(3_600),
+    extras: Duration::from_secs(3_600),
     pause: Duration::from_millis(10),
 };
 

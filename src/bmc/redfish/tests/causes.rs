@@ -1,0 +1,123 @@
+//! Faults and parts that the usual documents do not show.
+
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use super::fake::Fake;
+use super::machines::{link, put, put_all, set, status, verdict, well};
+use super::{PATIENCE, access, ask, ask_as, said, trouble};
+use crate::bmc::{Access, Patience};
+
+fn in_chassis(fake: &Fake, place: &str, value: Value) {
+    fake.state().edit("/redfish/v1/Chassis/1U", place, value);
+}
+
+fn hurried(fake: &Fake) -> Access {
+    Access { patience: Patience { extras: Duration::ZERO, ..PATIENCE }, ..access(fake) }
+}
+
+fn broken(name: &str) -> Value {
+    json!({ "Id": "7", "Name": name, "Status": status("Enabled", "Critical") })
+}
+
+#[test]
+fn a_summary_stands_in_for_disks_and_memory_only_if_time_is_short() {
+    let fake = well();
+    let fine = json!({ "Health": "OK", "HealthRollup": "OK" });
+    let mut module = broken("A1");
+    module["Oem"] = json!({ "Hpe": { "DIMMStatus": "GoodInUse" } });
+    set(&fake, "/MemorySummary/Status", fine.clone());
+    set(&fake, "/Memory", put_all(&fake, "Mem", [module]));
+    put(&fake, "d", broken("SSD"));
+    set(&fake, "/Storage", put_all(&fake, "St", [json!({ "Status": fine, "Drives": [link("d")] })]));
+    assert_eq!(ask(&fake, "health"), verdict("critical: A1 (critical), SSD (critical)", 2));
+    assert_eq!(ask_as(&hurried(&fake), "health"), said("ok"));
+}
+
+#[test]
+fn sensors_beside_the_lists_are_read_or_named_as_not_read() {
+    let fake = well();
+    let sensor = |name: &str, unit: &str| json!({ "Name": name, "Reading": 2, "ReadingUnits": unit });
+    put(&fake, "Chassis/1U/Power", json!({ "Voltages": [{ "Name": "Feed Voltage Input", "ReadingVolts": 2 }] }));
+    let sensors = [sensor("Air", "Cel"), sensor("Feed", "V"), sensor("Feed", "A")];
+    in_chassis(&fake, "/Sensors", put_all(&fake, "S", sensors));
+    let listed = "Air: 20 degrees C\nFeed Voltage Input: 2 V";
+    assert_eq!(ask(&fake, "sensors"), said(&format!("{listed}\nFeed: 2 A")));
+    assert_eq!(ask_as(&hurried(&fake), "sensors"), said(&format!("{listed}\nnot read: the rest of S")));
+}
+
+#[test]
+fn a_supply_without_input_has_failed_but_not_one_without_a_meter() {
+    let fake = well();
+    let lost = || verdict("critical: B: input lost (critical)", 2);
+    for (first, second, answer) in [
+        (230, json!({ "Name": "B", "LineInputVoltage": 0 }), lost()),
+        (0, json!({ "Name": "B", "LineInputStatus": "LossOfInput" }), lost()),
+        (0, json!({ "Name": "B", "LineInputVoltage": 0 }), said("ok")),
+        (230, json!({ "Name": "B", "LineInputVoltage": 0, "Status": { "State": "Absent" } }), said("ok")),
+    ] {
+        put(
+            &fake,
+            "Chassis/1U/Power",
+            json!({ "PowerSupplies": [{ "Name": "A", "LineInputVoltage": first }, second] }),
+        );
+        assert_eq!(ask(&fake, "health"), answer);
+    }
+}
+
+#[test]
+fn a_verdict_without_a_cause_is_searched_for_one() {
+    for (place, name) in [("/NetworkAdapters", "X (7)"), ("/PCIeDevices", "X (7)"), ("/Drives", "X"), ("/Sensors", "X")]
+    {
+        let fake = well();
+        set(&fake, "/Status", status("Enabled", "Critical"));
+        in_chassis(&fake, place, put_all(&fake, "List", [broken("X")]));
+        assert_eq!(ask_as(&hurried(&fake), "health"), verdict(&format!("critical: {name} (critical)"), 2), "{place}");
+    }
+}
+
+#[test]
+fn a_marked_empty_place_is_only_a_hint() {
+    let fake = well();
+    put(&fake, "Chassis/1U/Thermal", json!({ "Fans": [{ "Name": "Fan 3", "Status": status("Absent", "Critical") }] }));
+    assert_eq!(ask(&fake, "health"), said("ok"));
+    assert_eq!(ask(&fake, "sensors"), said("not read: sensors: the controller lists none"));
+    set(&fake, "/Status", status("Enabled", "Critical"));
+    assert_eq!(ask(&fake, "health"), verdict("critical: System: perhaps because Fan 3 is absent (critical)", 2));
+}
+
+#[test]
+fn an_open_cover_and_a_sick_controller_are_named() {
+    let fake = well();
+    in_chassis(&fake, "/PhysicalSecurity", json!({ "IntrusionSensor": "HardwareIntrusion" }));
+    fake.state().edit("/redfish/v1/Managers/BMC", "/Status", status("Enabled", "Critical"));
+    let line = "critical: Controller BMC (critical), Chassis 1U: intrusion detected (warning)";
+    assert_eq!(ask(&fake, "health"), verdict(line, 2));
+}
+
+#[test]
+fn the_zero_of_a_thermometer_without_power_is_no_reading() {
+    let fake = well();
+    let cold =
+        json!([{ "Name": "A", "ReadingCelsius": 0 }, { "Name": "B", "ReadingCelsius": 0, "Oem": { "Hpe": {} } }]);
+    put(&fake, "Chassis/1U/Thermal", json!({ "Temperatures": cold }));
+    assert_eq!(ask(&fake, "sensors"), said("A: 0 degrees C\nB: no reading"));
+}
+
+#[test]
+fn addresses_that_only_a_card_has_are_in_the_inventory() {
+    let fake = well();
+    let functions = [("0a", true), ("0b", true), ("0c", false)].map(|(end, is_used)| json!({ "DeviceEnabled": is_used, "Ethernet": { "MACAddress": format!("02:00:00:00:00:{end}") } }));
+    let card = json!({ "NetworkDeviceFunctions": put_all(&fake, "Fn", functions) });
+    in_chassis(&fake, "/NetworkAdapters", put_all(&fake, "Cards", [card]));
+    assert_eq!(ask(&fake, "inventory mac"), said("mac: 02:00:00:00:00:0a\nmac: 02:00:00:00:00:0b"));
+}
+
+#[test]
+fn a_machine_with_only_a_boot_order_gets_no_change() {
+    let fake = well();
+    set(&fake, "/Boot", json!({ "BootOrder": ["0001"] }));
+    assert_eq!(trouble(ask(&fake, "bootdev network")), "the controller cannot tell this machine what to start from");
+    assert_eq!(fake.state().got, Vec::<String>::new());
+}

@@ -1,0 +1,56 @@
+//! Logs that repeat, copy and hide their events.
+
+use serde_json::json;
+
+use super::machines::{OWN, link, list, put, put_all, set, well, with_logs};
+use super::{ask, said, trouble};
+
+#[test]
+fn a_repeated_event_stands_at_its_last_time() {
+    let fake = with_logs(&[("IML", Some(0))]);
+    let again = json!({ "Hpe": { "Count": 2, "Updated": "2026-03-01T00:00:00Z" } });
+    let entries = [
+        json!({ "Id": "1", "Created": "2026-01-01T00:00:00Z", "Message": "Back", "Oem": again }),
+        json!({ "Id": "2", "Created": "2026-02-01T00:00:00Z", "Message": "Gone", "Oem": { "Hpe": { "Repaired": true } } }),
+    ];
+    put_all(&fake, "Logs/IML/Entries", entries);
+    let lines = "2026-02-01T00:00:00Z Gone (repaired)\n2026-03-01T00:00:00Z Back (2 times, first 2026-01-01T00:00:00Z)";
+    assert_eq!(ask(&fake, "events"), said(lines));
+}
+
+#[test]
+fn an_entry_without_words_gets_the_sensor_of_its_copy() {
+    let fake = with_logs(&[("SEL", Some(0)), ("EventLog", Some(0))]);
+    let mut entry = json!({ "Id": "7", "Created": "2026-01-01T00:00:00Z", "Message": "Acme.0.1" });
+    put(&fake, "Logs/EventLog/Entries", json!({ "Members": [entry] }));
+    (entry["SensorType"], entry["EntryCode"]) = ("Fan".into(), "Assert".into());
+    put(&fake, "Logs/SEL/Entries", json!({ "Members": [entry] }));
+    assert_eq!(ask(&fake, "events"), said("2026-01-01T00:00:00Z Fan: asserted"));
+}
+
+#[test]
+fn clearing_twice_leaves_the_controllers_own_log_alone() {
+    let fake = well();
+    let logs = ["Managers/BMC/Logs/SEL", "Managers/BMC/Logs/EventLog"];
+    put(&fake, &format!("{OWN}/LogServices"), list(&logs));
+    for (count, log) in logs.into_iter().enumerate() {
+        let entries = put_all(&fake, &format!("{log}/Entries"), vec![json!({ "Message": "Login" }); count]);
+        put(&fake, log, json!({ "Entries": entries, "LogEntryType": "SEL" }));
+    }
+    assert_eq!(ask(&fake, "events"), said("not read: Managers/BMC/Logs/EventLog"));
+    assert_eq!(ask(&fake, "events clear"), said("cleared"));
+    assert_eq!(fake.state().got, ["POST /redfish/v1/Managers/BMC/Logs/SEL/Actions/LogService.ClearLog {}"]);
+    // A SEL that is never used does not say what it is for.
+    fake.state().edit("/redfish/v1/Managers/BMC/Logs/SEL", "/LogEntryType", json!(null));
+    assert_eq!(ask(&fake, "events"), said("no-time Login"));
+}
+
+#[test]
+fn a_log_is_found_at_the_chassis_and_one_that_is_not_there_is_named() {
+    let fake = with_logs(&[("SEL", Some(1))]);
+    set(&fake, "/LogServices", json!(null));
+    fake.state().edit("/redfish/v1/Chassis/1U", "/LogServices", link(&format!("{OWN}/LogServices")));
+    assert_eq!(ask(&fake, "events"), said("2026-01-01T00:00:00Z In SEL"));
+    fake.state().documents.remove("/redfish/v1/Logs/SEL");
+    assert_eq!(trouble(ask(&fake, "events clear")), "no event log was found; not read: Logs/SEL");
+}
