@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
-"""Times `bmc` at an IPMI controller whose answers are late: BIN=target/release benches/slow-ipmi.py [SECONDS]
+"""Times `bmc` at an IPMI controller whose answers are late: BIN=target/release benches/slow-ipmi.py [SECONDS [in-turn]]
 
 The controller is ipmi_sim with 100 sensors, 50 states and 500 events. A relay holds each answer back for 0.3 seconds, or as
-long as given. Answers do not wait for one another.
+long as given. Answers do not wait for one another, unless `in-turn` is given: then `health` is asked until it has read all.
 """
 import os, pathlib, socket, subprocess, sys, tempfile, threading, time
 
 BMC = os.environ.get("BIN", "target/release") + "/bmc"
 DELAY = float(sys.argv[1]) if len(sys.argv) > 1 else 0.3
+IN_TURN = sys.argv[2:] == ["in-turn"]
 
 
 def commands():
@@ -36,11 +37,12 @@ def free_socket():
 
 def relay(front, controller):
     """Passes requests on at once, and answers later, to whoever has asked last."""
-    client = None
+    client, due = None, 0
     while True:
         packet, sender = front.recvfrom(2048)
         if sender == controller:
-            threading.Timer(DELAY, front.sendto, (packet, client)).start()
+            due = max(due if IN_TURN else 0, time.monotonic()) + DELAY
+            threading.Timer(due - time.monotonic(), front.sendto, (packet, client)).start()
         else:
             client = sender
             front.sendto(packet, controller)
@@ -49,8 +51,25 @@ def relay(front, controller):
 def ask(port, command, cache=""):
     access = {"BMC_HOST": f"127.0.0.1:{port}", "BMC_USER": "admin", "BMC_PASSWORD": "secret", "BMC_CACHE": cache}
     began = time.monotonic()
-    subprocess.run([BMC, command], env=access, check=True, capture_output=True)
-    return time.monotonic() - began
+    result = subprocess.run([BMC, command], env=access, check=not IN_TURN, capture_output=True, text=True)
+    return time.monotonic() - began, result.stdout + result.stderr
+
+
+def side_by_side(port, cache):
+    ask(port, "sensors", cache)
+    print("command    first time  with kept records")
+    for command in ("power", "sensors", "health", "inventory", "events"):
+        print(f"{command:10} {ask(port, command)[0]:8.1f} s {ask(port, command, cache)[0]:8.1f} s", flush=True)
+
+
+def in_turn(port, cache):
+    for _ in range(5):
+        took, said = ask(port, "health", cache)
+        print(f"health {took:6.1f} s  {said.strip()}", flush=True)
+        if "not read" not in said:
+            break
+        # The controller still works on the requests that were given up.
+        time.sleep(32 * DELAY)
 
 
 with tempfile.TemporaryDirectory() as home:
@@ -68,10 +87,7 @@ with tempfile.TemporaryDirectory() as home:
         front = free_socket()
         threading.Thread(target=relay, args=(front, address), daemon=True).start()
         port = front.getsockname()[1]
-        ask(port, "sensors", home)
-        print("command    first time  with kept records")
-        for command in ("power", "sensors", "health", "inventory", "events"):
-            print(f"{command:10} {ask(port, command):8.1f} s {ask(port, command, home):8.1f} s", flush=True)
+        (in_turn if IN_TURN else side_by_side)(port, home)
     finally:
         simulator.terminate()
         simulator.wait()

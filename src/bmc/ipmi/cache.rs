@@ -1,6 +1,6 @@
 //! The records about a controller's sensors, kept in a file: reading them takes twice as long as reading the sensors.
 //!
-//! The file has a line of hexadecimal digits for its stamp, one for each record, and a last line. Nothing depends on it: if
+//! The file has a line of hexadecimal digits for its stamp, one for each record or its beginning, and a last line. Nothing depends on it: if
 //! it cannot be read or written, the controller is asked.
 
 use std::io::{Read as _, Write as _};
@@ -13,7 +13,7 @@ use data_encoding::HEXLOWER;
 const AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 const FILE_BYTES_MAX: u64 = 4 << 20;
 /// The last line. A file that was cut short by a crash lacks it.
-const END: &str = "end\n";
+const END: &str = "kept\n";
 
 /// The file for one controller.
 #[derive(Clone)]

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use super::message::{
     APP, DEVICE_ID, NOT_PRESENT, RESERVATION_LOST, Reply, Request, SENSOR, STORAGE, SYSTEM_GUID, Source, TIMED_OUT,
-    reason,
+    TOO_LATE, reason,
 };
 use crate::bmc::BmcError;
 use crate::bmc::model::Unread;
@@ -87,16 +87,18 @@ impl List {
         let began = Instant::now();
         let Beginning { count, first, stamp } = reader.begin(cache.is_some())?;
         let cache = cache.zip(stamp);
-        if let Some(whole) = cache.as_ref().and_then(|(cache, stamp)| cache.load(stamp)) {
-            return Ok(Records { whole, ..Records::default() });
+        let kept = cache.as_ref().and_then(|(cache, stamp)| cache.load(stamp)).unwrap_or_default();
+        // What was kept stands in for answers, so a reading that was cut short goes on where it ended.
+        let mut known = BTreeMap::from([(FIRST, first)]);
+        known.extend(kept.iter().filter_map(|line| Begun::answer_in(line)));
+        let mut begun = Vec::new();
+        let outcome = reader.walk(count, known, &mut begun).and_then(|()| reader.complete(&mut begun));
+        let lines: Vec<_> = begun.iter().map(Begun::line).collect();
+        let has_grown = lines.concat().len() > kept.concat().len();
+        if let Some((cache, stamp)) = cache.filter(|(cache, _)| has_grown && began.elapsed() >= cache.worthwhile) {
+            let _ = cache.store(&stamp, &lines);
         }
-        let begun = reader.walk(count, first)?;
-        reader.complete(begun)?;
-        let is_all = reader.records.unread.is_empty() && count == Some(reader.records.whole.len()) && !reader.is_late();
-        if let Some((cache, stamp)) = cache.filter(|(cache, _)| is_all && began.elapsed() >= cache.worthwhile) {
-            let _ = cache.store(&stamp, &reader.records.whole);
-        }
-        Ok(reader.records)
+        outcome.map(|()| reader.records)
     }
 
     /// Makes a reservation. Controllers that have none take zero for it.
@@ -124,7 +126,20 @@ struct Beginning {
 /// A record, or its beginning.
 struct Begun {
     id: u16,
+    next: u16,
     bytes: Vec<u8>,
+}
+
+impl Begun {
+    /// Returns it as it is kept: its number, and then an answer with all of its bytes.
+    fn line(&self) -> Vec<u8> {
+        [&self.id.to_le_bytes()[..], &self.next.to_le_bytes(), &self.bytes].concat()
+    }
+
+    fn answer_in(line: &[u8]) -> Option<(u16, Reply)> {
+        let (id, data) = line.split_first_chunk()?;
+        Some((u16::from_le_bytes(*id), Reply { status: 0, data: data.to_vec() }))
+    }
 }
 
 /// Returns the number of the next record, and the bytes of this one.
@@ -164,15 +179,20 @@ struct Reader<'a, S> {
 
 impl<S: Source> Reader<'_, S> {
     /// Follows the list from its first record to its last.
-    fn walk(&mut self, count: Option<usize>, first: Reply) -> Result<Vec<Begun>, BmcError> {
-        let mut asked = BTreeMap::from([(FIRST, first)]);
-        let (mut begun, mut seen, mut steps) = (Vec::new(), BTreeSet::new(), Steps::default());
+    fn walk(
+        &mut self,
+        count: Option<usize>,
+        mut asked: BTreeMap<u16, Reply>,
+        begun: &mut Vec<Begun>,
+    ) -> Result<(), BmcError> {
+        let (mut seen, mut steps) = (BTreeSet::new(), Steps::default());
         // Guesses that miss cost the controller time, so their number follows that of the hits.
         let (mut id, mut hits) = (FIRST, self.source.width());
         while id != END && seen.insert(id) {
             if asked.contains_key(&id) {
                 hits += 1;
             } else if self.is_late() {
+                self.give_up_from(id, TOO_LATE);
                 break;
             } else {
                 let left = count.and_then(|count| count.checked_sub(begun.len() + 1)).unwrap_or(usize::MAX);
@@ -193,9 +213,13 @@ impl<S: Source> Reader<'_, S> {
                 let own = bytes.first_chunk().filter(|_| id == FIRST).map_or(id, |own| u16::from_le_bytes(*own));
                 seen.insert(own);
                 steps.note(own, next);
-                begun.push(Begun { id, bytes: bytes.to_vec() });
+                begun.push(Begun { id, next, bytes: bytes.to_vec() });
                 id = next;
                 continue;
+            }
+            if reply.status == TOO_LATE {
+                self.give_up_from(id, TOO_LATE);
+                break;
             }
             let beyond: Vec<_> = steps.after(id).take(GAP_MAX).filter(|guess| !seen.contains(guess)).collect();
             asked.extend(self.ask(&beyond)?);
@@ -203,14 +227,13 @@ impl<S: Source> Reader<'_, S> {
             if next.is_none() && id == FIRST {
                 self.records.refusal = Some(reply.status);
             } else if next.is_none() && count.is_some_and(|count| count > begun.len() + self.records.unread.len() + 1) {
-                let rest = format!("{} {id:#06x} and those after it", self.list.name);
-                self.records.unread.push(Unread::failed(rest, reason(reply.status)));
+                self.give_up_from(id, reply.status);
             } else {
                 self.give_up(id, &reply);
             }
             id = next.unwrap_or(END);
         }
-        Ok(begun)
+        Ok(())
     }
 
     /// Asks for the first record, and at the same time for what the controller says about the list and itself.
@@ -262,7 +285,7 @@ impl<S: Source> Reader<'_, S> {
     }
 
     /// Reads the rest of the records of which only the beginning is there.
-    fn complete(&mut self, mut begun: Vec<Begun>) -> Result<(), BmcError> {
+    fn complete(&mut self, begun: &mut Vec<Begun>) -> Result<(), BmcError> {
         let mut refusals = BTreeMap::new();
         let (mut size, mut setbacks) = (0, 0);
         while let Some(&piece_bytes) = PIECE_BYTES.get(size).filter(|_| setbacks < RESERVATIONS_MAX && !self.is_late())
@@ -291,6 +314,9 @@ impl<S: Source> Reader<'_, S> {
                     refusals.insert(*id, reply.clone());
                 }
             }
+            if replies.iter().any(|reply| reply.status == TOO_LATE) {
+                break;
+            }
             setbacks = if has_grown { 0 } else { setbacks + 1 };
             if replies.iter().any(|reply| reply.status == RESERVATION_LOST) {
                 self.reserve()?;
@@ -312,21 +338,24 @@ impl<S: Source> Reader<'_, S> {
                 (size, setbacks) = (0, 0);
             }
         }
-        for Begun { id, mut bytes } in begun {
-            let length = self.list.length(&bytes);
-            if bytes.len() < length {
-                self.give_up(id, refusals.get(&id).unwrap_or(&NOTHING));
-            } else {
-                bytes.truncate(length);
-                self.records.whole.push(bytes);
+        for Begun { id, bytes, .. } in begun {
+            match bytes.get(..self.list.length(bytes)) {
+                Some(whole) => self.records.whole.push(whole.to_vec()),
+                None if self.is_late() => self.give_up(*id, &Reply::refusal(TOO_LATE)),
+                None => self.give_up(*id, refusals.get(id).unwrap_or(&NOTHING)),
             }
         }
         Ok(())
     }
 
+    fn give_up_from(&mut self, id: u16, status: u8) {
+        let rest = format!("{} {id:#06x} and those after it", self.list.name);
+        self.records.unread.push(Unread::failed(rest, reason(status)));
+    }
+
     fn give_up(&mut self, id: u16, reply: &Reply) {
         let what = format!("{} {id:#06x}", self.list.name);
-        let may_pass = reply.is_busy() || [RESERVATION_LOST, TIMED_OUT].contains(&reply.status);
+        let may_pass = reply.is_busy() || [RESERVATION_LOST, TIMED_OUT, TOO_LATE].contains(&reply.status);
         self.records.unread.push(if may_pass {
             Unread::failed(what, reason(reply.status))
         } else {
@@ -374,6 +403,8 @@ mod tests {
         /// When its list was last changed.
         changed: u8,
         cache: Option<Cache>,
+        /// For how many requests there is time.
+        time_for: Option<usize>,
         reservation: u8,
         requests: usize,
         rounds: usize,
@@ -386,6 +417,9 @@ mod tests {
     impl Shelf {
         fn answer(&mut self, request: &Request) -> Result<Vec<u8>, u8> {
             self.requests += 1;
+            if self.time_for.is_some_and(|most| self.requests > most) {
+                return Err(TOO_LATE);
+            }
             self.reservation += u8::from(self.disturbed.is_some_and(|every| self.requests.is_multiple_of(every)));
             let [reservation, _, low, high, at, bytes] = request.data[..] else {
                 self.reservation += u8::from(request.command == 0x22);
@@ -480,10 +514,32 @@ mod tests {
             shelf.check();
             shelf.rounds == 1
         };
-        assert!(!is_kept([1, 2, 3], 1, &[2]) && !is_kept([1, 2, 3], 1, &[]), "a list with a gap is not kept");
+        assert!(!is_kept([1, 2, 3], 1, &[2]) && !is_kept([1, 2, 3], 1, &[]), "a gap is asked for again");
         assert!(is_kept([1, 2, 3], 1, &[]));
         assert!(!is_kept([1, 2, 4], 2, &[]));
         assert!(!is_kept([1, 2, 3], 0, &[]) && !is_kept([1, 2, 4], 0, &[]), "it does not tell of changes");
+    }
+
+    #[test]
+    fn a_reading_that_has_no_more_time_says_so_and_the_next_goes_on() {
+        for room in [None, Some(32)] {
+            let directory = tempfile::tempdir().expect("a directory");
+            let mut cache = Cache::new(directory.path(), "bmc", 623);
+            cache.worthwhile = std::time::Duration::ZERO;
+            let (ids, cache): (Vec<_>, _) = ((1..=50).collect(), Some(cache));
+            let shelf = || Shelf {
+                ids: ids.clone(),
+                room,
+                changed: 1,
+                cache: cache.clone(),
+                time_for: Some(45),
+                ..Shelf::default()
+            };
+            let unread = || SENSORS.read(&mut shelf(), None).expect("it answers").unread;
+            assert!(unread().iter().any(|gap| gap.to_string().ends_with("after it (the controller is too slow)")));
+            assert!((0..9).any(|_| unread().is_empty()), "{room:?}");
+            assert_eq!(shelf().check(), []);
+        }
     }
 
     #[test]

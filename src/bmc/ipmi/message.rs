@@ -16,6 +16,8 @@ pub(super) const SYSTEM_GUID: u8 = 0x37;
 // The statuses of an answer that callers act on.
 pub(super) const UNKNOWN_COMMAND: u8 = 0xc1;
 pub(super) const TIMED_OUT: u8 = 0xc3;
+/// Stands for an answer that there was no time to wait for. The standard leaves this status unused.
+pub(super) const TOO_LATE: u8 = 0xfe;
 pub(super) const RESERVATION_LOST: u8 = 0xc5;
 pub(super) const NOT_PRESENT: u8 = 0xcb;
 pub(super) const FORBIDDEN: u8 = 0xd4;
@@ -156,6 +158,9 @@ impl Reply {
 
 /// Returns what a status means.
 pub(super) fn reason(status: u8) -> String {
+    if status == TOO_LATE {
+        return "the controller is too slow".to_owned();
+    }
     let known = match status {
         0 => return BmcError::cut_short().to_string(),
         UNKNOWN_COMMAND => "the controller does not know this command",
@@ -183,6 +188,11 @@ pub(super) trait Source {
 
     /// Returns where its records about sensors are kept, if anywhere.
     fn cache(&self) -> Option<&Cache> {
+        None
+    }
+
+    /// Returns from when on it answers everything with [`TOO_LATE`], if it does.
+    fn end(&self) -> Option<std::time::Instant> {
         None
     }
 

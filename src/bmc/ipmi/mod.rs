@@ -95,11 +95,11 @@ impl Controller for Session {
     }
 
     fn sensors(&mut self) -> Result<Picture, BmcError> {
-        sensors::read_all(self)
+        self.in_time(sensors::read_all)
     }
 
     fn events(&mut self) -> Result<Log, BmcError> {
-        events::read_all(self)
+        self.in_time(events::read_all)
     }
 
     fn clear_events(&mut self) -> Result<(), BmcError> {

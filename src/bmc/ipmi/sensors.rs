@@ -1,8 +1,9 @@
 //! The readings of the sensors, as parts of the machine.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::message::{FORBIDDEN, NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, TIMED_OUT, reason};
+use super::message::{FORBIDDEN, NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, TIMED_OUT, TOO_LATE, reason};
 use super::record::{self, Sensor};
 use super::states::THRESHOLD;
 use crate::bmc::BmcError;
@@ -18,10 +19,13 @@ const UNAVAILABLE: u8 = 0x20;
 const NOT_NOW: u8 = 0xd5;
 /// The statuses that say that nobody answered at an address: not in time, or not at all on the bus.
 const NOBODY_THERE: [u8; 4] = [TIMED_OUT, 0x81, 0x82, 0x83];
+/// The time that is left for the readings if the records take too long.
+const FOR_READINGS: Duration = Duration::from_secs(15);
 
 /// Reads all sensors that can be asked.
 pub(super) fn read_all(source: &mut impl Source) -> Result<Picture, BmcError> {
-    let (mut sensors, unread) = record::read_all(source, None)?;
+    let until = source.end().and_then(|end| end.checked_sub(FOR_READINGS));
+    let (mut sensors, unread) = record::read_all(source, until)?;
     sensors.retain(|sensor| sensor.is_readable);
     let mut picture = Picture { parts: Vec::new(), unread };
     let readings = ask(source, sensors.iter().map(|sensor| Some(request(sensor, READING, &[]))))?;
@@ -31,6 +35,11 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<Picture, BmcError> {
     });
     let factors = ask(source, uneven)?;
     for ((mut sensor, reading), factors) in sensors.into_iter().zip(readings).zip(factors) {
+        if [reading.status, factors.status].contains(&TOO_LATE) {
+            picture.unread.push(Unread::failed(sensor.name.trim(), reason(TOO_LATE)));
+            picture.parts.push(part(&sensor, &Reply::refusal(NOT_NOW)));
+            continue;
+        }
         if let Some(factors) = factors.good().and_then(|data| data.get(1..)?.first_chunk()) {
             sensor.scale = sensor.scale.map(|scale| scale.with(*factors));
         }

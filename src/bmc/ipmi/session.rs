@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::cache::Cache;
 use super::link::Link;
 use super::login::{Login, OPERATOR, log_in};
-use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, tag_of};
+use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, TOO_LATE, tag_of};
 use super::packet::MESSAGE;
 use crate::bmc::{Access, BmcError};
 
@@ -49,6 +49,10 @@ pub(in crate::bmc) struct Session {
     /// The highest number of a packet that is known to have arrived.
     arrived: u32,
     cache: Option<Cache>,
+    /// When a reading must end.
+    reading_ends: Instant,
+    /// The same while one goes on. Consoles and the power have no such end.
+    end: Option<Instant>,
 }
 
 /// The requests of one call, by their index.
@@ -76,6 +80,7 @@ struct Batch {
 impl Session {
     /// Logs in.
     pub(in crate::bmc) fn open(access: &Access, port: u16) -> Result<Self, BmcError> {
+        let reading_ends = Instant::now() + access.patience.reading;
         let Login { link, level, delay } = log_in(access, port)?;
         Ok(Self {
             link,
@@ -86,7 +91,17 @@ impl Session {
             taken: VecDeque::new(),
             arrived: 0,
             cache: access.cache.as_ref().map(|directory| Cache::new(directory, &access.host, port)),
+            reading_ends,
+            end: None,
         })
+    }
+
+    /// Reads something long, and lets it end in time with what it has.
+    pub(super) fn in_time<T>(&mut self, read: impl FnOnce(&mut Self) -> T) -> T {
+        self.end = Some(self.reading_ends);
+        let result = read(self);
+        self.end = None;
+        result
     }
 
     /// Sends a command that may arrive twice without harm, and returns the data of its answer.
@@ -141,6 +156,10 @@ impl Session {
         let mut batch = Batch { unsent: (0..requests.len()).collect(), ..Batch::default() };
         let mut answered = Instant::now();
         while batch.replies.len() < requests.len() {
+            if self.end.is_some_and(|end| Instant::now() >= end) {
+                let reply = |index| batch.replies.remove(&index).unwrap_or(Reply::refusal(TOO_LATE));
+                return Ok((0..requests.len()).map(reply).collect());
+            }
             self.send_more(requests, &mut batch)?;
             if batch.under_way.is_empty() {
                 if answered.elapsed() > if batch.replies.is_empty() { BUSY_MAX.0 } else { BUSY_MAX.1 } {
@@ -279,5 +298,9 @@ impl Source for Session {
 
     fn cache(&self) -> Option<&Cache> {
         self.cache.as_ref()
+    }
+
+    fn end(&self) -> Option<Instant> {
+        self.end
     }
 }

@@ -408,3 +408,13 @@ fn any_bytes_are_an_answer_to_nothing() {
         assert_eq!(decode(&good[..length], 0x11, None), None);
     }
 }
+
+#[test]
+fn a_reading_ends_in_time_but_the_power_has_no_such_end() {
+    let (port, _fake) = Fake::default().start();
+    let mut access = Access::read(environment(port, PASSWORD)).expect("a good environment");
+    access.patience.reading = std::time::Duration::ZERO;
+    let late = "unknown: not read: sensor record 0x0000 and those after it (the controller is too slow)\n";
+    assert_eq!(crate::bmc::perform(&["health"], &access), Ok((late.to_owned(), 3)));
+    assert_eq!(crate::bmc::perform(&["power"], &access), said("off"));
+}
