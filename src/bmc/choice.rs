@@ -62,7 +62,8 @@ impl Choice {
         let chosen = parts.iter().filter(|part| self.0.iter().any(|name| means(name, part)));
         let mut lines: Vec<_> = chosen.map(Part::line).collect();
         let unknown = self.0.iter().filter(|name| kind(name).is_none() && !parts.iter().any(|part| means(name, part)));
-        let unknown: Vec<_> = unknown.map(|name| format!("not read: no sensor is called {name}")).collect();
+        let unknown: Vec<_> =
+            unknown.map(|name| format!("not read: no sensor that was read is called {name}")).collect();
         let is_complete = unknown.is_empty();
         lines.extend(unknown.into_iter().chain(not_read(&picture.unread)));
         if lines.is_empty() {
@@ -128,7 +129,7 @@ mod tests {
             ("cpu_temp", "CPU Temp: 7 degrees C; CPU Temp (2): 7 degrees C", true),
             ("CPU Temp (2),energy", "CPU Temp (2): 7 degrees C", true),
             ("power", "no sensors", true),
-            ("rear,cpu", "Rear: 7 %; not read: no sensor is called cpu", false),
+            ("rear,cpu", "Rear: 7 %; not read: no sensor that was read is called cpu", false),
         ] {
             let found = Choice::of_sensors(&[words]).sensors(&picture);
             assert_eq!((found.0.join("; ").as_str(), found.1), (expected, is_complete));

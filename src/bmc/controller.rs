@@ -76,6 +76,10 @@ pub(super) trait Controller {
     /// Returns what the machine starts from next; none for a device that has no word here.
     fn device(&mut self) -> Result<Option<Device>, BmcError>;
     fn set_device(&mut self, boot: Boot) -> Result<(), BmcError>;
+    /// Returns whether it shows in which mode the machine starts. If not, it may take a device and ignore the mode.
+    fn has_modes(&mut self) -> Result<bool, BmcError> {
+        Ok(true)
+    }
     fn identify(&mut self, light: Light) -> Result<(), BmcError>;
     /// Returns the sensors, fans and power supplies.
     fn sensors(&mut self) -> Result<Picture, BmcError>;

@@ -83,11 +83,17 @@ impl Task {
             }
             Self::Cycle => switch(controller, Power::On, patience),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),
-            Self::SetDevice(boot) => controller.set_device(boot).and_then(|()| done(name_of(boot.device))),
+            Self::SetDevice(boot) => {
+                let is_doubtful = boot.mode != Mode::AsShown && !controller.has_modes()?;
+                controller.set_device(boot)?;
+                let doubt =
+                    if is_doubtful { "\nthe controller shows no boot mode, so that may not be set" } else { "" };
+                done(&format!("{}{doubt}", name_of(boot.device)))
+            }
             Self::Identify(light) => controller.identify(light).and_then(|()| done(word_for(light))),
             Self::Sensors(choice) => {
                 let (found, is_complete) = choice.sensors(&controller.sensors()?);
-                Ok((lines(found), u8::from(!is_complete)))
+                Ok(listed(found, is_complete))
             }
             Self::Health => match controller.health() {
                 Err(BmcError::Refused(why)) => Ok(model::unknown(&why)),
@@ -100,9 +106,15 @@ impl Task {
                 Err(error) if error != BmcError::unknown_outcome() => Err(error),
                 _ => done("restarting"),
             },
-            Self::Inventory(choice) => Ok((lines(choice.facts(&controller.inventory()?)), 0)),
+            Self::Inventory(choice) => Ok(listed(choice.facts(&controller.inventory()?), true)),
         }
     }
+}
+
+/// Returns the answer for a list. It is a failure if all that it says is what was not read.
+fn listed(found: Vec<String>, is_complete: bool) -> Answer {
+    let is_nothing = !found.is_empty() && found.iter().all(|line| line.starts_with("not read: "));
+    (lines(found), u8::from(is_nothing || !is_complete))
 }
 
 /// Reads a device and the words after it; none if one of them is not known.

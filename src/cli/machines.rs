@@ -18,7 +18,7 @@ pub(super) use self::eventlog::{EventlogArgs, eventlog};
 pub(super) use self::inventory::{InventoryArgs, inventory};
 pub(super) use self::sensors::{SensorsArgs, sensors};
 pub(super) use self::shell::{ShellArgs, shell};
-use super::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::run::{Manner, Order, Run, trouble};
 use crate::nodes::name::NodeName;
 use crate::proto::request::{ActionResult, ErrorCode, Ran, Request, Response};
@@ -34,7 +34,7 @@ pub(super) struct MachineArgs {
     manner: Manner,
     /// Which nodes
     noderange: String,
-    /// What to do; without a word, the present state is shown
+    /// What to do, if the command has words for that
     word: Option<String>,
 }
 
@@ -136,6 +136,10 @@ pub(super) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     let boot = Order::new(&noderange, "power", ["boot"]);
     if now && word.is_none() && !(persistent || bios || uefi) {
         return act(cx, "power", MachineArgs { manner, noderange, word: Some("boot".to_owned()) });
+    }
+    if word.is_none() && (now || persistent || bios) {
+        let message = "a mode, and --persistent, apply to a device; nothing was done";
+        return Err(refuse(ErrorCode::Usage, message, "name the device: collective setboot NODES network --uefi"));
     }
     // Without a device, `--uefi` changes nothing.
     let options = [(persistent, "persistent"), (bios, "bios"), (uefi && word.is_some(), "uefi")];

@@ -169,6 +169,8 @@ fn confluents_words_reach_the_controller() {
     }
     assert!(confluent(&site, "nodesensors -i 5 n1").refused(64).contains("watch"));
 
+    assert!(confluent(&site, "nodeboot n2 -u").refused(64).contains("device"));
+
     site.ok(&["attrib", "n2", "bmc=silent"]);
     assert_eq!(confluent(&site, "nodeboot n2 hd").code, 1);
     assert_eq!(calls(&site, "n2"), ["n2 bootdev hd"], "it would start from another device");

@@ -37,6 +37,11 @@ pub(super) fn device(machine: &mut Machine<'_>) -> Result<Option<Device>, BmcErr
     Ok(DEVICES.iter().find(|(_, names)| names.contains(&target)).map(|(device, _)| *device))
 }
 
+pub(super) fn has_modes(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
+    let places = [document(machine)?, machine.system()?];
+    Ok(places.iter().any(|place| place.at("/Boot/BootSourceOverrideMode").is_some()))
+}
+
 pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError> {
     let (document, system) = (document(machine)?, machine.system()?);
     let fields = [&document, &system].into_iter().filter_map(|owner| owner.at("/Boot")?.as_object()).flatten();

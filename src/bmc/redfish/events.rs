@@ -19,6 +19,8 @@ pub(super) fn read(mut entries: Vec<Document<'_>>, zone: i64, system: System<'_>
     if entries.iter().all(|entry| number(entry).is_some()) {
         entries.sort_by_cached_key(number);
     }
+    // Lenovo lists many entries twice.
+    entries.dedup_by(|one, other| one.at("/Id").is_some() && one.json == other.json);
     let event = |entry: Document<'_>| {
         let time = |place: &str| {
             let seconds = entry.at(place).and_then(Value::as_u64).filter(|seconds| u32::try_from(*seconds).is_ok());
@@ -106,6 +108,13 @@ mod tests {
     fn line(entry: &Value) -> String {
         let system = System { document: Document { path: "", json: &Value::Null }, neighbours: &[] };
         read(vec![Document { path: "", json: entry }], 3_600, system)[0].line()
+    }
+
+    #[test]
+    fn an_entry_that_is_listed_twice_is_one_event() {
+        let entries = ["7", "8", "7"].map(|id| json!({ "Id": id, "Message": "Drive failed" }));
+        let system = System { document: Document { path: "", json: &Value::Null }, neighbours: &[] };
+        assert_eq!(read(entries.iter().map(|json| Document { path: "", json }).collect(), 0, system).len(), 2);
     }
 
     #[test]

@@ -185,6 +185,10 @@ impl Controller for Machine<'_> {
         boot::set(self, boot)
     }
 
+    fn has_modes(&mut self) -> Result<bool, BmcError> {
+        boot::has_modes(self)
+    }
+
     fn identify(&mut self, light: Light) -> Result<(), BmcError> {
         light::set(self, light)
     }

@@ -50,6 +50,11 @@ pub(in crate::cli) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Re
     cx.format = Format::Table;
     cx.io.stdout.write_all(&table(&ran))?;
     note_unread(cx, &ran)?;
+    for result in &ran.results {
+        // Its cell has only the number.
+        let is_bad = |line: &&str| line.ends_with(" (warning)") || line.ends_with(" (critical)");
+        result.lines(false).filter(is_bad).try_for_each(|line| cx.note(&format!("{}: {line}", result.node)))?;
+    }
     run.judge(cx, &ran)
 }
 

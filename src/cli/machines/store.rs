@@ -132,10 +132,14 @@ fn compare<'a>(ran: &'a Ran, site: &'a [EntityAttributes]) -> Stored<'a> {
 
 impl<'a> Stored<'a> {
     fn compare_identity(&mut self, result: &'a ActionResult, own: &'a EntityAttributes) {
-        let node = result.node.as_str();
+        let (node, before) = (result.node.as_str(), self.values.len());
+        let mut kept = Vec::new();
         for (fact, attribute) in IDENTITY {
-            let Some((_, new)) = facts(result).find(|(name, _)| *name == fact) else { continue };
             let old = values(own).find(|(name, _)| *name == attribute).map(|(_, value)| value);
+            let Some((_, new)) = facts(result).find(|(name, _)| *name == fact) else {
+                kept.extend(old.map(|old| format!("{attribute} stays {old}, which was not read")));
+                continue;
+            };
             if old.is_some_and(|old| old == new || fact == "uuid" && old.eq_ignore_ascii_case(new)) {
                 continue;
             }
@@ -144,6 +148,10 @@ impl<'a> Stored<'a> {
             } else {
                 self.left.push(Remark { node, message: format!("{attribute} is not stored: it cannot hold {new:?}") });
             }
+        }
+        // It may be another machine now.
+        if self.values[before..].iter().any(|value| value.old.is_some()) {
+            self.left.extend(kept.into_iter().map(|message| Remark { node, message }));
         }
     }
 

@@ -93,6 +93,16 @@ fn the_words_and_answers_are_those_of_ipmi() {
 }
 
 #[test]
+fn a_mode_that_the_controller_does_not_show_is_not_promised() {
+    let fake = Fake::good();
+    fake.state().edit(SYSTEM, "/Boot", json!({ "BootSourceOverrideEnabled": "Disabled" }));
+    let doubt = "hd\nthe controller shows no boot mode, so that may not be set";
+    assert_eq!(ask(&fake, "bootdev hd bios"), said(doubt));
+    fake.state().edit(SYSTEM, "/Boot/BootSourceOverrideMode", "UEFI".into());
+    assert_eq!(ask(&fake, "bootdev hd bios"), said("hd"));
+}
+
+#[test]
 fn sensors_events_and_parts_have_a_line_each() {
     let fake = Fake::good();
     let sensors = "Temp: 41 degrees C\nTemp (2): 95.5 degrees C (critical)\nFan: 40 %\nVBAT: no reading";

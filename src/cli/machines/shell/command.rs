@@ -166,6 +166,13 @@ fn expression_at<'a>(before: &str, rest: &'a str, is_quoted: bool) -> Result<Opt
             "pass it in the env of an action: collective help actions",
         ));
     }
+    // `rm -r /data/{id.serail}` must not run as it is typed.
+    let is_name = inner.contains('.') && inner.chars().all(|sign| is_of_name(sign) || sign == '.');
+    let meant = (is_name && !schema::is_known(name)).then(|| schema::nearest_attribute(inner)).flatten();
+    if let Some(meant) = meant.filter(|meant| meant.split('.').next() == inner.split('.').next()) {
+        let message = format!("there is no attribute {inner}; did you mean {meant}?");
+        return Err(Refusal::new(ErrorCode::NotFound, message, "-x leaves braces as they are"));
+    }
     let is_ours = |expression: &Expression| {
         expression.depends_on_node() && (may_be_short || expression.attributes().iter().all(|name| name.contains('.')))
     };
@@ -238,6 +245,7 @@ mod tests {
             ("true # it's\necho {info.note}", "a;b", ErrorCode::BadData),
             ("echo {info.note}", "a\nb", ErrorCode::BadData),
             ("ls /data/{info.note}", "", ErrorCode::NotFound),
+            ("ls /data/{id.serail}", "", ErrorCode::NotFound),
             ("echo {bmcpass}", "", ErrorCode::Usage),
         ] {
             assert_eq!(filled(text, note).expect_err(text).code, code, "{text}");
