@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::nodes::attributes::{self, GROUPS, Owner, listed};
+use crate::proto::api::lookups::{owner_of, place};
 use crate::proto::api::plans::places;
 use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::core::Core;
@@ -22,12 +23,32 @@ impl Core {
         if let Wish::Import(inventory) = asked.what {
             return self.import_again(id, *inventory, response, within);
         }
-        let (puts, owners) = match self.plan_again(&asked.what, &mut response) {
+        let mut what = asked.what;
+        let has_new_names = self.follow_names(&mut what, &mut response);
+        let (puts, owners) = match self.plan_again(&what, &mut response) {
             Ok(planned) => planned,
             Err(refusal) => return self.cx.reply(id, refusal),
         };
-        let asked = Asked { is_again: true, ..asked };
+        // No voter has said yet what it knows under the new names.
+        let asked = Asked { what, is_again: !has_new_names };
         self.write_again(id, response, (puts, places(&owners)), asked, (wait, self.cx.now.boot + within));
+    }
+
+    /// Sets values under the new names of nodes and groups that others renamed: what is written already goes there anyway
+    /// (`data/repeats.rs`). Returns whether there was any.
+    fn follow_names(&self, what: &mut Wish, response: &mut Response) -> bool {
+        let Wish::Set(owners, _) = what else { return false };
+        let ahead = self.data.documents.ahead();
+        let mut renamed = Vec::new();
+        for owner in owners.iter_mut().filter(|owner| !owner.exists(&ahead)) {
+            let Some(new) = self.data.last_name(&ahead, &place(owner)).as_ref().and_then(owner_of) else { continue };
+            renamed.push(format!("{owner} is {new} now"));
+            *owner = new;
+        }
+        if let (Response::Done(done), [first, others @ ..]) = (response, &renamed[..]) {
+            done.notes.push(format!("{first}{}: renamed by another member at the same moment", and_more(others.len())));
+        }
+        !renamed.is_empty()
     }
 
     /// Writes what was missing, and what was there already in the documents `unchanged`.
@@ -106,8 +127,10 @@ fn note_gone(response: &mut Response, owners: &[Owner], there: &[Owner]) {
     let Response::Done(done) = response else { return };
     let mut gone = owners.iter().filter(|owner| !there.contains(owner));
     if let Some(first) = gone.next() {
-        let more = gone.count();
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        done.notes.push(format!("{first}{more}: removed by another member at the same moment"));
+        done.notes.push(format!("{first}{}: removed by another member at the same moment", and_more(gone.count())));
     }
+}
+
+fn and_more(more: usize) -> String {
+    if more > 0 { format!(" and {more} more") } else { String::new() }
 }

@@ -255,7 +255,7 @@ impl Data {
     }
 
     /// Returns the name that a node or group has after all its renamings; none if it is gone.
-    fn last_name(&self, stored: &Ahead<'_>, name: &Entity) -> Option<Entity> {
+    pub(crate) fn last_name(&self, stored: &Ahead<'_>, name: &Entity) -> Option<Entity> {
         let mut last = name.clone();
         for _ in 0..NAMES_MAX {
             if stored.get(&last, PRESENT).is_some() {

@@ -8,9 +8,9 @@ use crate::nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
 use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::schema::{self, CANDIDATES, MANAGER};
 use crate::nodes::secrets::{self, sealed_with};
-use crate::proto::api::lookups::fold;
 use crate::proto::api::lookups::history::{EntityHistory, Entry, MovedNode, UNDO, full_label, label, label_of, lists};
 use crate::proto::api::lookups::moment::Chosen;
+use crate::proto::api::lookups::{fold, owner_of};
 use crate::proto::api::plans::names::spelt_names;
 use crate::proto::document::{ChangeId, Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Values, Writing};
 use crate::proto::request::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
@@ -160,8 +160,14 @@ impl Undo<'_> {
         let entries = history.entries.iter().filter(is_meant).filter(|entry| !is_by_member(&entry.writing));
         let entries: Vec<_> = entries.collect();
         let reverted = Reverted::find(&entries, &|_| false);
-        let wanted = find_change(entity, &entries, &reverted, change)?;
-
+        let is_there = is_everything || self.now.entity(entity).is_some();
+        // A member that had missed a removal may have written after it. That was refused, and nobody ever saw the value.
+        let removal = entries.iter().map(|entry| &entry.writing).rfind(|it| it.attribute == PRESENT && it.is_in_force);
+        let removal = removal.filter(|it| !is_there && it.value.is_none() && !reverted.has(it)).map(|it| it.change);
+        let wanted = match removal.filter(|_| change.is_none()) {
+            Some(removal) => removal,
+            None => find_change(entity, &entries, &reverted, change)?,
+        };
         check_kept(entity, wanted)?;
 
         let of_change = || entries.iter().filter(|entry| entry.writing.change == wanted).map(|entry| &entry.writing);
@@ -170,7 +176,6 @@ impl Undo<'_> {
             return Ok(self.takeback(&all, &command, None)?.into_plan(&command, None));
         }
         let presence = of_change().find(|writing| writing.attribute == PRESENT).map(|writing| writing.value.is_some());
-        let is_there = is_everything || self.now.entity(entity).is_some();
         let mut plan = UndoPlan {
             node: name.to_owned(),
             change: of_change().next().map_or_else(|| label(entity, wanted), label_of),
@@ -201,7 +206,11 @@ impl Undo<'_> {
 
         let mut back = Restoration::default();
         for writing in of_change().filter(|writing| !matches!(writing.attribute.as_str(), PRESENT | NODES)) {
-            self.give_back(writing, &entries, &reverted, &mut back);
+            if removal == Some(wanted) {
+                self.restore(writing, &mut back);
+            } else {
+                self.give_back(writing, &entries, &reverted, &mut back);
+            }
         }
         let moved = history.moved.iter().filter(|moved| moved.change == wanted);
         let moved: Vec<_> = moved.filter(|_| chosen.choose(NODES).is_some()).collect();
@@ -268,8 +277,14 @@ impl Undo<'_> {
         };
         if writings.find(is_last).is_none_or(|last| last.change != writing.change) {
             back.overwritten.push(name.clone());
-            return;
+        } else {
+            self.restore(writing, back);
         }
+    }
+
+    /// Restores the value that an attribute had before a change.
+    fn restore(&self, writing: &Writing, back: &mut Restoration) {
+        let name = &writing.attribute;
         match &writing.replaced {
             Some(list) if name == GROUPS => {
                 let is_there = |group: &&str| {

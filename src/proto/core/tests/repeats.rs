@@ -300,6 +300,28 @@ fn a_value_follows_a_node_that_was_renamed_at_the_same_moment() {
 }
 
 #[test]
+fn who_sets_a_value_is_told_that_it_went_to_a_new_name() {
+    let mut lone = prepared();
+    let mut other = Other::of(&mut lone, true);
+    lone.replies.clear();
+    lone.set("n1", "custom.x=1");
+    let renaming = [
+        ("n1", "!present", None),
+        ("n1", RENAMED_TO, Some("web1")),
+        ("web1", "!present", Some("1")),
+        ("web1", RENAMED_FROM, Some("n1")),
+    ];
+    for NewChange { id, bytes, .. } in other.write(&renaming) {
+        lone.core.data.documents.receive(id.shard, id.generation, &bytes, &|_| true, false).expect("valid");
+        lone.core.data.on_received_durable(&mut lone.core.cx, &[id]);
+    }
+    lone.finish_saves();
+    let [Response::Done(done)] = &lone.replies[..] else { panic!("{:?}", lone.replies) };
+    assert_eq!(done.notes, ["node n1 is node web1 now: renamed by another member at the same moment"]);
+    assert_eq!((lone.value("web1", "custom.x"), lone.value("n1", "custom.x")), (Some("1"), None));
+}
+
+#[test]
 fn concurrent_values_of_a_group_are_listed() {
     let mut lone = prepared();
     let mut other = Other::of(&mut lone, true);

@@ -102,6 +102,20 @@ fn a_value_that_another_overruled_does_not_come_back() {
 }
 
 #[test]
+fn a_removal_is_undone_whole_although_a_member_that_had_missed_it_wrote() {
+    let mut members = [(); 2].map(|()| Member::default());
+    let first = members[0].write(1, Some("node define"), &["n1 !present 1", "n1 custom.x first"]);
+    members[1].receive(&first);
+    let removal = members[0].write(1, Some("node remove"), &["n1 !present -", "n1 custom.x -"]);
+    let refused = members[1].write(2, Some("attrib"), &["n1 custom.x refused"]);
+    let expected = members[0].undo("n1", None);
+    assert!(expected.contains("custom.x=first"), "{expected}");
+    members[0].receive(&refused);
+    members[1].receive(&removal);
+    assert_eq!(members.map(|member| member.undo("n1", None)), [expected.clone(), expected]);
+}
+
+#[test]
 fn what_was_there_before_a_change_comes_back() {
     let mut member = Member::default();
     for lines in [

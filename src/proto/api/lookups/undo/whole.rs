@@ -241,11 +241,7 @@ impl Takeback {
     }
 
     fn restore(&mut self, entity: &Entity, back: Restoration, is_new: bool) {
-        let owner = match entity {
-            Entity::Node(node) => Owner::Node(node.clone()),
-            Entity::Group(group) => Owner::Group(group.clone()),
-            _ => return,
-        };
+        let Some(owner) = super::owner_of(entity) else { return };
         match &owner {
             Owner::Node(node) => drop(self.inventory.nodes.insert(node.clone(), Vec::new())),
             Owner::Group(group) if is_new => drop(self.inventory.groups.insert(group.clone())),
