@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::document::{Document, Fields as _, plain};
+use super::document::{Document, Fields as _, id_of, plain};
 use super::family::{self, System};
 use super::tree::Tree;
 use crate::bmc::model::{Fact, Inventory, Mac, Uuid};
@@ -45,6 +45,9 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Inventory {
     (inventory.processors, inventory.accelerators) = processors(tree, own);
     inventory.memory_gib = memory(tree, own);
     inventory.macs = macs(tree, system);
+    if inventory.accelerators.is_empty() && !own.path.is_empty() {
+        inventory.accelerators = tree.if_time("the accelerators among the cards", || accelerator_cards(tree, system));
+    }
     inventory
 }
 
@@ -102,9 +105,19 @@ fn processors<'a>(tree: &'a Tree, system: Document<'a>) -> (Vec<Option<Fact>>, V
     (processors, accelerators)
 }
 
+/// Returns the models of the cards that are called GPU. Some services do not list them as processors.
+fn accelerator_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Option<Fact>> {
+    let own = chassis(tree, system).into_iter().filter(|chassis| system.owns(*chassis) && !family::is_small(*chassis));
+    let (mut cards, _) =
+        tree.apart(|| own.flat_map(|it| tree.listed(it.json.link("/PCIeDevices"))).collect::<Vec<_>>());
+    cards.retain(|card| plain(id_of(card)).starts_with("gpu"));
+    tree.find_all(cards).into_iter().filter(is_there).map(|card| model(&card)).collect()
+}
+
 /// Returns the model of a processor. Some services have its part number there, and the model as its name.
 fn model(json: &Value) -> Option<Fact> {
-    let model = fact(json, "/Model")?;
+    let family = || fact(json, "/ProcessorId/EffectiveFamily").filter(|family| family.to_string().contains(' '));
+    let model = fact(json, "/Model").or_else(family)?;
     let name = fact(json, "/Name").filter(|_| fact(json, "/PartNumber").as_ref() == Some(&model));
     name.filter(|name| name.to_string().contains(' ')).or(Some(model))
 }
@@ -159,7 +172,9 @@ fn macs_of_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
         let in_use = functions.iter().filter(|function| function.at("/DeviceEnabled") != Some(&Value::Bool(false)));
         macs.extend(in_use.filter_map(|function| address(function.at("/Ethernet")?)));
         let ports = card.json.link("/Ports").or(card.json.link("/NetworkPorts")).filter(|_| functions.is_empty());
-        for port in tree.members(ports) {
+        // The name of a port for Fibre Channel looks like an address of InfiniBand.
+        let is_for_storage = |port: &Document<'_>| port.text("/ActiveLinkTechnology") == Some("FibreChannel");
+        for port in tree.members(ports).into_iter().filter(|port| !is_for_storage(port)) {
             let lists =
                 ["/Ethernet/AssociatedMACAddresses", "/AssociatedNetworkAddresses"].map(|place| port.texts(place));
             macs.extend(lists.iter().flatten().filter_map(|text| Mac::parse(text)));

@@ -224,15 +224,19 @@ fn add_further<'a>(tree: &'a Tree, link: &'a str, parts: &mut Vec<Part>) {
     let Some(sensors) = tree.if_time(&rest, || tree.members_up_to(Some(link), FURTHER_MAX)) else {
         return tree.skips(&rest);
     };
-    let known: BTreeMap<_, _> = parts.iter().map(|part| (plain(&part.name), part)).collect();
     let mut further: Vec<_> = sensors.iter().filter_map(|sensor| read_sensor(sensor)).collect();
+    fill_blanks(parts, &further);
+    let known = by_name(parts);
+    let find = |name: &str, new: &Part| {
+        known.get(name)?.iter().rev().filter_map(|at| parts.get(*at)).find(|old| !measure_other_things(old, new))
+    };
     further.retain(|new| {
         let name = plain(&new.name);
         // The older name may go on with what is measured, as in `12V Voltage Input`.
         let longer =
-            ["temperature", "voltage", "voltageinput", "voltageoutput"].map(|end| known.get(&(name.clone() + end)));
-        let is_same = |old: &&&Part| old.unit == new.unit && old.reading.is_some();
-        match known.get(&name).or_else(|| longer.into_iter().flatten().find(is_same)) {
+            ["temperature", "voltage", "voltageinput", "voltageoutput"].map(|end| find(&(name.clone() + end), new));
+        let is_same = |old: &&Part| old.unit == new.unit && old.reading.is_some();
+        match find(&name, new).or_else(|| longer.into_iter().flatten().find(is_same)) {
             Some(old) if matches!(old.state, State::Rated(_) | State::Unrated) => {
                 new.severity() > old.severity().max(Some(Severity::Good))
             }
@@ -243,11 +247,49 @@ fn add_further<'a>(tree: &'a Tree, link: &'a str, parts: &mut Vec<Part>) {
     merge(parts, further);
 }
 
+/// Gives entries of the lists that have 0 or no reading that of their own document. Its name lacks what is measured, which its
+/// `Id` has: `12V Voltage Input` is `12V` in `Regulator3InputVoltage`.
+fn fill_blanks(parts: &mut [Part], newer: &[Part]) {
+    let is_blank = |part: &Part| part.kind == Kind::Sensor && part.value().is_none_or(|value| value == 0.0);
+    let mut readings = BTreeMap::<_, Vec<_>>::new();
+    for new in newer.iter().filter(|new| !is_blank(new)) {
+        let id = plain(new.place.as_deref().unwrap_or_default());
+        let end = match new.quantity() {
+            Quantity::Temperature => "temperature",
+            Quantity::Voltage if id.contains("input") => "voltageinput",
+            Quantity::Voltage if id.contains("output") => "voltageoutput",
+            Quantity::Voltage => "voltage",
+            _ => continue,
+        };
+        readings.entry(plain(&new.name) + end).or_default().push(new);
+    }
+    for old in parts.iter_mut().filter(|old| is_blank(old)) {
+        if let Some([new]) = readings.get(&plain(&old.name)).map(Vec::as_slice) {
+            (old.reading, old.unit) = (new.reading, new.unit.clone());
+        }
+    }
+}
+
+/// Returns the positions of the parts with each name.
+fn by_name(parts: &[Part]) -> BTreeMap<String, Vec<usize>> {
+    let mut positions = BTreeMap::<_, Vec<_>>::new();
+    parts.iter().enumerate().for_each(|(at, part)| positions.entry(plain(&part.name)).or_default().push(at));
+    positions
+}
+
+/// Returns whether two sensors are different ones, whatever their names: some call them after the part that they sit on.
+fn measure_other_things(one: &Part, other: &Part) -> bool {
+    let is_known = |part: &Part| part.kind == Kind::Sensor && part.quantity() != Quantity::Other;
+    is_known(one) && is_known(other) && one.quantity() != other.quantity()
+}
+
 /// Adds what newer documents say. They replace an older entry with the same name, unless that one is worse and sure.
 fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
-    let mut older: BTreeMap<_, _> = parts.iter().enumerate().rev().map(|(at, part)| (plain(&part.name), at)).collect();
+    let mut older = by_name(parts);
     for part in newer {
-        match older.remove(&plain(&part.name)).and_then(|at| parts.get_mut(at)) {
+        let is_same = |at: &usize| parts.get(*at).is_some_and(|old| !measure_other_things(old, &part));
+        let same = older.get_mut(&plain(&part.name)).and_then(|all| Some(all.remove(all.iter().position(is_same)?)));
+        match same.and_then(|at| parts.get_mut(at)) {
             Some(old) if old.kind == Kind::Supply => {}
             Some(old) => {
                 let is_worse =

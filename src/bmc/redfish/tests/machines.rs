@@ -122,6 +122,30 @@ fn newer_documents_have_supplies_fans_and_leaks_and_correct_the_older_ones() {
 }
 
 #[test]
+fn sensors_that_are_called_after_their_part_all_show_and_fill_what_the_lists_lack() {
+    let fake = well();
+    let listed = [json!({ "Name": "Rail Voltage Input", "ReadingVolts": 0 })];
+    let total = [json!({ "Name": "Rail", "PowerConsumedWatts": 96 })];
+    put(&fake, "Chassis/1U/Power", json!({ "Voltages": listed, "PowerControl": total }));
+    let sensor = |id, reading, unit| json!({ "Id": id, "Name": "Rail", "Reading": reading, "ReadingUnits": unit });
+    let sensors = put_all(&fake, "S", [sensor("InputVoltage", 48, "V"), sensor("Current", 2, "A")]);
+    fake.state().edit("/redfish/v1/Chassis/1U", "/Sensors", sensors);
+    let (text, _) = ask(&fake, "sensors").expect("an answer");
+    let readings: Vec<_> = text.lines().filter_map(|line| Some(line.split_once(": ")?.1)).collect();
+    assert_eq!(readings, ["20 degrees C", "48 V", "96 W", "2 A"], "{text}");
+}
+
+#[test]
+fn accelerators_are_found_among_the_cards_too() {
+    let fake = well();
+    put(&fake, "Cards", list(&["Cards/NIC1", "Cards/GPU1"]));
+    put(&fake, "Cards/GPU1", json!({ "Model": "Fast" }));
+    fake.state().edit("/redfish/v1/Chassis/1U", "/PCIeDevices", link("Cards"));
+    let (text, _) = ask(&fake, "inventory").expect("an answer");
+    assert!(text.contains("\naccelerators: 1 x Fast\n"), "{text}");
+}
+
+#[test]
 fn a_failed_disk_counts_although_the_machine_says_ok() {
     let fake = well();
     let place = json!({ "PartLocation": { "LocationType": "Bay", "LocationOrdinalValue": 4 } });
