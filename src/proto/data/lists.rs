@@ -48,6 +48,11 @@ impl Lists {
         self.noted.keys().any(is_about)
     }
 
+    /// Returns whether a list is not merged yet. Its versions may not tell: an edit that cleared it has left none.
+    pub(super) fn is_unmerged(&self, node: &Entity) -> bool {
+        self.noted.contains_key(node)
+    }
+
     fn is_due(&self, noted: &Noted, now: Instant) -> bool {
         noted.due <= now && (self.is_leader || !noted.is_left)
     }

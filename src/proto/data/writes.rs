@@ -377,7 +377,7 @@ impl Data {
         }
         let now = self.documents.lists_ahead(batch.shard(), &entities, GROUPS);
         let is_changed = |(entity, now): &(&Entity, Option<String>)| {
-            before.get(*entity).is_some_and(|before| now.is_none() || before != now)
+            before.get(*entity).is_some_and(|before| now.is_none() || before != now || self.lists.is_unmerged(entity))
         };
         let changed: BTreeSet<_> = entities.into_iter().zip(now).filter(is_changed).map(|(it, _)| it.clone()).collect();
         batch.retain(|put| &*put.attribute != GROUPS || !changed.contains(&put.entity));

@@ -163,6 +163,20 @@ fn the_last_group_that_was_left_at_the_same_moment_stays_left() {
 }
 
 #[test]
+fn an_edit_does_not_bring_back_the_last_group_that_another_member_took_away() {
+    let mut lone = prepared();
+    let (mut one, mut other) = (Other::of(&mut lone, true), Other::of(&mut lone, false));
+    lone.receive(&one.write(&[("n1", "groups", None)]));
+    lone.receive(&other.write(&[("n1", "groups", Some("a,old"))]));
+    lone.set("n1", "groups,=b");
+    for _ in 0..60 {
+        lone.finish_saves();
+        lone.wake_after(Duration::from_millis(100));
+    }
+    assert_eq!(lone.value("n1", "groups"), Some("b,a"));
+}
+
+#[test]
 fn a_node_follows_a_group_that_is_renamed_or_removed_at_the_same_moment() {
     let renamed = [("@a", "!present", None), ("@a", RENAMED_TO, Some("z")), ("@z", "!present", Some("1"))];
     let removed = [("@a", "!present", None), ("@a", MOVED, Some("9"))];
