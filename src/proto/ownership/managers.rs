@@ -133,5 +133,5 @@ fn refused_claims(
 /// Returns whether this member's lease table names the manager of every managed node. A manager's record is older than
 /// that table, so it only counts where there is none.
 fn has_lease_table(cx: &Context, leases: &Leases, now: Instant) -> bool {
-    cx.is_voter() && leases.voter.complete_from() <= now
+    cx.is_voter() && !leases.voter.abstains(&cx.roster) && leases.voter.complete_from() <= now
 }
