@@ -112,7 +112,7 @@ impl Core {
         let mut core = Self {
             leases: Leases::new((me, session), &roster, &peers, initial.is_refilling, now.boot),
             peers: Peers::new(swim, peers),
-            data: Data::new(initial.documents, initial.actor, initial.is_refilling, keys),
+            data: Data::new(initial.documents, initial.actor, initial.is_refilling, keys, now.boot),
             membership: Membership::new(
                 (Acceptor::new(me, initial.acceptor, &roster), proposer, stamp.sequence),
                 initial.fingerprint,

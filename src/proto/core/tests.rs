@@ -262,6 +262,23 @@ fn a_write_whose_time_is_up_says_how_much_of_it_is_stored() {
     assert!(lone.core.documents().nodes().count() < NODES, "what was given up is not written later");
 }
 
+#[test]
+fn a_large_write_goes_on_after_a_moment_without_quorum_and_a_small_one_ends() {
+    let mut lone = Lone::start();
+    lone.define(&format!("n[1-{NODES}]"));
+    lone.define("s1");
+    // Its own lease ends while it sleeps.
+    lone.wake_after(Duration::from_secs(3));
+    let [Response::Error(refused)] = &lone.replies[..] else { panic!("{:?}", lone.replies) };
+    assert_eq!(refused.error.code, ErrorCode::Indeterminate);
+    for _ in 0..30 {
+        lone.finish_saves();
+        lone.wake_after(Duration::from_millis(100));
+    }
+    assert!(matches!(&lone.replies[1..], [Response::Done(_)]), "{:?}", lone.replies);
+    assert_eq!(lone.core.documents().nodes().count(), NODES + 1);
+}
+
 impl Lone {
     fn import(&mut self, inventory: &str) {
         let inventory = Box::new(inventory::parse(ImportFormat::Csv, inventory).expect("an inventory"));

@@ -132,6 +132,7 @@ impl Core {
         }
         self.cx.log(EventKind::QuorumRegained, About::nothing(), message);
         self.data.resynced.clear();
+        self.data.resume_writes();
         let outs = self.peers.swim.reconsider(self.cx.now.boot);
         self.peers.on_swim(&mut self.cx, outs);
         // R12 requires only the voters. Changes that only other members hold show in the roots that those publish.

@@ -62,16 +62,21 @@ impl Data {
     /// Notes lists that must be merged after these attributes changed.
     pub(super) fn note_lists(&mut self, now: Instant, touched: &[Touched]) {
         let lists = touched.iter().filter(|touched| touched.attribute == GROUPS);
+        let mut edited = BTreeSet::new();
         for Touched { entity, is_contested, is_beside, .. } in lists {
             if !*is_contested && !*is_beside {
-                if self.lists.noted.remove(entity).is_some() {
-                    self.lists.merged_at = now;
-                }
+                edited.extend(self.lists.is_unmerged(entity).then(|| entity.clone()));
             } else if self.documents.get(entity, PRESENT).is_some() {
                 let noted = self.lists.noted.entry(entity.clone());
                 let noted = noted.or_insert(Noted { at: now, due: now, is_left: false });
                 (noted.due, noted.is_left) = (now, false);
             }
+        }
+        // An edit that leaves one version need not have merged the list: its author may not know that another one cleared it.
+        let unmerged = self.documents.merged_lists(&edited, GROUPS);
+        for merged in edited.iter().filter(|node| !unmerged.contains_key(node)) {
+            self.lists.noted.remove(merged);
+            self.lists.merged_at = now;
         }
     }
 

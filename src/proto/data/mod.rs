@@ -9,6 +9,7 @@ mod lists;
 mod news;
 pub(crate) mod records;
 mod refill;
+pub(crate) mod renamed;
 mod repeats;
 pub(crate) mod writes;
 
@@ -22,6 +23,7 @@ use crate::proto::data::handover::Handover;
 use crate::proto::data::lists::Lists;
 use crate::proto::data::news::Arrivals;
 use crate::proto::data::refill::Refill;
+use crate::proto::data::renamed::Renamed;
 use crate::proto::data::repeats::Repeats;
 use crate::proto::data::writes::Writes;
 use crate::proto::document::{Actor, ChangeId, Documents, Entity, NewChange, PRESENT, REQUESTER, ShardId, Touched};
@@ -58,6 +60,7 @@ pub(crate) struct Data {
     refill: Refill,
     repeats: Repeats,
     lists: Lists,
+    renamed: Renamed,
     arrivals: Arrivals,
     /// The keys that seal secrets.
     keys: Keys,
@@ -68,9 +71,10 @@ pub(crate) struct Data {
 }
 
 impl Data {
-    pub(crate) fn new(documents: Documents, actor: Actor, is_refilling: bool, keys: Keys) -> Self {
+    pub(crate) fn new(documents: Documents, actor: Actor, is_refilling: bool, keys: Keys, now: Instant) -> Self {
         Self {
             lists: Lists::of(&documents),
+            renamed: Renamed::of(&documents, now),
             arrivals: Arrivals::default(),
             documents,
             actor,
@@ -157,6 +161,7 @@ impl Data {
             self.touch(cx, &touched);
             self.find_stale_edits(&touched);
             self.note_lists(cx.now.boot, &touched);
+            self.renamed.note(cx.now.boot, &touched);
             if id.actor != self.actor {
                 self.note_arrival(id.shard, &touched);
             }

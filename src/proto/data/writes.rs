@@ -42,6 +42,8 @@ pub(crate) const TURN_PUTS: usize = 1_000;
 const CUT_PUTS: usize = 20_000;
 /// The maximum number of unconfirmed turns of one write, so that it never outruns the disks and the links.
 pub(crate) const TURNS_AHEAD: usize = 4;
+/// For how many leases a large write waits for quorum to return.
+const PAUSED_FOR: u32 = 3;
 
 /// The writes that are not confirmed yet.
 #[derive(Debug, Default)]
@@ -60,8 +62,8 @@ impl Writes {
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let due = |write: &PendingWrite| {
             // The next turn is due at once unless the write waits for copies. Those wake the core when they arrive.
-            let may_go_on = !write.is_written() && write.ahead.len() < TURNS_AHEAD;
-            if may_go_on { now } else { write.until.min(write.ask_at) }
+            let may_go_on = !write.is_written() && write.ahead.len() < TURNS_AHEAD && write.paused_until.is_none();
+            if may_go_on { now } else { write.ends_at().min(write.ask_at) }
         };
         self.waiting.values().map(due).min()
     }
@@ -113,6 +115,8 @@ pub(crate) struct PendingWrite {
     unchanged: Option<Unchanged>,
     wait: Wait,
     until: Instant,
+    /// When it ends unless quorum returns; none with quorum.
+    paused_until: Option<Instant>,
     /// When to ask again which members hold the changes: an answer that came before they did says nothing of them.
     ask_at: Instant,
     then: OnConfirmed,
@@ -175,6 +179,11 @@ impl PendingWrite {
     fn is_outdated(&self) -> bool {
         let is_due = |asked: &Asked| self.has_left_lists || (self.is_beside_others && !asked.is_again);
         self.wait != Wait::Local && self.asked.as_ref().is_some_and(is_due)
+    }
+
+    /// Returns when it ends unless it is confirmed.
+    fn ends_at(&self) -> Instant {
+        self.paused_until.map_or(self.until, |paused_until| paused_until.min(self.until))
     }
 
     /// Returns the number of values that are not written yet.
@@ -302,6 +311,7 @@ impl Data {
             unchanged: Some(compared).filter(|unchanged| !is_compared && !unchanged.shards.is_empty()),
             wait,
             until: cx.now.boot + within,
+            paused_until: None,
             ask_at: cx.now.boot + cx.roster.timing.lease(),
             then,
         };
@@ -416,7 +426,7 @@ impl Data {
     /// Continues the writes that are made in turns, by one turn each.
     pub(crate) fn continue_writes(&mut self, cx: &mut Context, leases: &Leases) {
         let unfinished = self.writes.unfinished();
-        // I5: quorum is checked at this moment. Without it, the rest is never written.
+        // I5: quorum is checked at this moment. Without it, the rest is not written.
         if unfinished.is_empty() || !leases.is_quorate(cx, cx.now.boot) {
             return;
         }
@@ -485,7 +495,7 @@ impl Data {
             .writes
             .waiting
             .iter()
-            .map(|(key, write)| (*key, is_confirmed(write), write.until))
+            .map(|(key, write)| (*key, is_confirmed(write), write.ends_at()))
             .filter(|(_, confirmed, until)| *confirmed || cx.now.boot >= *until)
             .collect();
         if ended.is_empty() {
@@ -539,11 +549,21 @@ impl Data {
         self.ask_voters(cx, &awaited);
     }
 
-    /// Ends all pending writes at once when quorum is lost. Their outcome is unknown.
+    /// Ends the pending writes when quorum is lost. Their outcome is unknown. Only a large one that somebody requested waits
+    /// a moment: it may be what keeps the members too busy for their leases, and would then never be completed.
     pub(crate) fn expire_writes(&mut self, cx: &Context) {
         for write in self.writes.waiting.values_mut() {
-            write.until = cx.now.boot;
+            if write.puts > TURN_PUTS && write.then.request().is_some() {
+                write.paused_until = Some(cx.now.boot + cx.roster.timing.lease() * PAUSED_FOR);
+            } else {
+                write.until = cx.now.boot;
+            }
         }
+    }
+
+    /// Lets the writes go on that waited for quorum to return.
+    pub(crate) fn resume_writes(&mut self) {
+        self.writes.waiting.values_mut().for_each(|write| write.paused_until = None);
     }
 }
 

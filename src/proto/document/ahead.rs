@@ -73,6 +73,14 @@ impl<'a> Ahead<'a> {
         })
     }
 
+    /// Returns what tells an entity from all others that had its name or will get it; none if it is not present.
+    pub fn definition(&self, entity: &Entity) -> Option<String> {
+        match self.written.get(&(entity, PRESENT)) {
+            Some(versions) => versions.last().map(|(id, _)| id.to_string()),
+            None => self.documents.read.definition(entity),
+        }
+    }
+
     /// Returns the nodes that are present, in natural order.
     pub fn nodes(&self) -> impl Iterator<Item = &'a NodeName> + use<'a> {
         let name_of = |entity: &'a Entity| if let Entity::Node(name) = entity { Some(name) } else { None };

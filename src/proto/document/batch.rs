@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::key::{Actor, Entity, SHARDS, ShardId};
+use super::key::{Actor, Entity, RENAMED_TO, SHARDS, ShardId};
 use super::requester::Requester;
 use super::{DocumentError, Documents, PUT_BYTES_MAX, PUTS_MAX, Put, Written, check};
 use crate::proto::time::WallTime;
@@ -76,8 +76,12 @@ impl Documents {
         for (shard, puts) in ShardId::all().zip(&by_shard).filter(|(_, puts)| !puts.is_empty()) {
             self.shards[shard.index()].check_writable(puts.len())?;
         }
+        // Old names end last. Whoever gets only the first part of a renaming must not lose the node.
+        let ends_name = |put: &Put| &*put.attribute == RENAMED_TO && matches!(put.entity, Entity::Node(_));
+        let mut by_shard: Vec<_> = ShardId::all().zip(by_shard).filter(|(_, puts)| !puts.is_empty()).collect();
+        by_shard.sort_by_cached_key(|(_, puts)| puts.iter().any(|put| ends_name(put) && put.value.is_some()));
         let mut batches = VecDeque::new();
-        for (shard, mut puts) in ShardId::all().zip(by_shard) {
+        for (shard, mut puts) in by_shard {
             // Reversed, because the first of equal puts is kept.
             puts.reverse();
             puts.sort_by(|a, b| (&a.entity, &a.attribute).cmp(&(&b.entity, &b.attribute)));

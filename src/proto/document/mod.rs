@@ -40,8 +40,8 @@ pub use chronicle::{Chronicle, Summary};
 pub use forks::Merged;
 pub use handing_on::{pack, unpack};
 pub use key::{
-    Actor, ChangeId, Entity, Generation, MOVED, PRESENT, RENAMED_FROM, RENAMED_TO, SHARDS, ShardId, VALUE_BYTES_MAX,
-    actor_prefix,
+    Actor, ChangeId, Entity, FORMERLY, Generation, MOVED, PRESENT, RENAMED_FROM, RENAMED_TO, SHARDS, ShardId,
+    VALUE_BYTES_MAX, actor_prefix,
 };
 pub use log::PastChange;
 pub use past::{Past, PastPart, ReadPast, Saved, Writing};

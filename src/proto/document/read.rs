@@ -299,6 +299,21 @@ impl Values {
         cells.iter().rev().map(version).collect()
     }
 
+    /// Returns what tells an entity from all others that had its name or will get it; none if it is not present.
+    pub fn definition(&self, entity: &Entity) -> Option<String> {
+        self.versions(entity, PRESENT).next_back().map(|stored| stored.op.to_string())
+    }
+
+    /// Returns a copy that lacks these nodes.
+    pub fn without(&self, nodes: impl Iterator<Item = NodeName>) -> Self {
+        let mut rest = self.clone();
+        for node in nodes.map(Entity::Node) {
+            rest.present_nodes -= usize::from(rest.present(&node).is_some());
+            rest.drop_record(&node);
+        }
+        rest
+    }
+
     /// Returns the author and time of the visible value of an attribute.
     pub fn author(&self, entity: &Entity, attribute: &str) -> Option<(Actor, WallTime)> {
         let record = self.record(entity)?;

@@ -36,6 +36,12 @@ pub(super) struct OpId {
     pub(super) actor: Actor,
 }
 
+impl std::fmt::Display for OpId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}@{}", self.counter, self.actor)
+    }
+}
+
 /// A put of a string, or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Op {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::super::lab::listen;
 use super::super::machine::Machine;
-use super::requests::{Look, has_two_names};
+use super::requests::Look;
 use crate::history::{Answer, Read, Register, Span, Trust, Value};
 use crate::site::name;
 
@@ -240,10 +240,7 @@ impl Members {
             Ok(Response::Error(refused)) if refused.error.code == ErrorCode::NotFound => Vec::new(),
             _ => return None,
         };
-        let mut shown = look.shown(&nodes);
-        // The two names of a renaming are in two documents, and a member that lags may have one of them.
-        shown.retain(|(_, value)| trust == Trust::Settled || !has_two_names(value));
-        Some(Read { member: at, span: Span { from, to: self.time() }, trust, shown })
+        Some(Read { member: at, span: Span { from, to: self.time() }, trust, shown: look.shown(&nodes) })
     }
 
     /// Reads everything from all members. Each also shows that it has no value where another one has one, or where one

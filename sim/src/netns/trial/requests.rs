@@ -243,14 +243,6 @@ fn name_of(node: &str) -> Register {
     Register::new(node.split('_').next().unwrap_or(node), "name")
 }
 
-/// What stands between the names of a node that shows under two.
-const AND: &str = " and ";
-
-/// Returns whether a value is that of a node which shows under two names.
-pub(super) fn has_two_names(value: &Value) -> bool {
-    value.as_deref().is_some_and(|value| value.contains(AND))
-}
-
 /// Returns all registers that have a value in an answer.
 fn registers(nodes: &[EntityAttributes]) -> BTreeMap<Register, Arc<str>> {
     let mut registers: BTreeMap<Register, Arc<str>> = BTreeMap::new();
@@ -262,7 +254,7 @@ fn registers(nodes: &[EntityAttributes]) -> BTreeMap<Register, Arc<str>> {
             Some('r') => {
                 // A node that shows under two names has neither of them.
                 let name = registers.entry(name_of(node)).or_insert_with(|| "".into());
-                *name = if name.is_empty() { node.as_str().into() } else { format!("{name}{AND}{node}").into() };
+                *name = if name.is_empty() { node.as_str().into() } else { format!("{name} and {node}").into() };
             }
             _ => {
                 registers.extend(value("custom.a").map(|value| (attribute(node), value.into())));

@@ -13,7 +13,8 @@ use crate::proto::api::plans::{ManagerRecord, PlannedWrite};
 use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::data::asked::{Asked, Wish};
 use crate::proto::data::records::{put_record, record_ahead};
-use crate::proto::document::{Ahead, Entity, Put, RENAMED_FROM, RENAMED_TO};
+use crate::proto::data::renamed::note_of_renaming;
+use crate::proto::document::{Ahead, Entity, FORMERLY, Put, RENAMED_FROM, RENAMED_TO};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal, Target};
 
@@ -42,6 +43,7 @@ impl Parts<'_> {
 
         let (old, new) = (Entity::Node(node.clone()), Entity::Node(to.clone()));
         let mut puts = moved(&ahead, &old, &new);
+        puts.push(note_of_renaming(&ahead, &old, &new));
         // The next claim continues from the highest term of either name, so that fencing tokens rise for the machine.
         if let Some(mut record) = record_ahead(&self.data.documents, &old) {
             let namesake = record_ahead(&self.data.documents, &new).map(|namesake| namesake.token);
@@ -130,7 +132,7 @@ fn moved(source: &Ahead<'_>, old: &Entity, new: &Entity) -> Vec<Put> {
     let mut puts = Vec::new();
     for (attribute, value) in source.entity(old).into_iter().flatten() {
         // The chain of names leads through the old one, whose fencing tokens must rise if it is used again.
-        if [RENAMED_FROM, ManagerRecord::ATTRIBUTE].contains(&attribute) {
+        if [RENAMED_FROM, FORMERLY, ManagerRecord::ATTRIBUTE].contains(&attribute) {
             continue;
         }
         puts.push(put(old, attribute, None));

@@ -55,6 +55,27 @@ pub(crate) struct Import {
     until: Instant,
 }
 
+impl Import {
+    fn new(id: RequestId, inventory: inventory::Inventory, until: Instant) -> Self {
+        Self {
+            id,
+            counts: String::new(),
+            groups: inventory.groups.clone(),
+            strict: inventory.strict,
+            left: inventory,
+            done: inventory::Inventory::default(),
+            answer: None,
+            plan: PlannedWrite::default(),
+            changes: Vec::new(),
+            unknown_managers: BTreeMap::new(),
+            dynamic_groups: BTreeSet::new(),
+            kept_groups: BTreeSet::new(),
+            foreign_secrets: 0,
+            until,
+        }
+    }
+}
+
 /// The imports in progress, which are processed one after the other.
 pub(crate) type Imports = VecDeque<Import>;
 
@@ -99,22 +120,7 @@ impl Core {
             dry_run,
             ..PlannedWrite::default()
         };
-        self.imports.push_back(Import {
-            id,
-            counts,
-            groups: inventory.groups.clone(),
-            strict: inventory.strict,
-            left: inventory,
-            done: inventory::Inventory::default(),
-            answer: None,
-            plan,
-            changes: Vec::new(),
-            unknown_managers: BTreeMap::new(),
-            dynamic_groups: BTreeSet::new(),
-            kept_groups: BTreeSet::new(),
-            foreign_secrets: 0,
-            until: self.cx.now.boot + within,
-        });
+        self.imports.push_back(Import { counts, plan, ..Import::new(id, inventory, self.cx.now.boot + within) });
     }
 
     /// Looks at an import again: others wrote something at the same moment.
@@ -125,22 +131,8 @@ impl Core {
         answer: Box<Response>,
         within: Duration,
     ) {
-        self.imports.push_back(Import {
-            id,
-            counts: String::new(),
-            groups: inventory.groups.clone(),
-            strict: inventory.strict,
-            left: inventory,
-            done: inventory::Inventory::default(),
-            answer: Some(answer),
-            plan: PlannedWrite::default(),
-            changes: Vec::new(),
-            unknown_managers: BTreeMap::new(),
-            dynamic_groups: BTreeSet::new(),
-            kept_groups: BTreeSet::new(),
-            foreign_secrets: 0,
-            until: self.cx.now.boot + within,
-        });
+        self.imports
+            .push_back(Import { answer: Some(answer), ..Import::new(id, inventory, self.cx.now.boot + within) });
     }
 
     /// Leaves out nodes whose names a member of an older release could not read, so that the rest can be imported.

@@ -3,7 +3,8 @@
 use super::*;
 use crate::nodes::name::GroupName;
 use crate::proto::data::records::record_of;
-use crate::proto::document::{Generation, MOVED, NewChange, RENAMED_FROM, RENAMED_TO, ShardId};
+use crate::proto::data::renamed::note_of_renaming;
+use crate::proto::document::{FORMERLY, Generation, MOVED, NewChange, RENAMED_FROM, RENAMED_TO, ShardId};
 use crate::proto::election::ManagerRecord;
 
 /// Another member, which has everything that this one has.
@@ -174,6 +175,61 @@ fn an_edit_does_not_bring_back_the_last_group_that_another_member_took_away() {
         lone.wake_after(Duration::from_millis(100));
     }
     assert_eq!(lone.value("n1", "groups"), Some("b,a"));
+}
+
+#[test]
+fn a_second_edit_of_a_member_that_missed_a_clear_does_not_end_the_merge() {
+    let mut lone = prepared();
+    let (mut one, mut other) = (Other::of(&mut lone, true), Other::of(&mut lone, false));
+    lone.receive(&one.write(&[("n1", "groups", None)]));
+    lone.receive(&other.write(&[("n1", "groups", Some("a,old"))]));
+    lone.receive(&other.write(&[("n1", "groups", Some("b,a,old"))]));
+    assert_eq!(merged_groups(&mut lone, "n1"), ["a", "b"]);
+}
+
+impl Other {
+    /// Renames a node. Returns the changes of the new name and of the old one.
+    fn rename(&mut self, old: &str, new: &str) -> [NewChange; 2] {
+        let [from, to] = [old, new].map(|name| Entity::Node(NodeName::new(name).expect("a name")));
+        let formerly = note_of_renaming(&self.documents.ahead(), &from, &to).value;
+        let ends = [(old, "!present", None), (old, RENAMED_TO, Some(new))];
+        let begins =
+            [(new, "!present", Some("1")), (new, RENAMED_FROM, Some(old)), (new, FORMERLY, formerly.as_deref())];
+        let changes: [NewChange; 2] = self.write(&[&ends[..], &begins].concat()).try_into().expect("two documents");
+        assert_eq!(changes[0].id.shard, to.shard(), "the new name goes first");
+        changes
+    }
+}
+
+impl Lone {
+    fn shown(&self) -> Vec<String> {
+        self.core.data.shown_values(self.now).nodes().map(ToString::to_string).collect()
+    }
+}
+
+#[test]
+fn a_node_has_one_name_whatever_is_missing_of_its_renamings() {
+    let mut lone = prepared();
+    let mut other = Other::of(&mut lone, true);
+    let ([web1, n1_ends], [db1, web1_ends]) = (other.rename("n1", "web1"), other.rename("web1", "db1"));
+    for change in [db1, web1, web1_ends, n1_ends] {
+        lone.receive(&[change]);
+        assert_eq!(lone.shown(), ["db1"]);
+    }
+    lone.define("n1");
+    lone.finish_saves();
+    assert_eq!(lone.shown(), ["db1", "n1"], "another node may get the old name");
+}
+
+#[test]
+fn a_renaming_that_broke_off_shows_both_names_in_the_end() {
+    let mut lone = prepared();
+    let [web1, _] = Other::of(&mut lone, true).rename("n1", "web1");
+    lone.receive(&[web1]);
+    let mut lone = Lone::start_with(roster_of_one(), lone.core.data.documents.clone(), 2);
+    assert_eq!(lone.shown(), ["web1"], "also after a restart");
+    lone.wake_after(Duration::from_secs(60));
+    assert_eq!(lone.shown(), ["n1", "web1"]);
 }
 
 #[test]

@@ -229,14 +229,12 @@ pub(super) fn parts(round: u64, shard: ShardId, packed: &[u8]) -> Vec<SyncMessag
         .collect()
 }
 
-/// Packs changes that have just become durable here into messages for every link.
+/// Packs new changes into messages for every link, in their order.
 pub fn push(changes: &[NewChange]) -> Vec<SyncMessage> {
-    let mut by_shard: std::collections::BTreeMap<_, Vec<Vec<u8>>> = std::collections::BTreeMap::new();
-    for change in changes {
-        by_shard.entry((change.id.shard, change.id.generation)).or_default().push(change.bytes.clone());
-    }
     let mut messages = Vec::new();
-    for ((shard, generation), changes) in by_shard {
+    for changes in changes.chunk_by(|a, b| (a.id.shard, a.id.generation) == (b.id.shard, b.id.generation)) {
+        let ChangeId { shard, generation, .. } = changes[0].id;
+        let changes: Vec<_> = changes.iter().map(|change| change.bytes.clone()).collect();
         let mut rest = &changes[..];
         while !rest.is_empty() {
             let (encoding, body, packed) = pack(rest);
