@@ -2,15 +2,14 @@
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{DumpKey, FileFormat, Reading, Replace};
-use crate::nodes::secrets::TokenText;
+use super::{FileFormat, Reading};
 
 /// An inventory to import.
 ///
-/// The JSON form has more keys than this structure has fields: `strict`, `file`, `encoding`, `base64`, `key` and
-/// `replace` are those of [`Reading`]. So programs that create this structure with three fields still compile.
+/// The JSON form has more keys than this structure has fields: those of [`Reading`]. So programs that create this structure
+/// with three fields still compile.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(from = "Keys")]
+#[serde(from = "Form<String>")]
 pub struct Import {
     /// The document's format, and how to read it.
     pub format: ImportFormat,
@@ -31,58 +30,21 @@ pub enum ImportFormat {
     As(Box<Reading>),
 }
 
-/// The keys of the JSON form.
-#[derive(Default, Deserialize)]
-struct Keys {
-    #[serde(default)]
+/// The JSON form. The format stands before the document, and the other options after it.
+#[derive(Serialize, Deserialize)]
+struct Form<D> {
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     format: Option<FileFormat>,
-    document: String,
+    document: D,
     #[serde(default)]
     dry_run: bool,
-    #[serde(default)]
-    strict: bool,
-    #[serde(default)]
-    file: Option<String>,
-    #[serde(default)]
-    encoding: Option<String>,
-    #[serde(default)]
-    base64: bool,
-    #[serde(default)]
-    key: Option<TokenText>,
-    #[serde(default)]
-    replace: Replace,
+    #[serde(flatten)]
+    reading: Reading,
 }
 
-/// The keys of the JSON form, borrowed because a document is large.
-#[derive(Serialize)]
-struct KeysRef<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    format: Option<FileFormat>,
-    document: &'a str,
-    dry_run: bool,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    strict: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    file: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    encoding: Option<&'a str>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    base64: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<TokenText>,
-    #[serde(skip_serializing_if = "is_nothing")]
-    replace: Replace,
-}
-
-fn is_nothing(replace: &Replace) -> bool {
-    *replace == Replace::Nothing
-}
-
-impl From<Keys> for Import {
-    fn from(keys: Keys) -> Self {
-        let Keys { format, document, dry_run, strict, file, encoding, base64, key, replace } = keys;
-        let key = key.and_then(|key| DumpKey::from_text(&key.0));
-        let reading = Reading { format, file, encoding, base64, strict, key, replace };
+impl From<Form<String>> for Import {
+    fn from(Form { format, document, dry_run, reading }: Form<String>) -> Self {
+        let reading = Reading { format, ..reading };
         let format = match format {
             Some(FileFormat::Ansible) if reading == Reading::of(FileFormat::Ansible) => ImportFormat::Ansible,
             Some(FileFormat::Csv) if reading == Reading::of(FileFormat::Csv) => ImportFormat::Csv,
@@ -95,18 +57,7 @@ impl From<Keys> for Import {
 impl Serialize for Import {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let reading = self.format.reading();
-        let keys = KeysRef {
-            format: reading.format,
-            document: &self.document,
-            dry_run: self.dry_run,
-            strict: reading.strict,
-            file: reading.file.as_deref(),
-            encoding: reading.encoding.as_deref(),
-            base64: reading.base64,
-            key: reading.key.as_ref().map(|key| TokenText(key.to_text())),
-            replace: reading.replace,
-        };
-        keys.serialize(serializer)
+        Form { format: reading.format, document: &self.document, dry_run: self.dry_run, reading }.serialize(serializer)
     }
 }
 
@@ -124,6 +75,7 @@ impl ImportFormat {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::nodes::inventory::Replace;
     use crate::proto::request::Request;
 
     #[test]

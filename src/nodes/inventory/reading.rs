@@ -1,26 +1,47 @@
 //! The options for reading a file that is imported.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::DumpKey;
+use crate::nodes::secrets::TokenText;
 
-/// The options that a request may set for its document.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The options that a request may set for its document. JSON has those that are not the default, in this order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Reading {
     /// The format; recognised from the document if none is given.
+    #[serde(skip)]
     pub format: Option<FileFormat>,
+    /// Whether to refuse the inventory if part of it would be left out.
+    #[serde(skip_serializing_if = "is_default")]
+    pub strict: bool,
     /// The file's name, which may indicate a format that the text does not.
+    #[serde(skip_serializing_if = "is_default")]
     pub file: Option<String>,
     /// The encoding of the text, such as `windows-1252`; detected from the bytes if none is given.
+    #[serde(skip_serializing_if = "is_default")]
     pub encoding: Option<String>,
     /// Whether the document is encoded in base64.
+    #[serde(skip_serializing_if = "is_default")]
     pub base64: bool,
-    /// Whether to refuse the inventory if part of it would be left out.
-    pub strict: bool,
     /// The key for the secrets of a Confluent dump.
+    #[serde(skip_serializing_if = "is_default", serialize_with = "write_key", deserialize_with = "read_key")]
     pub key: Option<DumpKey>,
     /// What the inventory replaces.
+    #[serde(skip_serializing_if = "is_default")]
     pub replace: Replace,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+fn write_key<S: Serializer>(key: &Option<DumpKey>, serializer: S) -> Result<S::Ok, S::Error> {
+    key.as_ref().map(|key| TokenText(key.to_text())).serialize(serializer)
+}
+
+fn read_key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<DumpKey>, D::Error> {
+    Ok(Option::<TokenText>::deserialize(deserializer)?.and_then(|key| DumpKey::from_text(&key.0)))
 }
 
 /// What an import replaces. Nodes and groups that the inventory lacks are always kept.
