@@ -305,9 +305,7 @@ fn note_state(notes: &Arc<Notes>, action: &str, result: &ActionResult) {
 
 /// Returns the result of a job that has printed nothing yet.
 fn result_of(job: Job, member: MemberName) -> ActionResult {
-    let Job { node, token, .. } = job;
-    let (manager, token) = (Some(member), Some(token));
-    ActionResult { node, manager, token, status: None, output: Vec::new(), stderr: Vec::new(), error: None }
+    ActionResult { token: Some(job.token), ..ActionResult::new(job.node, Some(member)) }
 }
 
 /// Lists the actions of this member, one a line with name and description, then the problems with other files.

@@ -238,6 +238,13 @@ name!(
     AttributeName, "attribute", is_attribute, ATTRIBUTE_RULE
 );
 
+impl MemberName {
+    /// Returns the name under which a member's own answers travel. They have the form of the results of actions.
+    pub fn as_node(&self) -> NodeName {
+        NodeName(Arc::clone(&self.0))
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -107,6 +107,7 @@ pub(crate) struct Outbox {
     /// Recent events, for `collective events`.
     pub(crate) log: PastEvents,
     last_entry: u64,
+    last_number: u64,
 }
 
 impl Outbox {
@@ -174,6 +175,12 @@ impl Context {
         } else if let Some(link) = self.links.get(&to) {
             self.out.push(Effect::Send { to: link.fingerprint, message, delivery });
         }
+    }
+
+    /// Returns a number that no call or job of this run has had.
+    pub(crate) fn next_number(&mut self) -> u64 {
+        self.out.last_number += 1;
+        self.out.last_number
     }
 
     /// Requests a member's roster, which is newer.

@@ -11,6 +11,7 @@
 //! | part | what it decides |
 //! |---|---|
 //! | `peers` | which members are up and where, and what this member publishes about itself |
+//! | `calls` | what this member asks of others, and which of their answers are still missing |
 //! | `leases` | whether this member has quorum, and its grants to others |
 //! | `data` | documents, writes and their confirmation |
 //! | `membership` | the next roster: admissions and votes |
@@ -42,6 +43,7 @@ use rand_core::{Rng, SeedableRng};
 use crate::nodes::name::{MemberName, NodeName};
 pub use crate::proto::api::lookups::{Answer, AnswerStream, members_of};
 pub use crate::proto::api::stored::Stored;
+use crate::proto::calls::questions::Questions;
 use crate::proto::context::{Changed, Context, Outbox};
 use crate::proto::core::orders::Deferred;
 use crate::proto::core::orders::catching_up::CatchingUp;
@@ -75,6 +77,7 @@ use crate::proto::time::{Instant, Now};
 pub struct Core {
     pub(super) cx: Context,
     pub(super) peers: Peers,
+    pub(super) questions: Questions,
     pub(super) leases: Leases,
     pub(super) data: Data,
     pub(super) membership: Membership,
@@ -121,6 +124,7 @@ impl Core {
             ),
             ownership: Ownership::new(rng),
             actions: Actions::default(),
+            questions: Questions::default(),
             deferred: Vec::new(),
             catching_up: Vec::new(),
             awaiting_key: Vec::new(),
@@ -362,7 +366,11 @@ impl Core {
                 let from = JoinConnection { peer, exporter, address };
                 self.membership.on_join_proof(&mut self.cx, &mut self.peers, &self.leases, id, proof, from);
             }
-            Event::JobDone { id, result } => self.actions.on_job_done(&mut self.cx, id, result),
+            Event::JobDone { id, result } => {
+                if let Some(result) = self.questions.on_job_done(&mut self.cx, id, result) {
+                    self.actions.on_job_done(&mut self.cx, id, result);
+                }
+            }
             Event::IdentityInUse { fingerprint } => self.membership.fingerprint = fingerprint,
             Event::Rotate { id, fingerprint } => self.on_rotate(id, fingerprint),
             Event::Stop => self.on_stop(),

@@ -402,6 +402,13 @@ pub struct Job {
     pub attributes: BTreeMap<String, String>,
 }
 
+impl Job {
+    /// Creates a job that concerns a member itself.
+    pub fn of_member(member: &MemberName, work: Work) -> Self {
+        Self { node: member.as_node(), work, token: String::new(), attributes: BTreeMap::new() }
+    }
+}
+
 impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, work, token, attributes } = self;

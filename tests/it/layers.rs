@@ -23,8 +23,20 @@ const MODULES: &[(&str, &[&str])] = &[
 ];
 
 /// The parts of the core in `src/proto`, from the bottom up. Each may only name the ones before it.
-const PARTS: &[&str] =
-    &["protocols", "event", "context", "peers", "leases", "data", "membership", "ownership", "parts", "api", "core"];
+const PARTS: &[&str] = &[
+    "protocols",
+    "event",
+    "context",
+    "peers",
+    "calls",
+    "leases",
+    "data",
+    "membership",
+    "ownership",
+    "parts",
+    "api",
+    "core",
+];
 
 /// What programs still find in `proto`, although it lies in `nodes`.
 const FORMERLY_IN_PROTO: &[&str] =

@@ -109,8 +109,7 @@ impl Driver {
             let text = response.and_then(|response| serde_json::to_string(&response).ok()).unwrap_or_default();
             let letters: Vec<char> = text.chars().collect();
             let output = letters.chunks(PIECE_CHARS).map(|piece| piece.iter().collect()).collect();
-            let (manager, token, status, stderr) = (None, None, Some(0), Vec::new());
-            let result = ActionResult { node, manager, token, status, output, stderr, error: None };
+            let result = ActionResult { status: Some(0), output, ..ActionResult::new(node, None) };
             let _ = to_loop.send(LoopEvent::JobDone(id, result));
         });
     }
@@ -231,13 +230,11 @@ impl Driver {
 
     /// Answers with the actions of this member itself.
     fn list_actions(&mut self, answer: oneshot::Sender<Answer>) {
-        // A member's name is a valid node name, too.
-        let me = self.core.name();
-        let Some((me, node)) = me.and_then(|me| Some((me.clone(), NodeName::new(me.as_str()).ok()?))) else {
+        let Some(me) = self.core.name() else {
             let _ = answer.send(internal("this member has no name").into());
             return;
         };
-        let job = Job { node, work: Work::ListActions, token: String::new(), attributes: Default::default() };
+        let job = Job::of_member(&me, Work::ListActions);
         let done =
             |result| drop(answer.send(Response::Ran(Ran { schema: Default::default(), results: vec![result] }).into()));
         self.jobs.run(JobId::default(), job, me, self.machine.now().boot, Box::new(done));

@@ -67,7 +67,7 @@ impl Core {
 
     fn forget_removed(&mut self) {
         let gone: Vec<_> = self.cx.links.keys().copied().filter(|id| self.cx.roster.member(*id).is_none()).collect();
-        gone.into_iter().for_each(|id| self.actions.lose_calls(&self.cx, id, false));
+        gone.into_iter().for_each(|id| self.lose_calls(id, false));
         let roster = &self.cx.roster;
         let is_unknown = |id: MemberId, link: &Link| {
             roster.member(id).is_none_or(|member| !member.fingerprints.contains(&link.fingerprint))
@@ -77,7 +77,7 @@ impl Core {
         for id in gone {
             self.cx.links.remove(&id);
             self.data.comparisons.with.remove(&id);
-            self.actions.lose_calls(&self.cx, id, false);
+            self.lose_calls(id, false);
         }
         let roster = &self.cx.roster;
         self.peers.facts.retain(|id, _| roster.member(*id).is_some());

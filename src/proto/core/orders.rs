@@ -2,6 +2,7 @@
 
 pub(crate) mod catching_up;
 pub(crate) mod imports;
+mod questions;
 mod rename;
 mod secrets;
 mod writes;
@@ -11,21 +12,18 @@ use std::time::Duration;
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::api::plans::targets::Selection;
+use crate::proto::calls::words::{ActionOrder, Task};
 use crate::proto::core::Core;
-use crate::proto::event::{RequestId, Work};
+use crate::proto::event::RequestId;
 use crate::proto::identity::Fingerprint;
 use crate::proto::membership::changes::{Origin, refuse_change};
-use crate::proto::ownership::actions::task::Task;
-use crate::proto::ownership::actions::{ActionInputs, ActionOrder};
+use crate::proto::ownership::actions::ActionInputs;
 use crate::proto::protocols::invite::InviteTerms;
 use crate::proto::request::{
-    Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, ReceiptQuery, Refusal, Request, Response, ServedBy, Standing,
+    Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Refusal, Request, Response, ServedBy, Standing,
 };
 use crate::proto::roster::{Change, Role, RosterError};
 use crate::proto::time::Instant;
-
-/// How many lines of receipts each member reads unless told otherwise.
-const LOG_LINES: usize = 10_000;
 
 /// A request that may have to wait.
 #[derive(Debug)]
@@ -106,27 +104,9 @@ impl Core {
                 self.take_in(id, *inventory, dry_run, within);
                 Ok(None)
             }
-            Request::Running { member } => self.parts().member_named(&member).map(|member| {
-                self.actions.list_running(&mut self.cx, id, member, within);
-                None
-            }),
-            Request::Log { nodes, since_ms, last } => {
-                let found = nodes.map(|nodes| self.parts().select_nodes(&nodes)).transpose();
-                found.map(|found| {
-                    let nodes = found.map(|found| found.nodes).unwrap_or_default();
-                    let last = last.unwrap_or(LOG_LINES);
-                    self.actions.read_receipts(&mut self.cx, id, ReceiptQuery { nodes, since_ms, last }, within);
-                    None
-                })
-            }
-            Request::At { member, question } if !question.is_about_member() => {
-                let message = format!("`{}` does not depend on the member that is asked", question.kind());
-                Err(Refusal::new(ErrorCode::Usage, message, format!("leave out @{member}")))
-            }
-            Request::At { member, question } => self.parts().member_named(&member).map(|member| {
-                self.actions.ask_member(&mut self.cx, id, member, question, within);
-                None
-            }),
+            Request::Running { member } => self.ask_running(id, &member, within),
+            Request::Log { nodes, since_ms, last } => self.ask_log(id, nodes.as_deref(), (since_ms, last), within),
+            Request::At { member, question } => self.ask_member(id, &member, question, within),
             Request::CatchUp => Ok(Some(Response::done("this member has all that was acknowledged"))),
             Request::Converge => {
                 self.data.exchange(&self.cx, id, within);
@@ -144,9 +124,9 @@ impl Core {
                 let id = self.parts().member_named(&member);
                 id.and_then(|id| self.peers.set_addresses(&mut self.cx, id, &member, &addresses)).map(Some)
             }
-            Request::Run { nodes, action, arguments, number } => work_of(action, arguments).and_then(|work| {
+            Request::Run { nodes, action, arguments, number } => task_of(action, arguments).and_then(|task| {
                 let Selection { nodes, .. } = self.parts().select_nodes(&nodes)?;
-                self.begin(id, nodes, Task::Work(work), within);
+                self.begin(id, nodes, task, within);
                 self.actions.number_run(id, number);
                 Ok(None)
             }),
@@ -169,17 +149,6 @@ impl Core {
         for Deferred { id, request, until, entropy } in std::mem::take(&mut self.deferred) {
             self.on_request(id, request, until.since(self.cx.now.boot), entropy);
         }
-    }
-
-    fn ask_ping(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Result<Option<Response>, Refusal> {
-        let member = self.parts().member_named(name)?;
-        if member != self.cx.me && !self.cx.links.contains_key(&member) {
-            let why = self.cx.trouble.get(&member).cloned().unwrap_or_else(|| "there is no link to it".into());
-            let hint = "look with `collective members`";
-            return Err(Refusal::new(ErrorCode::Failure, format!("{name} cannot be reached: {why}"), hint));
-        }
-        self.actions.ping(&mut self.cx, id, member, within);
-        Ok(None)
     }
 
     fn ask_hand_over(
@@ -282,16 +251,16 @@ impl Core {
 }
 
 /// Returns what a manager has to do for [`Request::Run`].
-fn work_of(action: String, arguments: Vec<String>) -> Result<Work, Refusal> {
+fn task_of(action: String, arguments: Vec<String>) -> Result<Task, Refusal> {
     if action == LIST_ACTIONS {
-        return Ok(Work::ListActions);
+        return Ok(Task::ListActions);
     }
     // Between members, such words have other meanings.
     if action.starts_with('-') {
         let message = format!("there is no action {action:?}; names of actions begin with a letter or digit");
         return Err(Refusal::new(ErrorCode::NotFound, message, "collective run --list"));
     }
-    Ok(Work::Run { action, arguments })
+    Ok(Task::Run { action, arguments })
 }
 
 /// Returns a role as it appears in a sentence.

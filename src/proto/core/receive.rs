@@ -1,8 +1,8 @@
 //! Passes events from other members and from the disk to the parts that they concern.
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
+use crate::proto::calls::words::RemoteOrder;
 use crate::proto::context::{About, AfterSave, Link};
 use crate::proto::core::Core;
 use crate::proto::data::Data;
@@ -12,9 +12,8 @@ use crate::proto::facts::{self, Facts};
 use crate::proto::identity::{Fingerprint, MemberId};
 use crate::proto::leases::Acked;
 use crate::proto::liveness::Liveness;
-use crate::proto::message::{Hello, Message, RemoteCommand, RemoteRequest, RemoteResponse, WIRE_MAX, WIRE_MIN};
-use crate::proto::ownership::actions::task::RemoteOrder;
-use crate::proto::ownership::actions::{ActionInputs, ActionOrder};
+use crate::proto::message::{Hello, Message, RemoteRequest, WIRE_MAX, WIRE_MIN};
+use crate::proto::ownership::actions::ActionInputs;
 use crate::proto::protocols::lease::{ClaimEvent, Stamp};
 use crate::proto::request::EventKind;
 
@@ -73,33 +72,41 @@ impl Core {
                 self.membership.on_epoch_message(&mut self.cx, &mut self.peers, &self.leases, from, *message);
             }
             Message::Sync(message) => self.data.on_sync(&mut self.cx, from, message),
-            Message::RemoteRequest(RemoteRequest { id, what }) => match what {
-                RemoteCommand::Echo => {
-                    self.cx.send(from, Message::RemoteResponse(RemoteResponse { id, results: None, left: None }));
-                }
-                RemoteCommand::Run { nodes, action, arguments, within_ms, user } => {
-                    let within = Duration::from_millis(within_ms);
-                    match RemoteOrder::from_words(action, arguments) {
-                        RemoteOrder::Begin(task) => {
-                            let order = ActionOrder { nodes, task, within, user };
-                            self.actions.on_run_call(&mut self.cx, from, id, order);
-                        }
-                        RemoteOrder::Stop(id) => self.actions.stop_call(&mut self.cx, from, id),
-                    }
-                }
-                RemoteCommand::Continue { id } => self.actions.send_part(&mut self.cx, from, id),
-            },
-            Message::RemoteResponse(RemoteResponse { id, results, left }) => {
-                let parts = ActionInputs {
-                    peers: &self.peers,
-                    leases: &self.leases,
-                    data: &self.data,
-                    ownership: &self.ownership,
-                };
-                self.actions.on_return(&mut self.cx, parts, from, id, (results, left));
+            Message::RemoteRequest(RemoteRequest { id, what }) => self.on_call(from, id, what.into()),
+            Message::RemoteResponse(response) => {
+                let (peers, leases, data, ownership) = (&self.peers, &self.leases, &self.data, &self.ownership);
+                self.actions.on_response(
+                    &mut self.cx,
+                    ActionInputs { peers, leases, data, ownership },
+                    from,
+                    &response,
+                );
+                self.questions.on_response(&mut self.cx, from, &response);
             }
         }
         true
+    }
+
+    fn on_call(&mut self, from: MemberId, id: u64, order: RemoteOrder) {
+        let Self { cx, actions, questions, .. } = self;
+        match order {
+            RemoteOrder::Begin(order) => actions.on_run_call(cx, from, id, order),
+            RemoteOrder::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
+            RemoteOrder::Stop(id) => actions.stop_call(cx, from, id),
+            RemoteOrder::Ask(question, within) => {
+                questions.on_question(cx, (from, id), (question, within), |cx| actions.running(cx));
+            }
+            RemoteOrder::Continue(id) => {
+                actions.send_part(cx, from, id);
+                questions.unsent.send_part(cx, from, id);
+            }
+        }
+    }
+
+    /// Ends the calls to a member from which no response can arrive.
+    pub(super) fn lose_calls(&mut self, member: MemberId, was_stopped: bool) {
+        self.actions.lose_calls(&self.cx, member, was_stopped);
+        self.questions.lose_calls(&mut self.cx, member);
     }
 
     pub(crate) fn on_link_up(&mut self, peer: Fingerprint, address: SocketAddr, hello: Hello) {
@@ -146,7 +153,7 @@ impl Core {
         self.data.comparisons.with.remove(&id);
         self.cx.trouble.insert(id, reason);
         let was_stopped = matches!(self.peers.state_of(id), Some(Liveness::Left));
-        self.actions.lose_calls(&self.cx, id, was_stopped);
+        self.lose_calls(id, was_stopped);
         self.peers.swim.link_down(id, self.cx.now.boot);
     }
 

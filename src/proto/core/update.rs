@@ -64,6 +64,7 @@ impl Core {
         let parts =
             ActionInputs { peers: &self.peers, leases: &self.leases, data: &self.data, ownership: &self.ownership };
         self.actions.update(&mut self.cx, parts);
+        self.questions.update(&mut self.cx);
         self.membership.forget_silent_joiners(&self.cx);
         self.update_stop();
         self.schedule_wake();
@@ -174,6 +175,7 @@ impl Core {
         }
         self.cx.stopping = Some(self.cx.now.boot + STOP_WITHIN);
         self.actions.stop(&mut self.cx);
+        self.questions.stop(&mut self.cx);
         self.ownership.stop_all(&mut self.cx);
         self.leases.holder.release_all(self.cx.now.boot);
         let release = LeaseRelease { session: self.cx.session };

@@ -28,6 +28,7 @@ impl Core {
             self.data.next_due(&self.cx),
             self.may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
             self.actions.next_due(),
+            self.questions.next_due(),
             self.membership.joins_due(),
             self.cx.stopping,
             self.leases.changing_over,
@@ -48,8 +49,8 @@ impl Core {
         let has_seat = self.leases.standing == Standing::Seated
             && self.leases.changing_over.is_none()
             && self.cx.stopping.is_none();
-        if !has_seat || self.membership.is_changing() || self.data.writes.are_waiting() || self.actions.are_under_way()
-        {
+        let is_waited_for = self.data.writes.are_waiting() || self.actions.are_under_way() || self.questions.are_open();
+        if !has_seat || self.membership.is_changing() || is_waited_for {
             return Instant::ZERO;
         }
         let looks = [self.ownership.next_lapse_check(), self.data.comparisons.watch_at];

@@ -2,38 +2,32 @@
 
 mod early;
 mod hand_over;
-mod others;
 mod receipts;
-pub(crate) mod task;
 mod under_way;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::nodes::attributes;
-use crate::nodes::name::{MemberName, NodeName};
+use crate::nodes::name::NodeName;
 use crate::nodes::schema;
+use crate::proto::calls::words::{self, ActionOrder, Task};
+use crate::proto::calls::{self, Arrived, Asker, Call, Calls, Unsent, pieces};
 use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::event::{Effect, Job, JobId, RequestId, Work};
 use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
-use crate::proto::message::{Message, RemoteCommand, RemoteRequest, RemoteResponse};
+use crate::proto::message::RemoteResponse;
+use crate::proto::ownership::Ownership;
 use crate::proto::ownership::actions::early::Early;
-use crate::proto::ownership::actions::receipts::{Begun, Duty, Receipt};
-use crate::proto::ownership::actions::task::{RemoteOrder, Task};
-use crate::proto::ownership::{Ownership, parts};
+use crate::proto::ownership::actions::receipts::{Begun, Duty, Keeping, Receipt};
 use crate::proto::peers::Peers;
-use crate::proto::request::{ActionResult, CONSOLE_ACTION, ErrorCode, Ping, Ran, Refusal, Response};
+use crate::proto::request::{ActionResult, CONSOLE_ACTION, ErrorCode, Ran, Refusal, Response};
 use crate::proto::safeguards::ASK_EACH_TIME;
-use crate::proto::time::{Instant, millis};
+use crate::proto::time::Instant;
 
 /// The maximum number of actions that run here at the same time, and of urgent ones beside them. The others wait.
 const RUNNING_MAX: usize = 128;
-/// How much earlier another member must answer before this one gives up; never more than a quarter of the time left.
-const GRACE: Duration = Duration::from_millis(500);
-/// How long results are kept after the end of a request for a member that has not asked for all of them.
-const UNSENT_KEPT_FOR: Duration = Duration::from_secs(30);
 /// The hint for an action that may have done part of its work.
 const SEE_HOW_FAR: &str =
     "check what the action has done before you run it again; the present managers: collective managers";
@@ -52,11 +46,11 @@ pub(crate) struct Actions {
     begun: BTreeMap<JobId, Begun>,
     /// What is still to be written down about actions that have ended.
     ends: Vec<String>,
-    /// The remote requests that are not answered yet.
-    calls: BTreeMap<u64, PendingCall>,
-    /// Results for which other members have not asked yet, by member and request.
-    unsent: BTreeMap<(MemberId, u64), Unsent>,
-    last: u64,
+    /// The nodes for which other members were asked.
+    elsewhere: Calls<Elsewhere>,
+    /// The lines of receipts that other members write down.
+    keeping: Calls<Keeping>,
+    unsent: Unsent,
 }
 
 /// The parts on which the start of an action depends.
@@ -74,20 +68,10 @@ impl ActionInputs<'_> {
     }
 }
 
-/// What to do, and the nodes.
-#[derive(Debug)]
-pub(crate) struct ActionOrder {
-    pub(crate) nodes: Vec<NodeName>,
-    pub(crate) task: Task,
-    pub(crate) within: Duration,
-    /// The user who asked, for the receipt.
-    pub(crate) user: Option<String>,
-}
-
 /// One request to run an action on nodes.
 #[derive(Debug)]
 struct Batch {
-    origin: Origin,
+    asker: Asker,
     task: Task,
     user: Option<String>,
     receipt: Receipt,
@@ -105,69 +89,29 @@ struct Batch {
     number: Option<u64>,
 }
 
-/// The requester of a batch.
-#[derive(Debug, PartialEq, Eq)]
-enum Origin {
-    Request(RequestId),
-    Call(MemberId, u64),
-}
-
-/// The results of a remote request that did not fit into the first response.
+/// The nodes of a batch whose results another member owes.
 #[derive(Debug)]
-struct Unsent {
-    results: VecDeque<ActionResult>,
-    /// When they are dropped, because the member asks no more.
-    until: Instant,
-}
-
-/// A remote request that is not answered yet.
-#[derive(Debug)]
-enum PendingCall {
-    /// `results` holds the parts that have arrived.
-    Run {
-        batch: u64,
-        member: MemberId,
-        nodes: Vec<NodeName>,
-        results: Vec<ActionResult>,
-    },
-    /// Another member writes down a line of a batch's receipt.
-    Keep {
-        batch: u64,
-        member: MemberId,
-        until: Instant,
-    },
-    Echo {
-        request: RequestId,
-        member: MemberName,
-        at: Instant,
-        until: Instant,
-    },
+struct Elsewhere {
+    batch: u64,
+    nodes: Vec<NodeName>,
 }
 
 impl Actions {
     /// Returns whether any request waits for a result.
     pub(crate) fn are_under_way(&self) -> bool {
-        !self.batches.is_empty() || !self.calls.is_empty() || !self.ends.is_empty()
+        !(self.batches.is_empty() && self.elsewhere.is_empty() && self.keeping.is_empty() && self.ends.is_empty())
     }
 
     /// Runs an action on nodes for an administrator.
     pub(crate) fn run(&mut self, cx: &mut Context, parts: ActionInputs<'_>, request: RequestId, order: ActionOrder) {
-        let batch = self.open_batch(cx, Origin::Request(request), order, true);
+        let batch = self.open_batch(cx, Asker::Request(request), order, true);
         let nodes = self.batches.get(&batch).into_iter().flat_map(|batch| batch.open.keys().cloned()).collect();
         self.dispatch(cx, parts, batch, nodes);
     }
 
     /// Runs an action on nodes for another member, which believes that this one acts for them.
     pub(crate) fn on_run_call(&mut self, cx: &mut Context, from: MemberId, id: u64, order: ActionOrder) {
-        if order.task == Task::ListRunning {
-            self.on_running_call(cx, from, id, order.nodes);
-            return;
-        }
-        if let Task::Work(work @ (Work::Answer { .. } | Work::Keep { .. } | Work::ReadReceipts(_))) = order.task {
-            self.begin_duty(cx, Duty::Call(from, id), work, cx.now.boot + order.within);
-            return;
-        }
-        let batch = self.open_batch(cx, Origin::Call(from, id), order, false);
+        let batch = self.open_batch(cx, Asker::Call(from, id), order, false);
         if let Some(open) = self.batches.get_mut(&batch) {
             open.queue = open.open.keys().cloned().collect();
         }
@@ -175,20 +119,20 @@ impl Actions {
 
     /// Ends the actions of an administrator who no longer waits for them.
     pub(crate) fn stop_request(&mut self, cx: &mut Context, request: RequestId) {
-        if self.stop_batch(cx, &Origin::Request(request)) {
+        if self.stop_batch(cx, &Asker::Request(request)) {
             cx.reply(request, Response::Ran(Ran::default()));
         }
     }
 
     /// Ends the actions of another member's request, whose requester no longer waits for them.
     pub(crate) fn stop_call(&mut self, cx: &mut Context, from: MemberId, id: u64) {
-        self.stop_batch(cx, &Origin::Call(from, id));
-        self.unsent.remove(&(from, id));
+        self.stop_batch(cx, &Asker::Call(from, id));
+        self.unsent.forget(from, Some(id));
     }
 
     /// Ends a batch, and returns whether there was one.
-    fn stop_batch(&mut self, cx: &mut Context, origin: &Origin) -> bool {
-        let found = self.batches.iter().find(|(_, batch)| batch.origin == *origin).map(|(key, _)| *key);
+    fn stop_batch(&mut self, cx: &mut Context, asker: &Asker) -> bool {
+        let found = self.batches.iter().find(|(_, batch)| batch.asker == *asker).map(|(key, _)| *key);
         if let Some(key) = found {
             self.batches.remove(&key);
             self.end_actions(cx, key);
@@ -204,26 +148,15 @@ impl Actions {
             self.urgent.remove(&id);
             cx.out.push(Effect::Extend { id, until: cx.now.boot });
         }
-        let asked = self.calls.iter().filter_map(|(call, asked)| match asked {
-            PendingCall::Run { batch, member, nodes, .. } if *batch == key => {
-                Some((*call, *member, nodes.first().cloned()))
-            }
-            _ => None,
-        });
-        for (call, member, node) in asked.collect::<Vec<_>>() {
-            self.calls.remove(&call);
-            self.last += 1;
-            let (action, arguments) = RemoteOrder::Stop(call).into_words();
-            let what =
-                RemoteCommand::Run { nodes: node.into_iter().collect(), action, arguments, within_ms: 0, user: None };
-            cx.send(member, Message::RemoteRequest(RemoteRequest { id: self.last, what }));
+        for Call { number, member, purpose, .. } in self.elsewhere.give_up(|call| call.purpose.batch == key) {
+            calls::tell(cx, member, words::stop(number, purpose.nodes.first().cloned()));
         }
     }
 
-    fn open_batch(&mut self, cx: &Context, origin: Origin, order: ActionOrder, may_move: bool) -> u64 {
-        self.last += 1;
+    fn open_batch(&mut self, cx: &mut Context, asker: Asker, order: ActionOrder, may_move: bool) -> u64 {
+        let key = cx.next_number();
         let batch = Batch {
-            origin,
+            asker,
             task: order.task,
             user: order.user,
             receipt: Receipt::default(),
@@ -235,8 +168,8 @@ impl Actions {
             early: Early::new(cx.now.boot),
             number: None,
         };
-        self.batches.insert(self.last, batch);
-        self.last
+        self.batches.insert(key, batch);
+        key
     }
 
     /// Sends nodes of a batch to their acting managers.
@@ -263,7 +196,7 @@ impl Actions {
                         format!("{name} manages {node}, but does not answer this member"),
                         format!("collective ping {name}"),
                     );
-                    self.close(key, not_run(node, Some(name), refusal));
+                    self.close(key, ActionResult::not_run(node, Some(name), refusal));
                 }
                 None => {
                     let refusal = Refusal::new(
@@ -271,12 +204,12 @@ impl Actions {
                         format!("no member acts for {node}"),
                         format!("after a change wait a moment; if it stays so: collective managers {node} --why"),
                     );
-                    self.close(key, not_run(node, None, refusal));
+                    self.close(key, ActionResult::not_run(node, None, refusal));
                 }
             }
         }
         for (member, nodes) in elsewhere {
-            for nodes in parts::split_nodes(nodes) {
+            for nodes in pieces::split_nodes(nodes) {
                 self.send_elsewhere(cx, key, member, nodes);
             }
         }
@@ -284,81 +217,36 @@ impl Actions {
 
     fn send_elsewhere(&mut self, cx: &mut Context, key: u64, member: MemberId, nodes: Vec<NodeName>) {
         let Some(batch) = self.batches.get(&key) else { return };
-        let left = batch.until.since(cx.now.boot);
-        let within = left - GRACE.min(left / 4);
-        let (action, arguments) = RemoteOrder::Begin(batch.task.clone()).into_words();
-        let (within_ms, user) = (millis(within), batch.user.clone());
-        let what = RemoteCommand::Run { nodes: nodes.clone(), action, arguments, within_ms, user };
-        self.last += 1;
-        let id = self.last;
-        self.calls.insert(id, PendingCall::Run { batch: key, member, nodes, results: Vec::new() });
-        cx.send(member, Message::RemoteRequest(RemoteRequest { id, what }));
+        let (task, within, user) = (batch.task.clone(), calls::time_for_call(cx, batch.until), batch.user.clone());
+        let what = ActionOrder { nodes: nodes.clone(), task, within, user }.into_command();
+        self.elsewhere.begin(cx, member, what, Elsewhere { batch: key, nodes });
     }
 
-    /// Times a round trip to a member for an administrator.
-    pub(crate) fn ping(&mut self, cx: &mut Context, request: RequestId, member: MemberId, within: Duration) {
-        self.last += 1;
-        let id = self.last;
-        let asked =
-            PendingCall::Echo { request, member: cx.name_of(member), at: cx.now.boot, until: cx.now.boot + within };
-        self.calls.insert(id, asked);
-        cx.send(member, Message::RemoteRequest(RemoteRequest { id, what: RemoteCommand::Echo }));
-    }
-
-    pub(crate) fn on_return(
+    /// Takes in a response, if it is about actions or their receipts.
+    pub(crate) fn on_response(
         &mut self,
         cx: &mut Context,
         inputs: ActionInputs<'_>,
         from: MemberId,
-        id: u64,
-        (answer, left): (Option<String>, Option<u64>),
+        response: &RemoteResponse,
     ) {
-        match self.calls.remove(&id) {
-            Some(PendingCall::Echo { request, member, at, .. }) => {
-                let rtt_us = u64::try_from(cx.now.boot.since(at).as_micros()).unwrap_or(u64::MAX);
-                cx.reply(request, Response::Ping(Ping { schema: Default::default(), member, rtt_us }));
+        match self.elsewhere.on_response(cx, from, response) {
+            Some(Arrived::Part(Elsewhere { batch, nodes }, results)) => {
+                let (batch, done) = (*batch, results.iter().map(|result| result.node.clone()).collect::<BTreeSet<_>>());
+                nodes.retain(|node| !done.contains(node));
+                self.on_results(cx, inputs, batch, done.into_iter().collect(), results);
             }
-            Some(PendingCall::Run { batch, member, nodes, mut results }) if member == from => {
-                let part: Vec<_> = answer.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-                let is_full = parts::is_full(&part);
-                parts::append(&mut results, part);
-                if left.is_some_and(|left| left > 0) {
-                    let mut nodes = nodes;
-                    let (done, whole) = early::take_whole(&mut results, &mut nodes, is_full);
-                    self.calls.insert(id, PendingCall::Run { batch, member, nodes, results });
-                    self.last += 1;
-                    let what = RemoteCommand::Continue { id };
-                    cx.send(from, Message::RemoteRequest(RemoteRequest { id: self.last, what }));
-                    self.on_results(cx, inputs, batch, done, whole);
-                } else {
-                    self.on_results(cx, inputs, batch, nodes, results);
-                }
+            Some(Arrived::Last(Elsewhere { batch, nodes }, results)) => {
+                self.on_results(cx, inputs, batch, nodes, results)
             }
-            Some(PendingCall::Keep { batch, member, .. }) if member == from => {
-                let part: Vec<ActionResult> =
-                    answer.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default();
-                // Its disk may be full.
-                if part.iter().all(|result| result.status != Some(1)) {
-                    self.on_line_kept(cx, batch, member);
-                }
-            }
-            other => {
-                // The response matches no request, or comes from another member than the one that was asked.
-                if let Some(asked) = other {
-                    self.calls.insert(id, asked);
-                }
-            }
+            None => self.on_keeping_response(cx, from, response),
         }
     }
 
-    /// Ends remote requests to a member whose link was lost, because it was stopped or for another reason: no response
-    /// can arrive.
+    /// Ends the calls to a member whose link was lost, because it was stopped or for another reason: no response can arrive.
     pub(crate) fn lose_calls(&mut self, cx: &Context, member: MemberId, was_stopped: bool) {
-        let is_lost = |asked: &PendingCall| matches!(asked, PendingCall::Run { member: asked, .. } if *asked == member);
-        self.unsent.retain(|(to, _), _| *to != member);
-        let lost: Vec<_> = self.calls.iter().filter(|(_, asked)| is_lost(asked)).map(|(id, _)| *id).collect();
-        for id in lost {
-            let Some(PendingCall::Run { batch, nodes, .. }) = self.calls.remove(&id) else { continue };
+        self.unsent.forget(member, None);
+        for Call { purpose: Elsewhere { batch, nodes }, .. } in self.elsewhere.give_up(|call| call.member == member) {
             let name = cx.name_of(member);
             let why = if was_stopped {
                 format!("{name} was stopped while the action ran")
@@ -367,7 +255,7 @@ impl Actions {
             };
             for node in nodes {
                 let refusal = Refusal::new(ErrorCode::Indeterminate, why.clone(), SEE_HOW_FAR);
-                self.close(batch, not_run(node, Some(name.clone()), refusal));
+                self.close(batch, ActionResult::not_run(node, Some(name.clone()), refusal));
             }
         }
     }
@@ -397,7 +285,7 @@ impl Actions {
             }
             let hint = "look at the log of the node's manager: journalctl -u collectived";
             let refusal = || Refusal::new(ErrorCode::Failure, "the manager sent no result", hint);
-            self.close(key, result.unwrap_or_else(|| not_run(node.clone(), None, refusal())));
+            self.close(key, result.unwrap_or_else(|| ActionResult::not_run(node.clone(), None, refusal())));
         }
         if !again.is_empty() {
             self.dispatch(cx, parts, key, again);
@@ -432,12 +320,8 @@ impl Actions {
         for key in self.batches.keys().copied().collect::<Vec<_>>() {
             let here = self.jobs.values().filter(|(batch, _)| *batch == key).map(|(_, node)| node);
             let mut ended: Vec<_> = here.map(|node| (node.clone(), me.clone())).collect();
-            for asked in self.calls.values() {
-                if let PendingCall::Run { batch, member, nodes, .. } = asked
-                    && *batch == key
-                {
-                    ended.extend(nodes.iter().map(|node| (node.clone(), cx.name_of(*member))));
-                }
+            for Call { member, purpose, .. } in self.elsewhere.iter().filter(|call| call.purpose.batch == key) {
+                ended.extend(purpose.nodes.iter().map(|node| (node.clone(), cx.name_of(*member))));
             }
             self.end_actions(cx, key);
             for (node, manager) in ended {
@@ -446,7 +330,7 @@ impl Actions {
                     format!("{me} was stopped while the action ran; the action was ended, too"),
                     SEE_HOW_FAR,
                 );
-                self.close(key, not_run(node, Some(manager), refusal));
+                self.close(key, ActionResult::not_run(node, Some(manager), refusal));
             }
         }
     }
@@ -459,8 +343,7 @@ impl Actions {
         for key in self.batches.keys().copied().collect::<Vec<_>>() {
             if self.batches.get(&key).is_some_and(|batch| cx.now.boot >= batch.until) {
                 self.time_out(cx, key);
-            } else if let Some(Batch { task: Task::Work(work), .. }) = self.batches.get(&key) {
-                let work = work.clone();
+            } else if let Some(work) = self.batches.get(&key).and_then(|batch| batch.task.work()) {
                 self.start_queued(cx, parts, key, &work);
             }
             self.send_early(cx, key);
@@ -469,7 +352,7 @@ impl Actions {
             }
         }
         self.write_ends(cx);
-        self.drop_late_calls(cx);
+        self.keeping.give_up(|call| call.purpose.until <= cx.now.boot);
     }
 
     /// Starts a batch's actions while there is capacity. If this member is about to act for a node, the node stays in
@@ -502,11 +385,10 @@ impl Actions {
                 };
                 let hint = format!("collective managers {node} --why");
                 let refusal = Refusal::new(ErrorCode::TryAgain, message, hint);
-                self.close(key, not_run(node, cx.name.clone(), refusal));
+                self.close(key, ActionResult::not_run(node, cx.name.clone(), refusal));
                 continue;
             };
-            self.last += 1;
-            let id = JobId(self.last);
+            let id = JobId(cx.next_number());
             let job = Job {
                 token: parts.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default(),
                 attributes: attributes::all_of(&parts.data.documents, &node)
@@ -548,7 +430,7 @@ impl Actions {
     /// Returns whether a batch keeps consoles open. They may stay so for hours, and nothing waits for them.
     fn is_console(&self, key: u64) -> bool {
         let task = self.batches.get(&key).map(|batch| &batch.task);
-        matches!(task, Some(Task::Work(Work::Run { action, .. })) if action == CONSOLE_ACTION)
+        matches!(task, Some(Task::Run { action, .. }) if action == CONSOLE_ACTION)
     }
 
     /// Closes the open nodes of a batch whose requester waits no longer. Actions that have started go on: how long they
@@ -561,43 +443,33 @@ impl Actions {
         let Some(batch) = self.batches.get(&key) else { return };
         let waiting: BTreeSet<_> = batch.queue.iter().cloned().collect();
         let is_hand_over = matches!(batch.task, Task::HandOver { .. });
-        let is_question = matches!(&batch.task, Task::Work(work) if !work.is_for_node());
         for node in batch.open.keys().cloned().collect::<Vec<_>>() {
             if is_hand_over && waiting.contains(&node) {
-                self.close(key, not_run(node, None, Refusal::new(ErrorCode::Failure, hand_over::BUSY, "")));
+                self.close(
+                    key,
+                    ActionResult::not_run(node, None, Refusal::new(ErrorCode::Failure, hand_over::BUSY, "")),
+                );
                 continue;
             }
-            let (message, hint) = if is_question {
-                (format!("{node} did not answer in time"), "collective members")
-            } else if waiting.contains(&node) {
+            let (message, hint) = if waiting.contains(&node) {
                 let message = format!("the time ran out before the action could start on {node}");
                 (message, "wait longer with --timeout")
             } else {
                 let message = format!("the action did not end on {node} in time; it may still run");
                 (message, "do not start it again before it ends; wait longer with --timeout")
             };
-            self.close(key, not_run(node, None, Refusal::new(ErrorCode::TimedOut, message, hint)));
+            self.close(key, ActionResult::not_run(node, None, Refusal::new(ErrorCode::TimedOut, message, hint)));
         }
     }
 
     fn answer_batch(&mut self, cx: &mut Context, key: u64) {
         let Some(mut batch) = self.batches.remove(&key) else { return };
-        self.calls.retain(|_, asked| !matches!(asked, PendingCall::Run { batch, .. } if *batch == key));
+        self.elsewhere.give_up(|call| call.purpose.batch == key);
         batch.results.sort_by(|a, b| a.node.cmp(&b.node));
-        match (batch.origin, &batch.task) {
-            (Origin::Request(id), Task::Work(Work::ReadReceipts(query))) => {
-                let log = Self::log_of(cx, query, &batch.results);
-                cx.reply(id, log);
-            }
-            (Origin::Request(id), Task::Work(Work::Answer { .. })) => {
-                let answer = others::answer_of(&batch.results);
-                cx.reply(id, answer);
-            }
-            (Origin::Request(id), _) => {
-                cx.reply(id, Response::Ran(Ran { schema: Default::default(), results: batch.results }));
-            }
-            (Origin::Call(from, id), _) => {
-                self.keep_unsent(cx, from, id, batch.results, batch.until);
+        match batch.asker {
+            Asker::Request(id) => cx.reply(id, Response::Ran(Ran { results: batch.results, ..Ran::default() })),
+            Asker::Call(from, id) => {
+                self.unsent.keep(cx, from, id, batch.results, batch.until);
                 if batch.early.is_awaited() {
                     self.send_part(cx, from, id);
                 }
@@ -605,63 +477,15 @@ impl Actions {
         }
     }
 
-    /// Keeps the results of another member's request until it has asked for all of them.
-    fn keep_unsent(&mut self, cx: &Context, from: MemberId, id: u64, results: Vec<ActionResult>, until: Instant) {
-        let until = until.max(cx.now.boot) + UNSENT_KEPT_FOR;
-        self.unsent.insert((from, id), Unsent { results: results.into(), until });
-    }
-
-    /// Sends another member the next part of the results of its request.
+    /// Sends another member the next part of the results of its call, as soon as there is one.
     pub(crate) fn send_part(&mut self, cx: &mut Context, to: MemberId, id: u64) {
-        if self.await_more(to, id) {
-            return;
-        }
-        self.unsent.retain(|_, unsent| unsent.until > cx.now.boot);
-        let Some(unsent) = self.unsent.get_mut(&(to, id)) else { return };
-        let results = Some(parts::next_part(&mut unsent.results));
-        let left = Some(unsent.results.len() as u64).filter(|left| *left > 0);
-        if left.is_none() {
-            self.unsent.remove(&(to, id));
-        }
-        cx.send(to, Message::RemoteResponse(RemoteResponse { id, results, left }));
-    }
-
-    fn drop_late_calls(&mut self, cx: &mut Context) {
-        let now = cx.now.boot;
-        let late: Vec<_> = self
-            .calls
-            .iter()
-            .filter_map(|(id, asked)| match asked {
-                PendingCall::Echo { until, .. } | PendingCall::Keep { until, .. } if now >= *until => Some(*id),
-                _ => None,
-            })
-            .collect();
-        for id in late {
-            if let Some(PendingCall::Echo { request, member, .. }) = self.calls.remove(&id) {
-                let message = format!("{member} did not answer in time");
-                cx.reply(request, Refusal::new(ErrorCode::TimedOut, message, "collective members"));
-            }
+        if !self.await_more(to, id) {
+            self.unsent.send_part(cx, to, id);
         }
     }
 
     pub(crate) fn next_due(&self) -> Option<Instant> {
         let batches = self.batches.values().map(|batch| batch.until);
-        let echoes = self.calls.values().filter_map(|asked| match asked {
-            PendingCall::Echo { until, .. } | PendingCall::Keep { until, .. } => Some(*until),
-            PendingCall::Run { .. } => None,
-        });
-        batches.chain(echoes).chain(self.early_due()).min()
-    }
-}
-
-fn not_run(node: NodeName, manager: Option<MemberName>, error: Refusal) -> ActionResult {
-    ActionResult {
-        node,
-        manager,
-        token: None,
-        status: None,
-        output: Vec::new(),
-        stderr: Vec::new(),
-        error: Some(error),
+        batches.chain(self.keeping.iter().map(|call| call.purpose.until)).chain(self.early_due()).min()
     }
 }

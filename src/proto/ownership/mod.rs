@@ -8,7 +8,6 @@ mod claims;
 pub(crate) mod failback;
 mod keeping;
 pub(crate) mod managers;
-mod parts;
 mod returning;
 
 use std::collections::BTreeSet;

@@ -492,6 +492,16 @@ pub struct ActionResult {
 }
 
 impl ActionResult {
+    /// Creates a result without status and output.
+    pub fn new(node: NodeName, manager: Option<MemberName>) -> Self {
+        Self { node, manager, token: None, status: None, output: Vec::new(), stderr: Vec::new(), error: None }
+    }
+
+    /// Creates the result of an action that did not run, or whose end is not known.
+    pub fn not_run(node: NodeName, manager: Option<MemberName>, error: Refusal) -> Self {
+        Self { error: Some(error), ..Self::new(node, manager) }
+    }
+
     /// Returns the lines that came from standard output, or those from standard error.
     pub fn lines(&self, on_stderr: bool) -> impl Iterator<Item = &str> {
         let lines = self.output.iter().enumerate();

@@ -3,17 +3,15 @@
 //! A manager whose nodes take long sends what it has, and counts the other nodes as left. The member that asked asks for the
 //! next part at once, and gets it when there is more.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::{Actions, Batch, Origin};
-use crate::nodes::name::NodeName;
+use super::{Actions, Batch};
+use crate::proto::calls::{self, Asker};
 use crate::proto::context::Context;
 use crate::proto::event::RequestId;
 use crate::proto::identity::MemberId;
-use crate::proto::message::{Message, RemoteResponse};
-use crate::proto::ownership::parts;
-use crate::proto::request::{ActionResult, ErrorCode, Refusal, Response, RunSoFar};
+use crate::proto::request::{ErrorCode, Refusal, Response, RunSoFar};
 use crate::proto::time::Instant;
 
 /// How often results are sent before all are there.
@@ -42,7 +40,7 @@ impl Batch {
     /// Returns when the next results are sent to the member that waits for them; none if they are the last or there are none.
     /// A member that does not name the user is of an older release, which takes the first answer for the whole one.
     fn early_due(&self) -> Option<Instant> {
-        let is_wanted = matches!(self.origin, Origin::Call(..)) && self.user.is_some() && self.early.is_awaited;
+        let is_wanted = matches!(self.asker, Asker::Call(..)) && self.user.is_some() && self.early.is_awaited;
         (is_wanted && !self.results.is_empty() && !self.open.is_empty()).then_some(self.early.at)
     }
 }
@@ -51,21 +49,19 @@ impl Actions {
     /// Sends the results of a batch that are there, if others take long.
     pub(super) fn send_early(&mut self, cx: &mut Context, key: u64) {
         let Some(batch) = self.batches.get_mut(&key) else { return };
-        let Origin::Call(from, id) = batch.origin else { return };
+        let Asker::Call(from, id) = batch.asker else { return };
         if batch.early_due().is_none_or(|due| cx.now.boot < due) {
             return;
         }
         let mut results = VecDeque::from(std::mem::take(&mut batch.results));
-        let part = Some(parts::next_part(&mut results));
+        calls::send_part(cx, (from, id), &mut results, batch.open.len());
         batch.results = results.into();
         batch.early = Early { is_awaited: false, at: cx.now.boot + EVERY };
-        let left = Some((batch.open.len() + batch.results.len()) as u64);
-        cx.send(from, Message::RemoteResponse(RemoteResponse { id, results: part, left }));
     }
 
     /// Notes that another member waits for the next results of a batch. Returns false if the batch has ended.
     pub(super) fn await_more(&mut self, from: MemberId, id: u64) -> bool {
-        let batch = self.batches.values_mut().find(|batch| batch.origin == Origin::Call(from, id));
+        let batch = self.batches.values_mut().find(|batch| batch.asker == Asker::Call(from, id));
         batch.map(|batch| batch.early.is_awaited = true).is_some()
     }
 
@@ -77,7 +73,7 @@ impl Actions {
     /// Gives a request a number by which its results are found before it is answered.
     pub(crate) fn number_run(&mut self, request: RequestId, number: Option<u64>) {
         let mut batches = self.batches.values_mut();
-        if let Some(batch) = batches.find(|batch| batch.origin == Origin::Request(request)) {
+        if let Some(batch) = batches.find(|batch| batch.asker == Asker::Request(request)) {
             batch.number = number;
         }
     }
@@ -90,17 +86,4 @@ impl Actions {
         let results = batch.results.get(after..).unwrap_or_default().to_vec();
         Ok(Response::RunSoFar(RunSoFar { results, left: batch.open.len(), ..RunSoFar::default() }))
     }
-}
-
-/// Removes the results that are whole from those that have arrived, and their nodes from those that are awaited. If the last
-/// part was full, the last result may have more lines.
-pub(super) fn take_whole(
-    results: &mut Vec<ActionResult>,
-    nodes: &mut Vec<NodeName>,
-    is_full: bool,
-) -> (Vec<NodeName>, Vec<ActionResult>) {
-    let whole: Vec<_> = results.drain(..results.len() - usize::from(is_full && !results.is_empty())).collect();
-    let names: BTreeSet<_> = whole.iter().map(|result| result.node.clone()).collect();
-    nodes.retain(|node| !names.contains(node));
-    (names.into_iter().collect(), whole)
 }

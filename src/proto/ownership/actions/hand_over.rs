@@ -2,8 +2,8 @@
 //! whether an action is under way on it.
 
 use super::Actions;
-use super::task::Task;
 use crate::nodes::name::NodeName;
+use crate::proto::calls::words::Task;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::election::Expressions;
@@ -50,7 +50,7 @@ impl Actions {
                 } else if verdict.may_be_with(&to) {
                     let token = ownership.token(&node).map(|token| token.to_string());
                     puts.extend(ownership.handing_over(cx, data, &node, &to));
-                    ActionResult { token, status: Some(0), ..result_of(cx, node) }
+                    ActionResult { token, status: Some(0), ..ActionResult::new(node, cx.name.clone()) }
                 } else {
                     refused(cx, node, ErrorCode::Failure, "the other member cannot manage it now")
                 };
@@ -64,12 +64,7 @@ impl Actions {
     }
 }
 
-fn result_of(cx: &Context, node: NodeName) -> ActionResult {
-    let manager = cx.name.clone();
-    ActionResult { node, manager, token: None, status: None, output: Vec::new(), stderr: Vec::new(), error: None }
-}
-
 fn refused(cx: &Context, node: NodeName, code: ErrorCode, why: &str) -> ActionResult {
     let hint = format!("collective managers {node} --why");
-    ActionResult { error: Some(Refusal::new(code, why, hint)), ..result_of(cx, node) }
+    ActionResult::not_run(node, cx.name.clone(), Refusal::new(code, why, hint))
 }

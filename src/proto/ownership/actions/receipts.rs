@@ -4,22 +4,19 @@
 //!
 //! The daemon knows what an action does, and keeps the lines on disk. Both are jobs, like the actions themselves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{ActionInputs, Actions, Batch, Origin, PendingCall, not_run};
-use crate::nodes::name::{MemberName, NodeName};
+use super::{ActionInputs, Actions, Batch};
+use crate::nodes::name::NodeName;
+use crate::proto::calls::words::{self, Task};
+use crate::proto::calls::{self, Arrived, Asker};
 use crate::proto::context::Context;
-use crate::proto::event::{Effect, Job, JobId, RequestId, Work};
+use crate::proto::event::{JobId, Work};
 use crate::proto::identity::MemberId;
-use crate::proto::message::{Message, RemoteCommand, RemoteRequest};
-use crate::proto::ownership::actions::ActionOrder;
-use crate::proto::ownership::actions::task::{RemoteOrder, Task};
-use crate::proto::request::{
-    ActionResult, ErrorCode, Log, ReceiptLine, ReceiptQuery, Refusal, Response, receipt_entries, receipt_managers,
-    receipt_states,
-};
-use crate::proto::time::{Instant, millis};
+use crate::proto::message::RemoteResponse;
+use crate::proto::request::{ActionResult, ErrorCode, ReceiptLine, Refusal};
+use crate::proto::time::Instant;
 
 /// How long a majority may take to write a receipt down.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
@@ -60,10 +57,15 @@ pub(super) enum Duty {
     Keep(u64),
     /// Writes down how actions ended. Nobody waits for it.
     KeepEnds,
-    /// Reads this member's receipts for a batch.
-    Read(u64),
-    /// Does this for another member's request.
+    /// Writes down the lines of another member's call.
     Call(MemberId, u64),
+}
+
+/// A line of a batch's receipt that another member writes down.
+#[derive(Debug)]
+pub(super) struct Keeping {
+    batch: u64,
+    pub(super) until: Instant,
 }
 
 /// A receipt that has no end yet.
@@ -75,14 +77,29 @@ pub(super) struct Begun {
 
 impl Actions {
     /// Begins with a job that does not run on a node.
-    pub(super) fn begin_duty(&mut self, cx: &mut Context, duty: Duty, work: Work, until: Instant) {
-        // A member's name is a valid node name, too.
-        let Ok(node) = NodeName::new(cx.name_of(cx.me).as_str()) else { return };
-        self.last += 1;
-        let id = JobId(self.last);
-        self.duties.insert(id, duty);
-        let job = Job { node, work, token: String::new(), attributes: BTreeMap::new() };
-        cx.out.push(Effect::Run { id, job, until });
+    fn begin_duty(&mut self, cx: &mut Context, duty: Duty, work: Work, until: Instant) {
+        self.duties.insert(calls::begin_own_job(cx, work, until), duty);
+    }
+
+    /// Writes down lines of receipts for another member.
+    pub(crate) fn on_keep_call(
+        &mut self,
+        cx: &mut Context,
+        from: MemberId,
+        id: u64,
+        lines: Vec<String>,
+        within: Duration,
+    ) {
+        self.begin_duty(cx, Duty::Call(from, id), Work::Keep { lines }, cx.now.boot + within);
+    }
+
+    /// Takes in a response, if it says whether a member has written down a line. Its disk may be full.
+    pub(super) fn on_keeping_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
+        if let Some(Arrived::Last(keeping, results)) = self.keeping.on_response(cx, from, response)
+            && results.iter().all(|result| result.status != Some(1))
+        {
+            self.on_line_kept(cx, keeping.batch, from);
+        }
     }
 
     /// Handles the end of such a job.
@@ -101,55 +118,52 @@ impl Actions {
             }
             // If this member's disk fails, the others may still be a majority.
             Duty::Keep(_) | Duty::KeepEnds => {}
-            Duty::Read(key) => self.close(key, result),
-            Duty::Call(from, id) => {
-                self.keep_unsent(cx, from, id, vec![result], cx.now.boot);
-                self.send_part(cx, from, id);
-            }
+            Duty::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
         }
     }
 
     /// Returns whether the actions of a batch may begin, as far as receipts are concerned. Does the next step towards that.
     pub(super) fn has_receipt(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) -> bool {
-        let Some(Batch { task: Task::Work(work), receipt, until, queue, .. }) = self.batches.get_mut(&key) else {
+        let Some(Batch { task: Task::Run { action, arguments }, receipt, until, queue, .. }) =
+            self.batches.get_mut(&key)
+        else {
             return true;
         };
         let until = *until;
-        match (work, &*receipt) {
-            (_, Receipt::Kept(_) | Receipt::Unneeded) => true,
+        match &*receipt {
+            Receipt::Kept(_) | Receipt::Unneeded => true,
             _ if queue.is_empty() => false,
-            (Work::Run { action, arguments }, Receipt::Open) => {
+            Receipt::Open => {
                 let work = Work::Weigh { action: action.clone(), arguments: arguments.clone() };
                 *receipt = Receipt::Asked;
                 self.begin_duty(cx, Duty::Weigh(key), work, until);
                 false
             }
-            (Work::Run { .. }, Receipt::Needed) => {
+            Receipt::Needed => {
                 self.write_receipt(cx, inputs, key);
                 false
             }
-            (Work::Run { .. }, Receipt::Writing { until, .. }) if cx.now.boot >= *until => {
+            Receipt::Writing { until, .. } if cx.now.boot >= *until => {
                 let why = "no majority of the members wrote down what is about to happen, so nothing was done";
                 let queue = std::mem::take(queue);
                 *receipt = Receipt::Open;
                 for node in queue {
                     let refusal = Refusal::new(ErrorCode::NoQuorum, why, "collective members");
-                    self.close(key, not_run(node, cx.name.clone(), refusal));
+                    self.close(key, ActionResult::not_run(node, cx.name.clone(), refusal));
                 }
                 false
             }
-            (Work::Run { .. }, _) => false,
-            _ => true,
+            Receipt::Asked | Receipt::Writing { .. } => false,
         }
     }
 
     /// Writes down what is about to happen to the queued nodes of a batch, here and on all voters that answer.
     fn write_receipt(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
-        self.last += 1;
-        let id = format!("{}-{}-{}", cx.me, cx.stamp.incarnation, self.last);
+        let number = cx.next_number();
+        let id = format!("{}-{}-{number}", cx.me, cx.stamp.incarnation);
         let Some(batch) = self.batches.get_mut(&key) else { return };
-        let Task::Work(Work::Run { action, arguments }) = &batch.task else { return };
-        let member = if let Origin::Call(from, _) = batch.origin { from } else { cx.me };
+        let Task::Run { action, arguments } = &batch.task else { return };
+        let member = if let Asker::Call(from, _) = batch.asker { from } else { cx.me };
         let mut lines = Vec::new();
         for nodes in batch.queue.chunks(NODES_A_LINE) {
             let mut by_token: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
@@ -177,25 +191,15 @@ impl Actions {
         for line in lines {
             self.begin_duty(cx, Duty::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
             for voter in &others {
-                let call = self.send_lines(cx, *voter, vec![line.clone()]);
-                self.calls.insert(call, PendingCall::Keep { batch: key, member: *voter, until });
+                let what = words::keep(&cx.name_of(*voter), vec![line.clone()], WRITTEN_WITHIN);
+                self.keeping.begin(cx, *voter, what, Keeping { batch: key, until });
             }
         }
     }
 
-    /// Sends lines to another member, and returns the id of the request.
-    fn send_lines(&mut self, cx: &mut Context, to: MemberId, lines: Vec<String>) -> u64 {
-        self.last += 1;
-        let (action, arguments) = RemoteOrder::Begin(Task::Work(Work::Keep { lines })).into_words();
-        let nodes = NodeName::new(cx.name_of(to).as_str()).into_iter().collect();
-        let what = RemoteCommand::Run { nodes, action, arguments, within_ms: millis(WRITTEN_WITHIN), user: None };
-        cx.send(to, Message::RemoteRequest(RemoteRequest { id: self.last, what }));
-        self.last
-    }
-
     /// Counts a line of a batch's receipt that a member has written. A member of an older release keeps no receipts; its
     /// answer counts nevertheless, because it shows that this member still has its majority.
-    pub(super) fn on_line_kept(&mut self, cx: &Context, key: u64, member: MemberId) {
+    fn on_line_kept(&mut self, cx: &Context, key: u64, member: MemberId) {
         let Some(Batch { receipt, .. }) = self.batches.get_mut(&key) else { return };
         let Receipt::Writing { id, missing, .. } = receipt else { return };
         if let Some(lines) = missing.get_mut(&member) {
@@ -237,37 +241,8 @@ impl Actions {
         let lines = std::mem::take(&mut self.ends);
         let voters: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
         for voter in voters {
-            self.send_lines(cx, voter, lines.clone());
+            calls::tell(cx, voter, words::keep(&cx.name_of(voter), lines.clone(), WRITTEN_WITHIN));
         }
         self.begin_duty(cx, Duty::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
-    }
-
-    /// Asks all members that answer for their receipts.
-    pub(crate) fn read_receipts(&mut self, cx: &mut Context, id: RequestId, query: ReceiptQuery, within: Duration) {
-        let named = |id: &MemberId| NodeName::new(cx.name_of(*id).as_str()).ok();
-        let others: BTreeSet<_> = cx.links.keys().copied().filter(|id| cx.roster.member(*id).is_some()).collect();
-        let nodes = others.iter().chain([&cx.me]).filter_map(named).collect();
-        let work = Work::ReadReceipts(query);
-        let order = ActionOrder { nodes, task: Task::Work(work.clone()), within, user: None };
-        let key = self.open_batch(cx, Origin::Request(id), order, false);
-        for member in others {
-            let node = NodeName::new(cx.name_of(member).as_str());
-            self.send_elsewhere(cx, key, member, node.into_iter().collect());
-        }
-        self.begin_duty(cx, Duty::Read(key), work, cx.now.boot + within);
-    }
-
-    /// Joins what the members have answered.
-    pub(super) fn log_of(cx: &Context, query: &ReceiptQuery, results: &[ActionResult]) -> Response {
-        let lines = results.iter().flat_map(|result| &result.output);
-        let lines: Vec<_> = lines.filter_map(|line| serde_json::from_str::<ReceiptLine>(line).ok()).collect();
-        let (managers, states) = (receipt_managers(&lines), receipt_states(&lines));
-        let entries = receipt_entries(lines, query);
-        let answered = |name: &MemberName| {
-            results.iter().any(|result| result.status == Some(0) && result.node.as_str() == name.as_str())
-        };
-        let names = cx.roster.members().map(|member| member.name.clone());
-        let silent = names.filter(|name| !answered(name)).collect();
-        Response::Log(Log { entries, managers, states, silent, ..Log::default() })
     }
 }

@@ -15,7 +15,7 @@ const PART_BYTES_MAX: usize = 256 << 10;
 const RESULT_BYTES: usize = 500;
 
 /// Splits the nodes of a request into lists that fit into a frame.
-pub(super) fn split_nodes(nodes: Vec<NodeName>) -> Vec<Vec<NodeName>> {
+pub(crate) fn split_nodes(nodes: Vec<NodeName>) -> Vec<Vec<NodeName>> {
     let mut lists = vec![Vec::new()];
     let mut bytes = 0;
     for node in nodes {

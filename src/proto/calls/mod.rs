@@ -1,0 +1,176 @@
+//! Calls: what one member asks of another. Each has a number, and an answer of any length.
+//!
+//! ```text
+//!   Calls::begin ── RemoteRequest ──────────────> the other member does it
+//!   Calls::on_response <── the first part ─────── Unsent::answer
+//!                 ── Continue, while more is left ─> Unsent::send_part
+//! ```
+//! `words` has what can be asked. `questions` asks members about themselves; what is done for nodes is in
+//! `ownership/actions.rs`.
+
+pub(crate) mod pieces;
+pub(crate) mod questions;
+pub(crate) mod words;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use crate::proto::context::Context;
+use crate::proto::event::{Effect, Job, JobId, RequestId, Work};
+use crate::proto::identity::MemberId;
+use crate::proto::message::{Message, RemoteCommand, RemoteRequest, RemoteResponse};
+use crate::proto::request::ActionResult;
+use crate::proto::time::Instant;
+
+/// How much earlier another member must answer before this one gives up; never more than a quarter of the time left.
+const GRACE: Duration = Duration::from_millis(500);
+/// How long results are kept after the end of a call for a member that has not asked for all of them.
+const UNSENT_KEPT_FOR: Duration = Duration::from_secs(30);
+
+/// Who waits for an answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Asker {
+    /// An administrator.
+    Request(RequestId),
+    /// Another member, with the number of its call.
+    Call(MemberId, u64),
+}
+
+/// The calls of this member that are not answered yet, each with what it is for.
+#[derive(Debug)]
+pub(crate) struct Calls<P>(BTreeMap<u64, Call<P>>);
+
+/// A call that is not answered yet.
+#[derive(Debug)]
+pub(crate) struct Call<P> {
+    pub(crate) number: u64,
+    pub(crate) member: MemberId,
+    pub(crate) purpose: P,
+    /// The result of which more lines may follow.
+    begun: Vec<ActionResult>,
+}
+
+/// The results that a response has completed, with what their call is for.
+#[derive(Debug)]
+pub(crate) enum Arrived<'a, P> {
+    /// More will follow.
+    Part(&'a mut P, Vec<ActionResult>),
+    /// The call has ended.
+    Last(P, Vec<ActionResult>),
+}
+
+impl<P> Default for Calls<P> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<P> Calls<P> {
+    /// Calls a member.
+    pub(crate) fn begin(&mut self, cx: &mut Context, member: MemberId, what: RemoteCommand, purpose: P) {
+        let number = tell(cx, member, what);
+        self.0.insert(number, Call { number, member, purpose, begun: Vec::new() });
+    }
+
+    /// Returns the calls, the oldest first.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Call<P>> {
+        self.0.values()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Waits no longer for some calls, and returns them.
+    pub(crate) fn give_up(&mut self, is_meant: impl Fn(&Call<P>) -> bool) -> Vec<Call<P>> {
+        let meant: Vec<_> = self.iter().filter(|call| is_meant(call)).map(|call| call.number).collect();
+        meant.iter().filter_map(|number| self.0.remove(number)).collect()
+    }
+
+    /// Takes in a response, and asks for the next part if there is one. Returns nothing if it belongs to none of these calls.
+    pub(crate) fn on_response(
+        &mut self,
+        cx: &mut Context,
+        from: MemberId,
+        response: &RemoteResponse,
+    ) -> Option<Arrived<'_, P>> {
+        let call = self.0.get_mut(&response.id).filter(|call| call.member == from)?;
+        let part: Vec<_> =
+            response.results.as_ref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let is_full = pieces::is_full(&part);
+        pieces::append(&mut call.begun, part);
+        if response.left.is_none_or(|left| left == 0) {
+            return self.0.remove(&response.id).map(|call| Arrived::Last(call.purpose, call.begun));
+        }
+        tell(cx, from, RemoteCommand::Continue { id: response.id });
+        let call = self.0.get_mut(&response.id)?;
+        // After a full part, the last result may have more lines.
+        let whole = call.begun.len().saturating_sub(usize::from(is_full));
+        Some(Arrived::Part(&mut call.purpose, call.begun.drain(..whole).collect()))
+    }
+}
+
+/// The results for which other members have not asked yet, by member and call, and when they are dropped.
+#[derive(Debug, Default)]
+pub(crate) struct Unsent(BTreeMap<(MemberId, u64), (VecDeque<ActionResult>, Instant)>);
+
+impl Unsent {
+    /// Answers a call with the first part of its results, and keeps the others.
+    pub(crate) fn answer(&mut self, cx: &mut Context, to: MemberId, call: u64, results: Vec<ActionResult>) {
+        self.keep(cx, to, call, results, cx.now.boot);
+        self.send_part(cx, to, call);
+    }
+
+    /// Keeps the results of a call that ends at `until`, until its member has asked for all of them.
+    pub(crate) fn keep(&mut self, cx: &Context, to: MemberId, call: u64, results: Vec<ActionResult>, until: Instant) {
+        self.0.insert((to, call), (results.into(), until.max(cx.now.boot) + UNSENT_KEPT_FOR));
+    }
+
+    /// Sends the next part of the results of a call, if they are here.
+    pub(crate) fn send_part(&mut self, cx: &mut Context, to: MemberId, call: u64) {
+        self.0.retain(|_, (_, until)| *until > cx.now.boot);
+        let Some((results, _)) = self.0.get_mut(&(to, call)) else { return };
+        if send_part(cx, (to, call), results, 0) == 0 {
+            self.0.remove(&(to, call));
+        }
+    }
+
+    /// Drops the results of a member's calls; of all of them if no number is given.
+    pub(crate) fn forget(&mut self, member: MemberId, call: Option<u64>) {
+        self.0.retain(|(to, number), _| *to != member || call.is_some_and(|call| call != *number));
+    }
+}
+
+/// Sends the next part of some results. `awaited` more are not there yet. Returns how many are left, with these.
+pub(crate) fn send_part(
+    cx: &mut Context,
+    (to, id): (MemberId, u64),
+    results: &mut VecDeque<ActionResult>,
+    awaited: usize,
+) -> usize {
+    let part = Some(pieces::next_part(results));
+    let left = results.len() + awaited;
+    cx.send(to, Message::RemoteResponse(RemoteResponse { id, results: part, left: (left > 0).then_some(left as u64) }));
+    left
+}
+
+/// Sends a member a command whose answer nobody awaits. Returns its number.
+pub(crate) fn tell(cx: &mut Context, member: MemberId, what: RemoteCommand) -> u64 {
+    let id = cx.next_number();
+    cx.send(member, Message::RemoteRequest(RemoteRequest { id, what }));
+    id
+}
+
+/// Returns how long another member may take with a call that this one gives up at `until`.
+pub(crate) fn time_for_call(cx: &Context, until: Instant) -> Duration {
+    let left = until.since(cx.now.boot);
+    left - GRACE.min(left / 4)
+}
+
+/// Lets the daemon do work that concerns this member itself and no node.
+pub(crate) fn begin_own_job(cx: &mut Context, work: Work, until: Instant) -> JobId {
+    let id = JobId(cx.next_number());
+    let job = Job::of_member(&cx.name_of(cx.me), work);
+    cx.out.push(Effect::Run { id, job, until });
+    id
+}

@@ -1,0 +1,226 @@
+//! Questions that members answer for themselves: whether they are there, their view, their receipts, their actions under way.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::words::Question;
+use super::{Arrived, Asker, Calls, Unsent, begin_own_job, time_for_call};
+use crate::nodes::name::MemberName;
+use crate::proto::context::Context;
+use crate::proto::event::{JobId, RequestId, Work};
+use crate::proto::identity::MemberId;
+use crate::proto::message::{Message, RemoteResponse};
+use crate::proto::request::{
+    ActionResult, ErrorCode, Log, Ping, Ran, ReceiptLine, ReceiptQuery, Refusal, Response, receipt_entries,
+    receipt_managers, receipt_states,
+};
+use crate::proto::time::Instant;
+
+/// The questions that this member has put to members, and those that it answers.
+#[derive(Debug, Default)]
+pub(crate) struct Questions {
+    open: BTreeMap<RequestId, Open>,
+    calls: Calls<RequestId>,
+    /// The jobs in which the daemon finds this member's own answers.
+    jobs: BTreeMap<JobId, Asker>,
+    pub(crate) unsent: Unsent,
+}
+
+/// A question of an administrator that not all members have answered.
+#[derive(Debug)]
+struct Open {
+    question: Question,
+    asked: Vec<MemberName>,
+    missing: BTreeSet<MemberId>,
+    /// The answers so far. For a member that gave none, it is the reason.
+    results: Vec<ActionResult>,
+    at: Instant,
+    until: Instant,
+}
+
+impl Questions {
+    /// Returns whether any administrator waits for an answer.
+    pub(crate) fn are_open(&self) -> bool {
+        !self.open.is_empty()
+    }
+
+    /// Asks members for an administrator, who gets one answer of all of theirs.
+    pub(crate) fn ask(
+        &mut self,
+        cx: &mut Context,
+        request: RequestId,
+        members: BTreeSet<MemberId>,
+        question: Question,
+        within: Duration,
+    ) {
+        let (at, until) = (cx.now.boot, cx.now.boot + within);
+        for member in &members {
+            if let Some(work) = question.work().filter(|_| *member == cx.me) {
+                self.jobs.insert(begin_own_job(cx, work, until), Asker::Request(request));
+            } else {
+                let what = question.command(&cx.name_of(*member), time_for_call(cx, until));
+                self.calls.begin(cx, *member, what, request);
+            }
+        }
+        let asked = members.iter().map(|member| cx.name_of(*member)).collect();
+        self.open.insert(request, Open { question, asked, missing: members, results: Vec::new(), at, until });
+    }
+
+    /// Answers a question of another member. `running` returns the actions under way here.
+    pub(crate) fn on_question(
+        &mut self,
+        cx: &mut Context,
+        (from, call): (MemberId, u64),
+        (question, within): (Question, Duration),
+        running: impl FnOnce(&Context) -> ActionResult,
+    ) {
+        if let Some(work) = question.work() {
+            self.jobs.insert(begin_own_job(cx, work, cx.now.boot + within), Asker::Call(from, call));
+        } else if question == Question::Running {
+            self.unsent.answer(cx, from, call, vec![running(cx)]);
+        } else {
+            cx.send(from, Message::RemoteResponse(RemoteResponse { id: call, results: None, left: None }));
+        }
+    }
+
+    /// Takes in an answer of this member itself. Returns the result of any other job.
+    pub(crate) fn on_job_done(&mut self, cx: &mut Context, id: JobId, result: ActionResult) -> Option<ActionResult> {
+        match self.jobs.remove(&id) {
+            Some(Asker::Request(request)) => self.on_answer(cx, request, cx.me, vec![result]),
+            Some(Asker::Call(from, call)) => self.unsent.answer(cx, from, call, vec![result]),
+            None => return Some(result),
+        }
+        None
+    }
+
+    /// Takes in a response, if it belongs to a question.
+    pub(crate) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
+        match self.calls.on_response(cx, from, response) {
+            Some(Arrived::Part(request, results)) => {
+                self.open.entry(*request).and_modify(|open| open.results.extend(results));
+            }
+            Some(Arrived::Last(request, results)) => self.on_answer(cx, request, from, results),
+            None => {}
+        }
+    }
+
+    /// Ends the questions to a member whose link was lost. A ping waits on: it tells whether an answer comes in time.
+    pub(crate) fn lose_calls(&mut self, cx: &mut Context, member: MemberId) {
+        self.unsent.forget(member, None);
+        self.give_up(cx, |open, asked, name| {
+            let why = format!("contact with {name} was lost before it answered");
+            let is_lost = asked == member && open.question != Question::Echo;
+            is_lost.then(|| Refusal::new(ErrorCode::Indeterminate, why, "collective members"))
+        });
+    }
+
+    /// Ends all questions, because this member stops.
+    pub(crate) fn stop(&mut self, cx: &mut Context) {
+        let me = cx.name_of(cx.me);
+        self.give_up(cx, |_, _, name| {
+            let why = format!("{me} was stopped before {name} answered");
+            Some(Refusal::new(ErrorCode::Indeterminate, why, "collective members"))
+        });
+    }
+
+    /// Ends the questions whose time is up.
+    pub(crate) fn update(&mut self, cx: &mut Context) {
+        let now = cx.now.boot;
+        if self.next_due().is_some_and(|due| due <= now) {
+            self.give_up(cx, |open, _, name| {
+                let why = format!("{name} did not answer in time");
+                (open.until <= now).then(|| Refusal::new(ErrorCode::TimedOut, why, "collective members"))
+            });
+        }
+    }
+
+    pub(crate) fn next_due(&self) -> Option<Instant> {
+        self.open.values().map(|open| open.until).min()
+    }
+
+    /// Waits no longer for the answers for which `why` returns a reason.
+    fn give_up(&mut self, cx: &mut Context, why: impl Fn(&Open, MemberId, &MemberName) -> Option<Refusal>) {
+        let mut failed = Vec::new();
+        for (request, open) in &self.open {
+            for member in &open.missing {
+                let name = cx.name_of(*member);
+                let Some(refusal) = why(open, *member, &name) else { continue };
+                let manager = (refusal.code != ErrorCode::TimedOut).then(|| name.clone());
+                failed.push((*request, *member, ActionResult::not_run(name.as_node(), manager, refusal)));
+            }
+        }
+        for (request, member, result) in failed {
+            self.calls.give_up(|call| (call.purpose, call.member) == (request, member));
+            self.on_answer(cx, request, member, vec![result]);
+        }
+    }
+
+    /// Notes the answer of a member, and answers the administrator if it was the last one.
+    fn on_answer(&mut self, cx: &mut Context, request: RequestId, member: MemberId, results: Vec<ActionResult>) {
+        let Some(open) = self.open.get_mut(&request) else { return };
+        if open.missing.remove(&member) {
+            open.results.extend(results);
+        }
+        if open.missing.is_empty()
+            && let Some(open) = self.open.remove(&request)
+        {
+            let response = open.response(cx);
+            cx.reply(request, response);
+        }
+    }
+}
+
+impl Open {
+    /// Returns what the administrator is told.
+    fn response(mut self, cx: &Context) -> Response {
+        let error = self.results.iter().find_map(|result| result.error.clone());
+        match (self.question, error, self.asked.pop()) {
+            (Question::Receipts(query), ..) => {
+                self.results.sort_by(|a, b| a.node.cmp(&b.node));
+                log_of(cx, &query, &self.results)
+            }
+            (Question::Running, ..) if !self.results.is_empty() => {
+                Response::Ran(Ran { results: self.results, ..Ran::default() })
+            }
+            // A member that does not know a question takes it for an action on a node that it does not manage.
+            (_, Some(error), _) if error.code != ErrorCode::TryAgain => error.into(),
+            (Question::Echo, _, Some(member)) => {
+                let rtt_us = u64::try_from(cx.now.boot.since(self.at).as_micros()).unwrap_or(u64::MAX);
+                Response::Ping(Ping { schema: Default::default(), member, rtt_us })
+            }
+            _ => answer_of(&self.results),
+        }
+    }
+}
+
+/// Returns what another member has answered. It comes as JSON in several pieces, because frames are bounded.
+fn answer_of(results: &[ActionResult]) -> Response {
+    let text: String = results.iter().flat_map(|result| &result.output).map(String::as_str).collect();
+    serde_json::from_str(&text).unwrap_or_else(|_| {
+        let message = "that member runs an older release, which answers only on its own server";
+        Refusal::new(ErrorCode::VersionMismatch, message, "collective members").into()
+    })
+}
+
+/// Joins the receipts that the members have answered with.
+fn log_of(cx: &Context, query: &ReceiptQuery, results: &[ActionResult]) -> Response {
+    let lines = results.iter().flat_map(|result| &result.output);
+    let lines: Vec<_> = lines.filter_map(|line| serde_json::from_str::<ReceiptLine>(line).ok()).collect();
+    let (managers, states) = (receipt_managers(&lines), receipt_states(&lines));
+    let entries = receipt_entries(lines, query);
+    let answered = |name: &MemberName| results.iter().any(|it| it.status == Some(0) && it.node == name.as_node());
+    let names = cx.roster.members().map(|member| member.name.clone());
+    let silent = names.filter(|name| !answered(name)).collect();
+    Response::Log(Log { entries, managers, states, silent, ..Log::default() })
+}
+
+impl Question {
+    /// Returns the work in which the daemon finds the answer; none if the core knows it.
+    fn work(&self) -> Option<Work> {
+        match self {
+            Self::Request(question) => Some(Work::Answer { question: question.clone() }),
+            Self::Receipts(query) => Some(Work::ReadReceipts(query.clone())),
+            Self::Echo | Self::Running => None,
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! What a member can ask of another, and its form between members.
+//!
+//! Nearly all of it travels as [`RemoteCommand::Run`], an order to run an action. What is not an action has a word in place of
+//! an action's name, and the member in place of a node. Names of actions begin with a letter or digit, so a member of an
+//! older release that does not know a word answers that there is no such action.
+
+use std::time::Duration;
+
+use crate::nodes::name::{MemberName, NodeName};
+use crate::proto::event::Work;
+use crate::proto::message::RemoteCommand;
+use crate::proto::request::{LIST_ACTIONS, ReceiptQuery, Request};
+use crate::proto::time::millis;
+
+const HAND_OVER: &str = "--hand-over";
+const ANSWER: &str = "--answer";
+const KEEP: &str = "--keep";
+const LIST_RUNNING: &str = "--running";
+const READ_RECEIPTS: &str = "--receipts";
+const STOP: &str = "--stop";
+/// The argument of [`HAND_OVER`], after the next manager, that waits for the actions under way.
+const WHEN_IDLE: &str = "when-idle";
+
+/// What the managers of some nodes are asked to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Task {
+    /// Run an action on each node.
+    Run { action: String, arguments: Vec<String> },
+    /// List the actions that there are for each node.
+    ListActions,
+    /// Hand each node over to another member, except those with an action under way.
+    HandOver {
+        to: MemberName,
+        /// Whether to wait for the actions under way.
+        when_idle: bool,
+    },
+}
+
+/// A task with its nodes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct ActionOrder {
+    pub(crate) nodes: Vec<NodeName>,
+    pub(crate) task: Task,
+    pub(crate) within: Duration,
+    /// The user who asked, for the receipt.
+    pub(crate) user: Option<String>,
+}
+
+/// What a member is asked about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Question {
+    /// Nothing: it answers at once.
+    Echo,
+    /// What an administrator could ask on its server.
+    Request(Box<Request>),
+    /// The receipts that it has kept.
+    Receipts(ReceiptQuery),
+    /// The actions under way there.
+    Running,
+}
+
+/// What another member asks for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RemoteOrder {
+    Begin(ActionOrder),
+    /// Answer within this time.
+    Ask(Question, Duration),
+    /// Write down these lines of receipts within this time.
+    Keep(Vec<String>, Duration),
+    /// Send more results of its call with this number.
+    Continue(u64),
+    /// End what was begun for its call with this number: nobody waits for it any more.
+    Stop(u64),
+}
+
+impl Task {
+    /// Returns what the daemon does for each node; none if the core does it.
+    pub(crate) fn work(&self) -> Option<Work> {
+        match self {
+            Self::Run { action, arguments } => Some(Work::Run { action: action.clone(), arguments: arguments.clone() }),
+            Self::ListActions => Some(Work::ListActions),
+            Self::HandOver { .. } => None,
+        }
+    }
+}
+
+impl ActionOrder {
+    pub(crate) fn into_command(self) -> RemoteCommand {
+        let (action, arguments) = match self.task {
+            Task::Run { action, arguments } => (action, arguments),
+            Task::ListActions => (LIST_ACTIONS.to_owned(), Vec::new()),
+            Task::HandOver { to, when_idle } => {
+                let when_idle = when_idle.then(|| WHEN_IDLE.to_owned());
+                (HAND_OVER.to_owned(), [to.to_string()].into_iter().chain(when_idle).collect())
+            }
+        };
+        RemoteCommand::Run { nodes: self.nodes, action, arguments, within_ms: millis(self.within), user: self.user }
+    }
+}
+
+impl Question {
+    pub(super) fn command(&self, to: &MemberName, within: Duration) -> RemoteCommand {
+        let (word, arguments) = match self {
+            Self::Echo => return RemoteCommand::Echo,
+            Self::Request(question) => (ANSWER, serde_json::to_string(question).into_iter().collect()),
+            Self::Receipts(query) => {
+                let numbers = [query.since_ms.to_string(), query.last.to_string()];
+                (READ_RECEIPTS, numbers.into_iter().chain(query.nodes.iter().map(ToString::to_string)).collect())
+            }
+            Self::Running => (LIST_RUNNING, Vec::new()),
+        };
+        command(word, arguments, Some(to.as_node()), within)
+    }
+}
+
+/// Returns the command to write down lines of receipts.
+pub(crate) fn keep(to: &MemberName, lines: Vec<String>, within: Duration) -> RemoteCommand {
+    command(KEEP, lines, Some(to.as_node()), within)
+}
+
+/// Returns the command to end what was begun for a call, with one of its nodes.
+pub(crate) fn stop(call: u64, node: Option<NodeName>) -> RemoteCommand {
+    command(STOP, vec![call.to_string()], node, Duration::ZERO)
+}
+
+fn command(word: &str, arguments: Vec<String>, node: Option<NodeName>, within: Duration) -> RemoteCommand {
+    let (nodes, action) = (node.into_iter().collect(), word.to_owned());
+    RemoteCommand::Run { nodes, action, arguments, within_ms: millis(within), user: None }
+}
+
+impl From<RemoteCommand> for RemoteOrder {
+    /// Reads the words of another member. What is unknown is taken for an action, which this member does not have.
+    fn from(command: RemoteCommand) -> Self {
+        let (nodes, action, arguments, within, user) = match command {
+            RemoteCommand::Echo => return Self::Ask(Question::Echo, Duration::ZERO),
+            RemoteCommand::Continue { id } => return Self::Continue(id),
+            RemoteCommand::Run { nodes, action, arguments, within_ms, user } => {
+                (nodes, action, arguments, Duration::from_millis(within_ms), user)
+            }
+        };
+        let first = arguments.first().map_or("", String::as_str);
+        if let Some(question) = question_of(&action, &arguments) {
+            return Self::Ask(question, within);
+        }
+        let task = match (&*action, first.parse(), MemberName::new(first)) {
+            (KEEP, ..) => return Self::Keep(arguments, within),
+            (STOP, Ok(call), _) => return Self::Stop(call),
+            (LIST_ACTIONS, ..) => Task::ListActions,
+            (HAND_OVER, _, Ok(to)) => Task::HandOver { to, when_idle: arguments.iter().any(|word| word == WHEN_IDLE) },
+            _ => Task::Run { action, arguments },
+        };
+        Self::Begin(ActionOrder { nodes, task, within, user })
+    }
+}
+
+fn question_of(word: &str, arguments: &[String]) -> Option<Question> {
+    match (word, arguments) {
+        (ANSWER, [text, ..]) => {
+            let request = serde_json::from_str(text).ok().filter(Request::is_about_member)?;
+            Some(Question::Request(Box::new(request)))
+        }
+        (READ_RECEIPTS, [since, last, nodes @ ..]) => {
+            let nodes = nodes.iter().map(|name| NodeName::new(name).ok()).collect::<Option<_>>()?;
+            Some(Question::Receipts(ReceiptQuery { since_ms: since.parse().ok()?, last: last.parse().ok()?, nodes }))
+        }
+        (LIST_RUNNING, _) => Some(Question::Running),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WITHIN: Duration = Duration::from_secs(3);
+
+    #[test]
+    fn orders_have_the_words_that_members_of_the_first_release_know() {
+        let to = MemberName::new("mgt2").expect("a name");
+        let nodes = vec![NodeName::new("n1").expect("a name")];
+        let begin = |task| {
+            let order = ActionOrder { nodes: nodes.clone(), task, within: WITHIN, user: Some("ada".to_owned()) };
+            (order.clone().into_command(), RemoteOrder::Begin(order))
+        };
+        let ask = |question: Question| (question.command(&to, WITHIN), RemoteOrder::Ask(question, WITHIN));
+        let query = ReceiptQuery { nodes: nodes.clone(), since_ms: 5, last: 9 };
+        let lines = vec!["{}".to_owned()];
+        for ((command, order), words) in [
+            (begin(Task::Run { action: "power".to_owned(), arguments: vec!["off".to_owned()] }), "n1 power off"),
+            (begin(Task::ListActions), "n1 --list"),
+            (begin(Task::HandOver { to: to.clone(), when_idle: false }), "n1 --hand-over mgt2"),
+            (begin(Task::HandOver { to: to.clone(), when_idle: true }), "n1 --hand-over mgt2 when-idle"),
+            (ask(Question::Running), "mgt2 --running"),
+            (ask(Question::Request(Box::new(Request::Actions))), r#"mgt2 --answer {"request":"actions"}"#),
+            (ask(Question::Receipts(query)), "mgt2 --receipts 5 9 n1"),
+            ((keep(&to, lines.clone(), WITHIN), RemoteOrder::Keep(lines, WITHIN)), "mgt2 --keep {}"),
+            ((stop(7, nodes.first().cloned()), RemoteOrder::Stop(7)), "n1 --stop 7"),
+        ] {
+            let RemoteCommand::Run { nodes, action, arguments, .. } = &command else { panic!("{command:?}") };
+            assert_eq!([&[nodes[0].to_string(), action.clone()], &arguments[..]].concat().join(" "), words);
+            assert_eq!(RemoteOrder::from(command), order);
+        }
+    }
+
+    #[test]
+    fn an_order_with_a_wrong_argument_is_no_order() {
+        for (word, argument) in
+            [("--stop", "soon"), ("--hand-over", "no name"), ("--later", ""), ("--answer", r#"{"request":"leave"}"#)]
+        {
+            let read = RemoteOrder::from(command(word, vec![argument.to_owned()], None, WITHIN));
+            assert!(matches!(read, RemoteOrder::Begin(ActionOrder { task: Task::Run { .. }, .. })), "{word}");
+        }
+    }
+}

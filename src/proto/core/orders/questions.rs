@@ -1,0 +1,83 @@
+//! Requests that other members must answer.
+
+use std::time::Duration;
+
+use crate::nodes::name::MemberName;
+use crate::proto::calls::words::Question;
+use crate::proto::core::Core;
+use crate::proto::event::RequestId;
+use crate::proto::request::{ErrorCode, Ran, ReceiptQuery, Refusal, Request, Response};
+
+/// How many lines of receipts each member reads unless told otherwise.
+const LOG_LINES: usize = 10_000;
+
+/// The answer to a request, unless that comes later.
+type Begun = Result<Option<Response>, Refusal>;
+
+impl Core {
+    /// Times a round trip to a member.
+    pub(super) fn ask_ping(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
+        let member = self.parts().member_named(name)?;
+        if member != self.cx.me && !self.cx.links.contains_key(&member) {
+            let why = self.cx.trouble.get(&member).cloned().unwrap_or_else(|| "there is no link to it".into());
+            let hint = "look with `collective members`";
+            return Err(Refusal::new(ErrorCode::Failure, format!("{name} cannot be reached: {why}"), hint));
+        }
+        self.questions.ask(&mut self.cx, id, [member].into(), Question::Echo, within);
+        Ok(None)
+    }
+
+    /// Asks a member for the actions under way there.
+    pub(super) fn ask_running(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
+        let member = self.parts().member_named(name)?;
+        if member == self.cx.me {
+            return Ok(Some(Response::Ran(Ran { results: vec![self.actions.running(&self.cx)], ..Ran::default() })));
+        }
+        if !self.cx.links.contains_key(&member) {
+            return Err(no_link(ErrorCode::TryAgain, name));
+        }
+        self.questions.ask(&mut self.cx, id, [member].into(), Question::Running, within);
+        Ok(None)
+    }
+
+    /// Asks another member what an administrator could ask on its server.
+    pub(super) fn ask_member(
+        &mut self,
+        id: RequestId,
+        name: &MemberName,
+        question: Box<Request>,
+        within: Duration,
+    ) -> Begun {
+        if !question.is_about_member() {
+            let message = format!("`{}` does not depend on the member that is asked", question.kind());
+            return Err(Refusal::new(ErrorCode::Usage, message, format!("leave out @{name}")));
+        }
+        let member = self.parts().member_named(name)?;
+        if !self.cx.links.contains_key(&member) {
+            return Err(no_link(ErrorCode::Unreachable, name));
+        }
+        self.questions.ask(&mut self.cx, id, [member].into(), Question::Request(question), within);
+        Ok(None)
+    }
+
+    /// Asks all members that answer for their receipts since a time, at most the last ones.
+    pub(super) fn ask_log(
+        &mut self,
+        id: RequestId,
+        nodes: Option<&str>,
+        (since_ms, last): (u64, Option<usize>),
+        within: Duration,
+    ) -> Begun {
+        let found = nodes.map(|nodes| self.parts().select_nodes(nodes)).transpose()?;
+        let nodes = found.map(|found| found.nodes).unwrap_or_default();
+        let query = ReceiptQuery { nodes, since_ms, last: last.unwrap_or(LOG_LINES) };
+        let others = self.cx.links.keys().copied().filter(|id| self.cx.roster.member(*id).is_some());
+        let members = others.chain([self.cx.me]).collect();
+        self.questions.ask(&mut self.cx, id, members, Question::Receipts(query), within);
+        Ok(None)
+    }
+}
+
+fn no_link(code: ErrorCode, name: &MemberName) -> Refusal {
+    Refusal::new(code, format!("{name} does not answer this member"), format!("collective ping {name}"))
+}
