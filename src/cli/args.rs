@@ -1,29 +1,28 @@
 //! The tree of commands, from which the help, the man pages and the completions are generated.
 
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 
 use super::actions::ActionAction;
+use super::attributes::args::AttribArgs;
 use super::backup::{BackupArgs, RestoreArgs};
 use super::console::ConsoleArgs;
+use super::data::RangeAction;
 use super::export::ExportArgs;
-use super::history::{HistoryArgs, UndoArgs};
 use super::import::ImportArgs;
 use super::log::LogArgs;
 use super::machines::{
     AliveArgs, EventlogArgs, InventoryArgs, MachineArgs, PowerArgs, SensorsArgs, SetbootArgs, ShellArgs,
 };
 use super::members::{InviteArgs, JoinArgs};
+use super::offline::{DemoArgs, InitArgs, RecoverArgs};
 use super::options::{Global, duration};
 use super::rebalance::RebalanceArgs;
 use super::run::RunArgs;
+use super::watch::{EventsArgs, WaitArgs};
 use super::what_if::WhatIfArgs;
-use crate::config::{Config, ConfigError, DaemonArgs, Environment, Profile};
-use crate::nodes::name::MemberName;
-use crate::proto::request::Wait;
 use crate::proto::roster::Role;
 
 /// Several management servers that act as one
@@ -280,91 +279,6 @@ pub(super) enum Command {
     },
 }
 
-/// What `collective init` is told.
-#[derive(Clone, Debug, Default, Args)]
-pub struct InitArgs {
-    /// This member's name; default: the host name
-    #[arg(long)]
-    pub name: Option<String>,
-    /// Address that others reach this member at
-    #[arg(long, value_name = "ADDR")]
-    pub advertise: Option<String>,
-    /// State directory, if no daemon runs
-    #[arg(long, value_name = "DIR")]
-    pub state_dir: Option<PathBuf>,
-    /// The kind of network, if no daemon runs
-    #[arg(long)]
-    pub profile: Option<Profile>,
-    /// Configuration file, if no daemon runs
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-}
-
-impl InitArgs {
-    /// Loads the configuration of the daemon that will use this identity.
-    ///
-    /// # Errors
-    /// [`ConfigError`] for the first error in a file, a variable or the name.
-    pub fn config(self, environment: &Environment) -> Result<Config, ConfigError> {
-        let name = self.name.map(|name| {
-            MemberName::new(&name).map_err(|error| ConfigError::Value {
-                origin: "--name".to_owned(),
-                value: name,
-                message: error.to_string(),
-            })
-        });
-        let daemon = DaemonArgs {
-            config: self.config,
-            name: name.transpose()?,
-            advertise: self.advertise,
-            state_dir: self.state_dir,
-            profile: self.profile,
-            ..DaemonArgs::default()
-        };
-        daemon.load(environment.clone()).map(|(config, _)| config)
-    }
-}
-
-/// What `collective recover` is told.
-#[derive(Clone, Debug, Args)]
-pub struct RecoverArgs {
-    /// The members that continue, including this one: names, brackets and exclusions as in a noderange
-    #[arg(long, value_name = "EXPR")]
-    pub keep: String,
-    /// Confirm that the others are switched off for good
-    #[arg(long)]
-    pub others_are_gone: bool,
-    /// State directory
-    #[arg(long, value_name = "DIR")]
-    pub state_dir: Option<PathBuf>,
-    /// Configuration file
-    #[arg(long, value_name = "FILE")]
-    pub config: Option<PathBuf>,
-}
-
-impl RecoverArgs {
-    /// Loads the configuration of the daemon that is stopped here.
-    ///
-    /// # Errors
-    /// [`ConfigError`] for the first error in a file or a variable.
-    pub fn config(&self, environment: &Environment) -> Result<Config, ConfigError> {
-        let (config, state_dir) = (self.config.clone(), self.state_dir.clone());
-        let daemon = DaemonArgs { config, state_dir, ..DaemonArgs::default() };
-        daemon.load(environment.clone()).map(|(config, _)| config)
-    }
-}
-
-/// What `collective demo` is told.
-#[derive(Clone, Debug, Default, Args)]
-pub struct DemoArgs {
-    /// Keep the members running and print how to use them
-    #[arg(long)]
-    pub stay: bool,
-    /// Serve the page on this address
-    #[arg(long, value_name = "ADDR")]
-    pub http: Option<SocketAddr>,
-}
-
 #[derive(Debug, Subcommand)]
 pub(super) enum InvitesAction {
     /// List pending invitations made on this member
@@ -374,26 +288,6 @@ pub(super) enum InvitesAction {
         /// The name it was made for
         name: String,
     },
-}
-
-#[derive(Debug, Args)]
-#[command(group(clap::ArgGroup::new("condition").required(true).multiple(true)))]
-pub(super) struct WaitArgs {
-    /// Until this member has quorum, and no voter has just started: then another one may stop
-    #[arg(long, group = "condition")]
-    pub(super) quorum: bool,
-    /// Until this number of members is alive
-    #[arg(long, value_name = "N", group = "condition")]
-    pub(super) members: Option<usize>,
-    /// Until this number of members has a vote
-    #[arg(long, value_name = "N", group = "condition")]
-    pub(super) voters: Option<usize>,
-    /// Until this member and the other live ones have exchanged all data that was there when you asked
-    #[arg(long, group = "condition")]
-    pub(super) converged: bool,
-    /// Until every node, or each of these, has its manager, if a member can manage it
-    #[arg(long, value_name = "NODERANGE", group = "condition", num_args = 0..=1)]
-    pub(super) managed: Option<Option<String>>,
 }
 
 /// The role of a member.
@@ -413,95 +307,6 @@ impl From<RoleArg> for Role {
             RoleArg::Voter => Self::Voter,
             RoleArg::Nonvoting => Self::Nonvoting,
             RoleArg::Witness => Self::Witness,
-        }
-    }
-}
-
-#[derive(Debug, Args)]
-#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub(super) struct AttribArgs {
-    #[command(subcommand)]
-    pub(super) action: Option<AttribAction>,
-    /// Use this group instead of a noderange
-    #[arg(long, value_name = "GROUP")]
-    pub(super) group: Option<String>,
-    /// A noderange, then attributes to read, or `name=value`, `name,=item`, `name^=item` to set
-    #[arg(value_name = "NODERANGE|ATTR[=VALUE]", required_unless_present = "group")]
-    pub(super) words: Vec<String>,
-    /// Clear the named attributes
-    #[arg(short, long, conflicts_with_all = ["blame", "prompt", "environment", "set"])]
-    pub(super) clear: bool,
-    /// Show where each value comes from, who wrote it and when
-    #[arg(short, long)]
-    pub(super) blame: bool,
-    /// Show secrets in clear text; `collective events` records who did so
-    #[arg(long, conflicts_with_all = ["clear", "prompt", "environment", "set", "at"])]
-    pub(super) reveal: bool,
-    /// Keep running and print changes
-    #[arg(short, long, conflicts_with_all = ["clear", "prompt", "environment", "set", "stale", "at", "reveal"])]
-    pub(super) watch: bool,
-    /// Prompt for the values of the named attributes without showing them
-    #[arg(short, long, conflicts_with = "environment")]
-    pub(super) prompt: bool,
-    /// Take the values from environment variables: CUSTOM_OWNER for custom.owner
-    #[arg(short, long)]
-    pub(super) environment: bool,
-    /// Read `name=value` pairs from a file, one or more per line; - is standard input
-    #[arg(long, value_name = "FILE")]
-    pub(super) set: Option<PathBuf>,
-    /// Show the values of an earlier time, such as 2026-11-21T09:15:00Z, or "2h ago"
-    #[arg(long, value_name = "TIME", conflicts_with_all = ["clear", "prompt", "environment", "set"])]
-    pub(super) at: Option<String>,
-    /// Without quorum, read this member's own copy, which may be out of date
-    #[arg(long)]
-    pub(super) stale: bool,
-    /// How many copies must be stored before the answer is "ok"
-    #[arg(long, default_value = "majority", value_name = "COPIES")]
-    pub(super) wait: WaitArg,
-    /// Only show what would change
-    #[arg(long)]
-    pub(super) dry_run: bool,
-    /// Change more than 500 nodes without asking
-    #[arg(short, long)]
-    pub(super) yes: bool,
-    /// Ask before setting attributes of more nodes than this
-    #[arg(short, long, value_name = "N", conflicts_with = "group")]
-    pub(super) maxnodes: Option<usize>,
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum AttribAction {
-    /// Show the values that concurrent writers left
-    Conflicts {
-        /// Only on these nodes
-        noderange: Option<String>,
-        /// Without quorum, read this member's own copy, which may be out of date
-        #[arg(long)]
-        stale: bool,
-    },
-    /// Show the changes of a node or group, with author and time
-    History(HistoryArgs),
-    /// Undo the last change of a node or group
-    Undo(UndoArgs),
-}
-
-/// How many copies of a write must be stored before the answer is "ok".
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum WaitArg {
-    /// Stored on this member
-    Local,
-    /// Stored on a majority of the voters
-    Majority,
-    /// Stored on every live member
-    All,
-}
-
-impl From<WaitArg> for Wait {
-    fn from(wait: WaitArg) -> Self {
-        match wait {
-            WaitArg::Local => Self::Local,
-            WaitArg::Majority => Self::Majority,
-            WaitArg::All => Self::All,
         }
     }
 }
@@ -589,48 +394,6 @@ pub(super) enum GroupAction {
         #[arg(long)]
         dry_run: bool,
     },
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum RangeAction {
-    /// Print the nodes, one per line
-    Expand(RangeArgs),
-    /// Print the nodes as one short noderange
-    Fold(RangeArgs),
-    /// Print how many nodes there are
-    Count(RangeArgs),
-}
-
-#[derive(Debug, Args)]
-pub(super) struct RangeArgs {
-    /// Noderanges; the result is all their nodes
-    #[arg(required = true, value_name = "NODERANGE")]
-    pub(super) expressions: Vec<String>,
-    /// Without quorum, read this member's own copy, which may be out of date
-    #[arg(long)]
-    pub(super) stale: bool,
-}
-
-#[derive(Debug, Args)]
-pub(super) struct EventsArgs {
-    /// Show the events of all members that answer, in order
-    #[arg(short, long, conflicts_with = "after")]
-    pub(super) all: bool,
-    /// Only events since a time such as 2026-11-21T09:15:00Z, or an age such as 10m
-    #[arg(long, value_name = "TIME")]
-    pub(super) since: Option<String>,
-    /// Only events after this number
-    #[arg(long, value_name = "SEQ")]
-    pub(super) after: Option<u64>,
-    /// Only events of these kinds
-    #[arg(long, value_name = "KIND", value_delimiter = ',')]
-    pub(super) kind: Vec<String>,
-    /// Only the newest events, up to this number
-    #[arg(short = 'n', long, value_name = "N")]
-    pub(super) limit: Option<usize>,
-    /// Keep running and print new events
-    #[arg(short, long)]
-    pub(super) follow: bool,
 }
 
 #[derive(Debug, Subcommand)]

@@ -1,5 +1,6 @@
 //! `attrib`: Confluent's nodeattrib and nodegroupattrib in one command.
 
+pub(super) mod args;
 mod batch;
 mod changes;
 mod short;
@@ -8,24 +9,17 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::aliases::{self, answers};
-use super::args::AttribArgs;
+use super::attributes::args::AttribArgs;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
-use super::history::PAST_TIMEOUT;
 use super::render::Form;
-pub(super) use short::in_full;
-
-use crate::nodes::count::count;
+use super::shared::{OWN_COPY, PAST_TIMEOUT, ask_above, change_many};
 use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::schema;
 use crate::proto::request::{ErrorCode, Refusal, Request, Response, Target};
 use crate::proto::time::millis;
 
-/// How long a write may take: a majority has to store it.
-pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for a change of thousands of nodes, also on busy servers.
-pub(super) const MANY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The note for an answer without quorum.
-pub(super) const OWN_COPY: &str = "this is the member's own copy";
+pub(super) use short::in_full;
+
 /// The maximum size of a file of assignments in bytes.
 const SET_BYTES_MAX: u64 = 512 << 10;
 
@@ -235,38 +229,6 @@ fn set(
         yes,
     };
     change_many(cx, request, is_allowed)
-}
-
-/// Asks for confirmation if a command affects more nodes than `-m` allows. Returns whether so many are allowed: without
-/// `-m`, the daemon's own limit applies.
-pub(super) fn ask_above(cx: &mut Context<'_, '_>, max: Option<usize>, nodes: &str) -> Result<bool, Failure> {
-    let Some(max) = max else { return Ok(false) };
-    let request = Request::Expand { expression: nodes.to_owned(), stale: false };
-    let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    let message = format!("{nodes} means {}, and at most {max} are allowed by -m", count(found.nodes.len(), "node"));
-    if found.nodes.len() <= max || cx.confirm(&format!("{message}. Go on?"))? {
-        return Ok(true);
-    }
-    Err(refuse(ErrorCode::NeedsForce, message, "name fewer nodes, or raise -m; nothing was changed"))
-}
-
-/// Sends a change. If it is refused because it affects very many nodes, it needs `yes` or a confirmation.
-pub(super) fn change_many(
-    cx: &mut Context<'_, '_>,
-    request: impl Fn(bool) -> Request,
-    yes: bool,
-) -> Result<u8, Failure> {
-    // Who allows it in advance expects many.
-    match cx.change(&request(yes), if yes { MANY_TIMEOUT } else { WRITE_TIMEOUT }) {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce && !yes && !refusal.needs_flag => {
-            if cx.confirm(&format!("{}. Go on?", refusal.message))? {
-                cx.change(&request(true), MANY_TIMEOUT)
-            } else {
-                Err(refusal.into())
-            }
-        }
-        done => done,
-    }
 }
 
 /// Prompts for a value twice, without echo.

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::attributes::{WRITE_TIMEOUT, in_full};
+use super::attributes::in_full;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse, unexpected};
 use super::format::fold_for_people;
-use super::watch::pause;
+use super::shared::{WRITE_TIMEOUT, pause};
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::request::{Done, ErrorCode, ManagerStatus, Request, Response, Target, Wait};
 

@@ -1,6 +1,6 @@
 //! The context of every command: the daemon, the streams and the output format.
 
-use std::io;
+use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -10,10 +10,10 @@ use tokio::runtime::Runtime;
 
 use super::aliases::answers::Changed;
 use super::format::{age, fold_for_people, paint, table};
+use super::offline::Offline;
 use super::options::{Color, Format, Global, duration};
 use super::render::{self, Form, Style};
 use super::text::shown;
-use super::{Io, Offline};
 use crate::admin::{ADMIN_SOCKET, Client, ClientError};
 use crate::config::{Environment, RUNTIME_DIR};
 use crate::nodes::name::{MemberName, NodeName};
@@ -47,6 +47,22 @@ impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Self {
         Self::Output(error)
     }
+}
+
+/// The three standard streams, and whether they are terminals.
+pub struct Io<'a> {
+    /// The input for tokens, inventories and answers to questions.
+    pub stdin: &'a mut dyn Read,
+    /// The output for data.
+    pub stdout: &'a mut dyn Write,
+    /// The output for hints, notes and errors.
+    pub stderr: &'a mut dyn Write,
+    /// Whether stdin is a terminal, so that questions can be asked.
+    pub stdin_is_terminal: bool,
+    /// Whether stdout is a terminal, so that words may be coloured.
+    pub stdout_is_terminal: bool,
+    /// Prints a prompt on the terminal and reads a line without echo.
+    pub read_secret: fn(&str) -> io::Result<String>,
 }
 
 /// Creates a refusal of the command line.

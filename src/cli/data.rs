@@ -1,9 +1,11 @@
 //! Commands about nodes, groups and their managers.
 
-use super::args::RangeAction;
-use super::attributes::{MANY_TIMEOUT, WRITE_TIMEOUT, ask_above, change_many, in_full};
+use clap::{Args, Subcommand};
+
+use super::attributes::in_full;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, member, unexpected};
 use super::render::Form;
+use super::shared::{MANY_TIMEOUT, WRITE_TIMEOUT, ask_above, change_many};
 use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
@@ -13,6 +15,26 @@ use crate::proto::request::{ErrorCode, Nodes, Request, Response};
 const MANY_NODES: usize = 1_000;
 /// The maximum length of a folded noderange in a note.
 const SHOWN_MAX: usize = 60;
+
+#[derive(Debug, Subcommand)]
+pub(super) enum RangeAction {
+    /// Print the nodes, one per line
+    Expand(RangeArgs),
+    /// Print the nodes as one short noderange
+    Fold(RangeArgs),
+    /// Print how many nodes there are
+    Count(RangeArgs),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RangeArgs {
+    /// Noderanges; the result is all their nodes
+    #[arg(required = true, value_name = "NODERANGE")]
+    pub(super) expressions: Vec<String>,
+    /// Without quorum, read this member's own copy, which may be out of date
+    #[arg(long)]
+    pub(super) stale: bool,
+}
 
 /// Lists nodes.
 pub(super) fn list_nodes(

@@ -1,18 +1,13 @@
 //! `attrib history` and `attrib undo`: list what was written for a node or group, and undo it.
 
-use std::time::Duration;
-
 use clap::Args;
 
-use super::attributes::OWN_COPY;
 use super::context::{Context, Failure, refuse, unexpected};
 use super::render::Form;
+use super::shared::{OWN_COPY, PAST_TIMEOUT};
 use super::text::Text;
 use crate::nodes::name::GroupName;
 use crate::proto::request::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target};
-
-/// How long a search through all changes may take.
-pub(super) const PAST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Whose history is meant, and of which attributes.
 #[derive(Debug, Args)]

@@ -11,13 +11,11 @@ use clap::{Args, CommandFactory};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::aliases;
 use super::args::{Cli, ConfigAction, GenAction, HooksAction};
-use super::completion;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use super::format::table;
 use super::render::Form;
-use super::{Io, run};
+use super::{aliases, completion, topics};
 use crate::config::{self, Config, ConfigError, DaemonArgs, KEYS, Origins, Overrides};
 use crate::proto::hooks::{BATCH_DIR, is_hook_file};
 use crate::proto::request::{ErrorCode, Request, Response};
@@ -191,9 +189,9 @@ pub(super) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8
             let daemon = clap_mangen::Man::new(daemon_command()).section("8");
             let mut page = Vec::new();
             daemon.render(&mut page).and_then(|()| std::fs::write(dir.join("collectived.8"), page)).map_err(failed)?;
-            let configuration = pages::configuration(&topic(cx, "files")?, &topic(cx, "environment")?);
+            let configuration = pages::configuration(topics::FILES, topics::ENVIRONMENT);
             std::fs::write(dir.join("collective.toml.5"), configuration).map_err(failed)?;
-            std::fs::write(dir.join("noderange.7"), pages::noderange(&topic(cx, "noderange")?)).map_err(failed)?;
+            std::fs::write(dir.join("noderange.7"), pages::noderange(topics::NODERANGE)).map_err(failed)?;
         }
         GenAction::Links { dir } => {
             let program = std::env::current_exe().map_err(|error| cannot_write(&dir, &error))?;
@@ -207,23 +205,6 @@ pub(super) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8
         }
     }
     Ok(0)
-}
-
-/// Returns the text of a topic of `collective help`.
-fn topic(cx: &Context<'_, '_>, name: &str) -> Result<String, Failure> {
-    let (mut text, mut errors) = (Vec::new(), Vec::new());
-    let mut io = Io {
-        stdin: &mut io::empty(),
-        stdout: &mut text,
-        stderr: &mut errors,
-        stdin_is_terminal: false,
-        stdout_is_terminal: false,
-        read_secret: cx.io.read_secret,
-    };
-    match run(["collective", "help", name].map(Into::into), cx.environment, &mut io, cx.offline) {
-        0 => Ok(String::from_utf8_lossy(&text).into_owned()),
-        _ => Err(refuse(ErrorCode::Internal, String::from_utf8_lossy(&errors), "")),
-    }
 }
 
 /// The daemon's command line, for its man page.

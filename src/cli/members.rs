@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 
-use super::args::{InitArgs, RecoverArgs};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
+use super::offline::{InitArgs, RecoverArgs};
 use super::options::{Format, duration};
 use super::render::Form;
 use super::what_if::note_stranded;

@@ -21,11 +21,13 @@ mod local;
 mod log;
 mod machines;
 mod members;
+mod offline;
 mod options;
 mod rebalance;
 mod renaming;
 mod render;
 mod run;
+mod shared;
 mod text;
 mod topics;
 mod watch;
@@ -35,48 +37,22 @@ mod what_if;
 mod tests;
 
 use std::ffi::OsString;
-use std::io::{self, Read, Write};
+use std::io::{self};
 use std::iter::successors;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 
-pub use args::{DemoArgs, InitArgs, RecoverArgs};
-pub use context::Failure;
-
-use self::args::{AttribAction, Cli, Command, GroupAction, InvitesAction, NodeAction};
+use self::args::{Cli, Command, GroupAction, InvitesAction, NodeAction};
+use self::attributes::args::AttribAction;
 use self::context::Context;
 use self::options::Format;
 use self::text::EscapingWriter;
 use crate::config::Environment;
-use crate::proto::request::{ErrorCode, Refusal, Refused, Response};
+use crate::proto::request::{ErrorCode, Refusal, Refused};
 
-/// The three standard streams, and whether they are terminals.
-pub struct Io<'a> {
-    /// The input for tokens, inventories and answers to questions.
-    pub stdin: &'a mut dyn Read,
-    /// The output for data.
-    pub stdout: &'a mut dyn Write,
-    /// The output for hints, notes and errors.
-    pub stderr: &'a mut dyn Write,
-    /// Whether stdin is a terminal, so that questions can be asked.
-    pub stdin_is_terminal: bool,
-    /// Whether stdout is a terminal, so that words may be coloured.
-    pub stdout_is_terminal: bool,
-    /// Prints a prompt on the terminal and reads a line without echo.
-    pub read_secret: fn(&str) -> io::Result<String>,
-}
-
-/// Functions that need QUIC, stores or documents, to which the command line itself has no access.
-#[derive(Clone, Copy)]
-pub struct Offline {
-    /// Runs the demo and returns the exit code.
-    pub demo: fn(DemoArgs) -> u8,
-    /// Creates an identity and a collective of one member on disk, if no daemon is running.
-    pub init: fn(InitArgs, &Environment) -> Response,
-    /// Lets some members continue without the others.
-    pub recover: fn(RecoverArgs, &Environment) -> Response,
-}
+pub use context::{Failure, Io};
+pub use offline::{DemoArgs, InitArgs, Offline, RecoverArgs};
 
 /// Runs one command line and returns its exit code.
 pub fn run(

@@ -13,7 +13,7 @@ use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::format::fold_for_people;
 use super::options::Format;
 use super::render::Form;
-use super::run::{SIGNALED, interrupted};
+use super::shared::{SIGNALED, interrupted};
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::noderange;

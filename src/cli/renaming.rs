@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::attributes::WRITE_TIMEOUT;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::format::fold_for_people;
+use super::shared::WRITE_TIMEOUT;
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::count::count;
 use crate::nodes::expression::Expression;

@@ -7,19 +7,18 @@ mod takeover;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
 use std::thread;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
-use clap::{Arg, Args, CommandFactory};
-use tokio::signal::unix::{SignalKind, signal};
+use clap::{Arg, Args};
 
 use self::so_far::SoFar;
-use super::args::Cli;
-use super::attributes::ask_above;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::data;
 use super::format::fold_for_people;
 use super::options::Format;
+use super::options::Global;
 use super::render::{self, Form};
+use super::shared::{SIGNALED, ask_above, interrupted};
 use super::text::shown;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{
@@ -30,8 +29,6 @@ use crate::proto::request::{
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
 /// A daemon that is not there refuses a connection within this time.
 const ANSWERS_AT_ONCE: Duration = Duration::from_millis(100);
-/// What a shell adds to the number of the signal that ended a command, for the exit code.
-pub(super) const SIGNALED: i32 = 128;
 /// The name in a line of that list that reports an error.
 const BROKEN: &str = "!";
 
@@ -256,23 +253,16 @@ fn verdict(ran: &Ran) -> u8 {
     u8::try_from(statuses().max().unwrap_or_default()).unwrap_or(VERDICT_UNKNOWN).min(VERDICT_UNKNOWN)
 }
 
-/// Returns a number that no other request has.
-pub(super) fn own_number() -> u64 {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    u64::from(std::process::id()) << 32 | u64::from(since.subsec_nanos())
-}
-
 /// Returns the command that was probably meant, if an argument of the action is an option of `collective run`.
 fn with_options_first(nodes: &str, action: &str, arguments: &[String]) -> Option<String> {
-    let command = Cli::command();
-    let run = command.find_subcommand("run")?;
+    let run = RunArgs::augment_args(Global::augment_args(clap::Command::new("run")));
     let (at, option) = arguments.iter().enumerate().find_map(|(at, word)| {
         let name = word.split('=').next().unwrap_or(word);
         let is_meant = |option: &&Arg| {
             option.get_long().is_some_and(|long| name.strip_prefix("--") == Some(long))
                 || option.get_short().is_some_and(|short| name.strip_prefix('-') == Some(&short.to_string()))
         };
-        Some((at, command.get_arguments().chain(run.get_arguments()).find(is_meant)?))
+        Some((at, run.get_arguments().find(is_meant)?))
     })?;
     let has_value = option.get_action().takes_values() && !arguments[at].contains('=');
     let end = arguments.len().min(at + 1 + usize::from(has_value));
@@ -399,21 +389,6 @@ fn exit_on_signal(action: String) {
     };
     // Without this thread, an interrupt ends the process as well, but prints nothing.
     let _ = thread::Builder::new().name("interrupt".to_owned()).spawn(wait);
-}
-
-/// Waits for a signal to end; none if the system does not allow it.
-pub(super) fn interrupted() -> Option<SignalKind> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-    runtime.block_on(async {
-        let mut interrupt = signal(SignalKind::interrupt()).ok()?;
-        let mut terminate = signal(SignalKind::terminate()).ok()?;
-        let mut hangup = signal(SignalKind::hangup()).ok()?;
-        Some(tokio::select! {
-            _ = interrupt.recv() => SignalKind::interrupt(),
-            _ = terminate.recv() => SignalKind::terminate(),
-            _ = hangup.recv() => SignalKind::hangup(),
-        })
-    })
 }
 
 #[cfg(test)]

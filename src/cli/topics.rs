@@ -95,7 +95,7 @@ const EXIT_CODES: &str = "\
 Only `collective check` has the exit codes of Nagios plugins: 0 ok, 1 warning, 2 critical, 3 unknown.
 ";
 
-const NODERANGE: &str = "\
+pub(super) const NODERANGE: &str = "\
 A noderange selects nodes. It is evaluated strictly from left to right:
 
   n1                 a node; if no node has this name, the nodes of the group n1
@@ -141,7 +141,7 @@ The value of an attribute can be calculated for each node. The text in braces is
 It is calculated whenever it is read. collective attrib NODE -b shows the expression behind a value.
 ";
 
-const ENVIRONMENT: &str = "\
+pub(super) const ENVIRONMENT: &str = "\
 A flag overrides its variable, a variable overrides the configuration files, and these override the default.
 
   COLLECTIVE_SOCKET    the daemon's socket, as --socket
@@ -156,7 +156,7 @@ The keys of the configuration, for the daemon: COLLECTIVE_NAME, _LISTEN, _ADVERT
 _RUNTIME_DIR, _HTTP, _PROFILE, _TOKEN_FILE, _HOOKS_DIR, _ACTIONS_DIR, _LOG, _IDEAL_VOTERS, _VOLUNTEER.
 ";
 
-const FILES: &str = "\
+pub(super) const FILES: &str = "\
   /etc/collective/collective.toml  the configuration; optional
   /etc/collective/conf.d/*.toml    more configuration files, read in the order of their names; later ones win
   /etc/collective/hooks.d          hooks: programs that run when an event happens

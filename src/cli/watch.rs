@@ -1,17 +1,15 @@
 //! Commands that read the state: once, repeatedly, or until conditions hold.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use clap::Args;
 use serde::Serialize;
 
-use super::args::{EventsArgs, WaitArgs};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
 use super::options::Format;
 use super::render::{Form, votes};
+use super::shared::{live_members, may_pass, pause};
 use super::text::Text;
 use crate::nodes::count::count;
 use crate::nodes::name::MemberName;
@@ -29,6 +27,48 @@ const TELL_AFTER: Duration = Duration::from_secs(3);
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often `events -f` checks for new events.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("condition").required(true).multiple(true)))]
+pub(super) struct WaitArgs {
+    /// Until this member has quorum, and no voter has just started: then another one may stop
+    #[arg(long, group = "condition")]
+    pub(super) quorum: bool,
+    /// Until this number of members is alive
+    #[arg(long, value_name = "N", group = "condition")]
+    pub(super) members: Option<usize>,
+    /// Until this number of members has a vote
+    #[arg(long, value_name = "N", group = "condition")]
+    pub(super) voters: Option<usize>,
+    /// Until this member and the other live ones have exchanged all data that was there when you asked
+    #[arg(long, group = "condition")]
+    pub(super) converged: bool,
+    /// Until every node, or each of these, has its manager, if a member can manage it
+    #[arg(long, value_name = "NODERANGE", group = "condition", num_args = 0..=1)]
+    pub(super) managed: Option<Option<String>>,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct EventsArgs {
+    /// Show the events of all members that answer, in order
+    #[arg(short, long, conflicts_with = "after")]
+    pub(super) all: bool,
+    /// Only events since a time such as 2026-11-21T09:15:00Z, or an age such as 10m
+    #[arg(long, value_name = "TIME")]
+    pub(super) since: Option<String>,
+    /// Only events after this number
+    #[arg(long, value_name = "SEQ")]
+    pub(super) after: Option<u64>,
+    /// Only events of these kinds
+    #[arg(long, value_name = "KIND", value_delimiter = ',')]
+    pub(super) kind: Vec<String>,
+    /// Only the newest events, up to this number
+    #[arg(short = 'n', long, value_name = "N")]
+    pub(super) limit: Option<usize>,
+    /// Keep running and print new events
+    #[arg(short, long)]
+    pub(super) follow: bool,
+}
 
 /// Prints the state, once or until interrupted.
 pub(super) fn status(cx: &mut Context<'_, '_>, watch: bool) -> Result<u8, Failure> {
@@ -50,30 +90,6 @@ pub(super) fn status(cx: &mut Context<'_, '_>, watch: bool) -> Result<u8, Failur
         cx.io.stdout.flush()?;
         pause(WATCH_INTERVAL)?;
     }
-}
-
-/// Waits, and fails at once if the output has no reader any more, because a pipe or terminal was closed.
-pub(super) fn pause(wait: Duration) -> io::Result<()> {
-    let stdout = rustix::stdio::stdout();
-    // No events are requested: `poll` reports a closed stream in any case.
-    let mut watched = [PollFd::new(&stdout, PollFlags::empty())];
-    let limit = Timespec::try_from(wait).ok();
-    match poll(&mut watched, limit.as_ref()) {
-        Ok(0) => Ok(()),
-        Ok(_) if watched[0].revents().intersects(PollFlags::ERR | PollFlags::HUP) => {
-            Err(io::ErrorKind::BrokenPipe.into())
-        }
-        // There is no stdout, or a signal arrived.
-        _ => {
-            sleep(wait);
-            Ok(())
-        }
-    }
-}
-
-/// Returns whether a refusal may be temporary.
-pub(super) fn may_pass(refusal: &Refusal) -> bool {
-    matches!(refusal.code, ErrorCode::Unreachable | ErrorCode::TimedOut | ErrorCode::TryAgain)
 }
 
 /// Waits until all conditions hold. The exit code is 124 if they do not hold in time.
@@ -329,14 +345,6 @@ pub(super) fn events(cx: &mut Context<'_, '_>, args: &EventsArgs) -> Result<u8, 
             members = live_members(cx)?;
         }
     }
-}
-
-/// Returns the members that can be asked about themselves. Each is asked by its name, this one too.
-pub(super) fn live_members(cx: &mut Context<'_, '_>) -> Result<Vec<Option<MemberName>>, Failure> {
-    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
-    Ok(found.members.into_iter().filter(|member| member.state == "alive").map(|member| Some(member.name)).collect())
 }
 
 /// Returns the events of a member; none if it does not answer, because the others still have something to tell.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 use crate::cli::render::Form;
-use crate::cli::watch::{may_pass, pause};
+use crate::cli::shared::{may_pass, pause};
 use crate::nodes::name::NodeName;
 use crate::proto::request::{Attributes, EntityAttributes, ErrorCode, EventKind, Request, Response, Target};
 

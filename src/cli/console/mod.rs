@@ -15,8 +15,7 @@ use self::keyboard::{Key, Keys, RawTerminal};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, one_node, refuse, unexpected};
 use super::options::Format;
 use super::render::Form;
-use super::run::own_number;
-use super::watch::live_members;
+use super::shared::{live_members, own_number};
 use crate::admin::Client;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::request::{
@@ -512,7 +511,7 @@ fn typed() -> mpsc::Receiver<Vec<u8>> {
 
 /// Waits for a signal to end, so that the terminal is restored.
 async fn signalled() {
-    let wait = || tokio::task::spawn_blocking(super::run::interrupted);
+    let wait = || tokio::task::spawn_blocking(super::shared::interrupted);
     if !matches!(wait().await, Ok(Some(_))) {
         std::future::pending::<()>().await;
     }

@@ -9,10 +9,10 @@ use clap::Args;
 
 use self::command::Command;
 use super::nodes_of;
-use crate::cli::attributes::MANY_TIMEOUT;
 use crate::cli::context::{Context, Failure, unexpected};
 use crate::cli::options::Format;
 use crate::cli::run::{Manner, Order, Run};
+use crate::cli::shared::MANY_TIMEOUT;
 use crate::cli::text::Text;
 use crate::proto::request::{EntityAttributes, Request, Response, Target};
 

@@ -8,11 +8,11 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::inventory::facts;
-use crate::cli::attributes::MANY_TIMEOUT;
 use crate::cli::context::{Context, Failure, unexpected};
 use crate::cli::format::fold_for_people;
 use crate::cli::options::Format;
 use crate::cli::run::trouble;
+use crate::cli::shared::MANY_TIMEOUT;
 use crate::cli::text::Text;
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::count::count;

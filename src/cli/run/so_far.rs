@@ -5,12 +5,11 @@ use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use crate::admin::Client;
-use crate::cli::Io;
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, Io};
 use crate::cli::format::paint;
 use crate::cli::options::Format;
 use crate::cli::render::{self, Form, Style};
-use crate::cli::run::own_number;
+use crate::cli::shared::own_number;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{ActionResult, Ran, Request, Response, RunSoFar};
 

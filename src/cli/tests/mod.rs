@@ -17,7 +17,9 @@ use async_trait::async_trait;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
-use super::{DemoArgs, InitArgs, Io, Offline, RecoverArgs, run};
+use super::context::Io;
+use super::offline::Offline;
+use super::{DemoArgs, InitArgs, RecoverArgs, run};
 use crate::admin::{AdminSockets, Handler, RequestOrigin, serve};
 use crate::config::Environment;
 use crate::nodes::name::{AttributeName, MemberName, NodeName};

@@ -1,0 +1,106 @@
+//! The commands that need no running daemon, but its code.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::Args;
+
+use crate::config::{Config, ConfigError, DaemonArgs, Environment, Profile};
+use crate::nodes::name::MemberName;
+use crate::proto::request::Response;
+
+/// What `collective init` is told.
+#[derive(Clone, Debug, Default, Args)]
+pub struct InitArgs {
+    /// This member's name; default: the host name
+    #[arg(long)]
+    pub name: Option<String>,
+    /// Address that others reach this member at
+    #[arg(long, value_name = "ADDR")]
+    pub advertise: Option<String>,
+    /// State directory, if no daemon runs
+    #[arg(long, value_name = "DIR")]
+    pub state_dir: Option<PathBuf>,
+    /// The kind of network, if no daemon runs
+    #[arg(long)]
+    pub profile: Option<Profile>,
+    /// Configuration file, if no daemon runs
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+}
+
+impl InitArgs {
+    /// Loads the configuration of the daemon that will use this identity.
+    ///
+    /// # Errors
+    /// [`ConfigError`] for the first error in a file, a variable or the name.
+    pub fn config(self, environment: &Environment) -> Result<Config, ConfigError> {
+        let name = self.name.map(|name| {
+            MemberName::new(&name).map_err(|error| ConfigError::Value {
+                origin: "--name".to_owned(),
+                value: name,
+                message: error.to_string(),
+            })
+        });
+        let daemon = DaemonArgs {
+            config: self.config,
+            name: name.transpose()?,
+            advertise: self.advertise,
+            state_dir: self.state_dir,
+            profile: self.profile,
+            ..DaemonArgs::default()
+        };
+        daemon.load(environment.clone()).map(|(config, _)| config)
+    }
+}
+
+/// What `collective recover` is told.
+#[derive(Clone, Debug, Args)]
+pub struct RecoverArgs {
+    /// The members that continue, including this one: names, brackets and exclusions as in a noderange
+    #[arg(long, value_name = "EXPR")]
+    pub keep: String,
+    /// Confirm that the others are switched off for good
+    #[arg(long)]
+    pub others_are_gone: bool,
+    /// State directory
+    #[arg(long, value_name = "DIR")]
+    pub state_dir: Option<PathBuf>,
+    /// Configuration file
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
+}
+
+impl RecoverArgs {
+    /// Loads the configuration of the daemon that is stopped here.
+    ///
+    /// # Errors
+    /// [`ConfigError`] for the first error in a file or a variable.
+    pub fn config(&self, environment: &Environment) -> Result<Config, ConfigError> {
+        let (config, state_dir) = (self.config.clone(), self.state_dir.clone());
+        let daemon = DaemonArgs { config, state_dir, ..DaemonArgs::default() };
+        daemon.load(environment.clone()).map(|(config, _)| config)
+    }
+}
+
+/// What `collective demo` is told.
+#[derive(Clone, Debug, Default, Args)]
+pub struct DemoArgs {
+    /// Keep the members running and print how to use them
+    #[arg(long)]
+    pub stay: bool,
+    /// Serve the page on this address
+    #[arg(long, value_name = "ADDR")]
+    pub http: Option<SocketAddr>,
+}
+
+/// Functions that need QUIC, stores or documents, to which the command line itself has no access.
+#[derive(Clone, Copy)]
+pub struct Offline {
+    /// Runs the demo and returns the exit code.
+    pub demo: fn(DemoArgs) -> u8,
+    /// Creates an identity and a collective of one member on disk, if no daemon is running.
+    pub init: fn(InitArgs, &Environment) -> Response,
+    /// Lets some members continue without the others.
+    pub recover: fn(RecoverArgs, &Environment) -> Response,
+}
