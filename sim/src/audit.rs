@@ -161,7 +161,8 @@ fn key<const N: usize>(text: &str) -> [u8; N] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::{Options, run_with};
+    use crate::run::run_with;
+    use crate::runner::Options;
     use crate::scenario::find;
     use crate::trace;
 

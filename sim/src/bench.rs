@@ -7,8 +7,7 @@ use collective::proto::core::Core;
 
 use crate::fault::SECOND;
 use crate::payload;
-use crate::run::Options;
-use crate::runner::{Platform as _, Runner};
+use crate::runner::{Options, Platform as _, Runner};
 use crate::scenario::Scenario;
 use crate::spent::Spent;
 use crate::world::Cores;

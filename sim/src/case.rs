@@ -7,13 +7,10 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow};
-use serde::{Deserialize, Serialize};
 
-use crate::check::Rule;
-use crate::notation::form::As;
-use crate::notation::values::{Seed, Within};
-use crate::run::{Options, Report, run_with};
-use crate::scenario::{Mistake, Scenario};
+use crate::run::{Report, run_with};
+use crate::runner::Options;
+use crate::scenario::{Kept, Mistake, Scenario};
 use crate::trace;
 
 /// A hash of the sources that this program was built from.
@@ -24,24 +21,6 @@ pub(crate) const CODE: &str = env!("COLLECTIVE_SIM_CODE");
 pub(crate) struct Case {
     pub(crate) scenario: Scenario,
     pub(crate) kept: Kept,
-}
-
-/// The result of the run that the case records.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Kept {
-    /// The version of the case file format.
-    #[serde(with = "As::<Within<1, 1>>")]
-    format: u32,
-    #[serde(with = "As::<Seed>")]
-    pub(crate) seed: u64,
-    /// The code that produced the failure, see [`CODE`].
-    pub(crate) code: String,
-    /// The hash of everything that happened in the run.
-    #[serde(rename = "trace")]
-    pub(crate) hash: String,
-    /// The rule that was violated.
-    violates: Option<Rule>,
 }
 
 impl Case {
@@ -115,6 +94,7 @@ pub(crate) fn difference(a: &str, b: &str) -> Option<(usize, String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::check::Rule;
     use crate::scenario::find;
 
     #[test]

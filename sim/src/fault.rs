@@ -1,11 +1,9 @@
 //! Faults: what is broken, where, and for how long.
 
-mod plan;
+pub(crate) mod plan;
 
 use std::fmt;
 use std::mem::discriminant;
-
-pub(crate) use plan::plan;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Value;

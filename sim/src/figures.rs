@@ -11,8 +11,7 @@ use collective::proto::liveness::Liveness;
 
 use crate::fault::{Kind, MS, SECOND};
 use crate::mix::Purpose;
-use crate::run::Options;
-use crate::runner::{Platform as _, Runner, View as _};
+use crate::runner::{Options, Platform as _, Runner, View as _};
 use crate::scenario::Scenario;
 use crate::site::Death;
 use crate::sweep::each_seed;
@@ -82,6 +81,10 @@ const FIGURES: &[Figure] = &[
     Figure::new("partition seen by the smaller side", 50, partition_seen).most(12.0).share(50),
     Figure::new("first false death in 300 s, 10 % loss", 3, false_death).loss(100),
     Figure::new("first false death in 300 s, 10 % loss", 10, false_death).loss(100).share(10),
+    Figure::new("first false death, one link dead", 3, false_death_by_link),
+    Figure::new("first false death, one link dead", 10, false_death_by_link).share(10),
+    Figure::new("first false death, a pause of 1.5 s", 3, false_death_by_pause),
+    Figure::new("first blame by who was paused for 20 s", 3, blame_after_pause),
     Figure::new("leaving seen by all", 3, leave_seen).most(1.5),
     Figure::new("leaving seen by all", 10, leave_seen).most(1.5),
     Figure::new("restart seen alive by all", 3, restart_seen).most(3.0),
@@ -233,6 +236,20 @@ impl World {
         those.iter().all(|at| these.iter().filter(|other| *other != at).all(|other| self.believes(*at, *other, states)))
     }
 
+    /// Returns whether one of these members takes another one for gone.
+    fn blames(&self, those: &[usize]) -> bool {
+        those.iter().any(|at| (0..self.sites.len()).any(|other| self.believes(*at, other, GONE)))
+    }
+
+    /// Pauses a member while something is done.
+    fn paused<T>(&mut self, at: usize, meanwhile: impl FnOnce(&mut Self) -> T) -> T {
+        self.run.held[at].pauses += 1;
+        let done = meanwhile(self);
+        self.run.held[at].pauses -= 1;
+        self.handle_waiting(at);
+        done
+    }
+
     fn everybody_but(&self, gone: usize) -> Vec<usize> {
         (0..self.sites.len()).filter(|at| *at != gone).collect()
     }
@@ -291,9 +308,27 @@ fn partition_seen(world: &mut World) -> Option<u64> {
 }
 
 fn false_death(world: &mut World) -> Option<u64> {
-    let all = world.everybody();
-    let is_dead = |world: &World| all.iter().any(|at| all.iter().any(|other| world.believes(*at, *other, GONE)));
-    world.until(300 * SECOND, is_dead)
+    world.until(300 * SECOND, |world| world.blames(&world.everybody()))
+}
+
+/// The others still reach both members. In half of the runs, one direction works.
+fn false_death_by_link(world: &mut World) -> Option<u64> {
+    let from = world.somebody();
+    let to = (from + 1) % world.sites.len();
+    world.cut(if from.is_multiple_of(2) { Kind::Link(from, to) } else { Kind::OneWay { from, to } });
+    world.until(GIVE_UP, |world| world.blames(&world.everybody()))
+}
+
+fn false_death_by_pause(world: &mut World) -> Option<u64> {
+    let paused = world.somebody();
+    let is_blamed = |world: &World| world.blames(&world.everybody());
+    world.paused(paused, |world| world.until(1_500 * MS, is_blamed)).or_else(|| world.until(10 * SECOND, is_blamed))
+}
+
+fn blame_after_pause(world: &mut World) -> Option<u64> {
+    let paused = world.somebody();
+    world.paused(paused, |world| world.run_until(world.time + 20 * SECOND));
+    world.until(10 * SECOND, |world| world.blames(&[paused]))
 }
 
 fn leave_seen(world: &mut World) -> Option<u64> {

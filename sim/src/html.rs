@@ -199,7 +199,8 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::run::{Options, run_with};
+    use crate::run::run_with;
+    use crate::runner::Options;
     use crate::scenario::find;
 
     fn members() -> Vec<String> {

@@ -3,7 +3,6 @@
 //! `collective-sim list` shows the scenarios; see also docs/simulation.md.
 
 mod audit;
-mod backup;
 mod bench;
 mod case;
 mod check;
@@ -16,12 +15,14 @@ mod figures;
 mod hash;
 mod history;
 mod html;
+mod member;
 mod mix;
 mod model;
 mod netns;
 mod network;
 mod notation;
 mod order;
+mod outcome;
 mod payload;
 mod planted;
 mod quic;

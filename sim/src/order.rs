@@ -9,7 +9,7 @@
 //! m3                       |-- v=c --|ok
 //! ```
 
-use crate::workload::Outcome;
+use crate::outcome::Outcome;
 
 /// A moment in the order of all requests and answers.
 pub(crate) type Moment = u64;

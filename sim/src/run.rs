@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::check::{Rule, Violation};
 use crate::fault::MS;
 use crate::runner::run::Run;
-use crate::runner::{Platform as _, Runner};
+use crate::runner::{Options, Platform as _, Runner};
 use crate::scenario::{Members, Scenario};
 use crate::spent::Spent;
 use crate::trace::{Head, Line};
@@ -17,17 +17,6 @@ use crate::world::Cores;
 
 /// The name of the report's JSON format. Its number changes when the fields change.
 const SCHEMA: &str = "collective.sim.report/1";
-
-/// The optional outputs and the length of a run.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Options {
-    /// Whether to record the story, a readable line for each event.
-    pub(crate) story: bool,
-    /// Whether to record the trace, which contains what is visible from outside.
-    pub(crate) trace: bool,
-    /// When to stop, in true milliseconds after load and faults begin; by default after convergence.
-    pub(crate) until_ms: Option<u64>,
-}
 
 /// The result of one run.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]

@@ -4,6 +4,7 @@
 
 pub(crate) mod actions;
 mod admin;
+mod backup;
 mod clients;
 mod faults;
 #[cfg(test)]
@@ -25,15 +26,17 @@ use std::time::Duration;
 use collective::nodes::name::MemberName;
 use collective::proto::request::{ErrorCode, Request, Response, TokenText};
 use collective::proto::roster::Role;
+use run::Convergence;
 use tokio::task::JoinHandle;
 
 use crate::check::Rule;
 use crate::fault::{MS, SECOND, standstill};
+use crate::member::name;
+use crate::outcome::Outcome;
 use crate::scenario::Scenario;
-use crate::site::{Death, name};
+use crate::site::Death;
 use crate::trace::Seen;
-use crate::workload::Outcome;
-use run::Convergence;
+
 pub(crate) use view::View;
 
 /// How long a request may take.
@@ -44,8 +47,6 @@ const GRACE: Duration = Duration::from_secs(1);
 pub(crate) const JOIN_WITHIN: Duration = Duration::from_secs(60);
 /// How many seconds may pass before a quiet moment, when members were invited again until the end.
 const QUIET_WITHIN_S: u64 = 60;
-/// Up to this many nodes, looking at each after every event takes a negligible time.
-pub(crate) const FEW_NODES: usize = 100;
 /// How often a condition is checked.
 pub(crate) const LOOK: Duration = Duration::from_millis(50);
 
@@ -424,4 +425,15 @@ impl<P: Platform> Runner<P> {
             }
         }
     }
+}
+
+/// The optional outputs and the length of a run.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Options {
+    /// Whether to record the story, a readable line for each event.
+    pub(crate) story: bool,
+    /// Whether to record the trace, which contains what is visible from outside.
+    pub(crate) trace: bool,
+    /// When to stop, in true milliseconds after load and faults begin; by default after convergence.
+    pub(crate) until_ms: Option<u64>,
 }

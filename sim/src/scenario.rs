@@ -12,16 +12,19 @@ use collective::proto::request::Request;
 use collective::proto::roster::Timing;
 use serde::{Deserialize, Serialize};
 
-use crate::case::Kept;
 use crate::check::Rule;
-use crate::fault::{Drawn, FORBIDDEN, Fault, MS, plan, words};
+use crate::fault::plan::{Random, plan};
+use crate::fault::{Fault, MS};
+use crate::member::name;
 use crate::mix::Mix;
 use crate::notation::form::As;
-pub(crate) use crate::notation::names::Members;
 use crate::notation::units;
-use crate::notation::values::{Candidates, Counts, Joiner, Lease, Ms, Planted, Range, Share, Within, Word};
-use crate::runner::FEW_NODES;
+use crate::notation::values::{Candidates, Joiner, Lease, Ms, Planted, Range, Seed, Share, Within, Word};
 use crate::step::{Bound, Step, What, define, named};
+use crate::trace::{FEW_NODES, FORMAT, Head};
+use crate::workload::Load;
+
+pub(crate) use crate::notation::names::Members;
 
 mod text;
 
@@ -117,46 +120,6 @@ pub(crate) struct Clock {
     pub(crate) drift_ppm: Vec<i64>,
 }
 
-/// The requests of administrators while faults happen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Load {
-    /// How long faults and load last, in true milliseconds.
-    #[serde(rename = "for", with = "As::<Ms>")]
-    pub(crate) window_ms: u64,
-    /// The mean time between two requests; zero for no requests.
-    #[serde(rename = "every", with = "As::<Ms>")]
-    pub(crate) every_ms: u64,
-    /// Whether the requests also move nodes and drain members.
-    pub(crate) moves: bool,
-    /// Whether members are deleted, leave, change roles, and are re-invited.
-    pub(crate) churn: bool,
-    /// The mean time between two actions on nodes; zero for no actions.
-    #[serde(rename = "actions-every", with = "As::<Ms>")]
-    pub(crate) actions_every_ms: u64,
-    /// The mean time between two clients that write values which others write, too; zero for no such clients.
-    #[serde(rename = "clients-every", with = "As::<Ms>")]
-    pub(crate) clients_every_ms: u64,
-}
-
-/// The faults that a seed draws.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Random {
-    /// The allowed kinds of faults, from [`words`].
-    #[serde(with = "As::<Drawn>")]
-    pub(crate) kinds: Vec<&'static str>,
-    /// The lowest and the highest number of faults per minute.
-    #[serde(with = "As::<Counts>")]
-    pub(crate) count: (u64, u64),
-    /// Whether each seed draws from its own subset of the kinds.
-    pub(crate) swarm: bool,
-    /// Whether some faults are permanent in a third of the runs.
-    pub(crate) forever: bool,
-    /// Whether members leave and join in half of the runs without permanent faults.
-    pub(crate) churn: bool,
-}
-
 /// The expected result of a run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -199,19 +162,6 @@ impl Default for Usual {
 impl Default for Disk {
     fn default() -> Self {
         Self { fsync: (200_000, 8_000_000) }
-    }
-}
-
-impl Default for Load {
-    fn default() -> Self {
-        Self { window_ms: 20_000, every_ms: 400, moves: false, churn: false, actions_every_ms: 0, clients_every_ms: 0 }
-    }
-}
-
-impl Default for Random {
-    fn default() -> Self {
-        let kinds = words().filter(|word| *word != FORBIDDEN).collect();
-        Self { kinds, count: (3, 12), swarm: true, forever: true, churn: true }
     }
 }
 
@@ -385,6 +335,38 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "later-write-counts" "groups-at-once" "groups-of-thousands"
 };
 
+/// The result of the run that the case records.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Kept {
+    /// The version of the case file format.
+    #[serde(with = "As::<Within<1, 1>>")]
+    pub(crate) format: u32,
+    #[serde(with = "As::<Seed>")]
+    pub(crate) seed: u64,
+    /// The code that produced the failure, see [`CODE`].
+    pub(crate) code: String,
+    /// The hash of everything that happened in the run.
+    #[serde(rename = "trace")]
+    pub(crate) hash: String,
+    /// The rule that was violated.
+    pub(crate) violates: Option<Rule>,
+}
+
+impl Head {
+    pub(crate) fn new(scenario: &Scenario, seed: u64) -> Self {
+        Self {
+            trace: FORMAT,
+            scenario: scenario.name.clone(),
+            seed,
+            lease: f64::from(scenario.timing().lease_ms) / 1e3,
+            margin: f64::from(scenario.timing().margin_permille) / 1e3,
+            drift: 0.025,
+            members: (0..scenario.machines()).map(name).collect(),
+        }
+    }
+}
+
 /// Returns all scenarios of the library, with their texts.
 pub(crate) fn all() -> anyhow::Result<Vec<(Scenario, &'static str)>> {
     let parse = |(name, text): &(&str, &'static str)| {
@@ -435,6 +417,7 @@ pub(crate) fn text_of(named: &str) -> Option<&'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fault::words;
     use crate::run::run;
 
     #[test]

@@ -8,7 +8,7 @@ use collective::proto::roster::{Timing, Version};
 
 use crate::check::{Authority, Checker, Final, Rule, Told, unconverged, untruths};
 use crate::order::History;
-use crate::workload::Outcome;
+use crate::outcome::Outcome;
 
 /// One test of a checker.
 struct Trial {

@@ -10,7 +10,8 @@ use crate::case::Case;
 use crate::check::Rule;
 use crate::fault::{Fate, Fault, Kind, MS};
 use crate::run::run;
-use crate::scenario::{Load, Scenario};
+use crate::scenario::Scenario;
+use crate::workload::Load;
 
 struct Shrinker {
     seed: u64,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use collective::daemon::persist::Kept;
 use collective::daemon::recover;
@@ -10,6 +11,7 @@ use collective::nodes::secrets::MemberKey;
 use collective::proto::core::Core;
 use collective::proto::document::{Actor, Documents, Entity};
 use collective::proto::event::{Effect, Event, InitialState};
+use collective::proto::facts::Facts;
 use collective::proto::identity::{Fingerprint, MemberId, SessionId};
 use collective::proto::message::Message;
 use collective::proto::planted::Planted;
@@ -21,10 +23,10 @@ use collective::store;
 
 use crate::clock::Clock;
 use crate::disk::Disk;
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::release::Release;
-use crate::runner::run::Write;
-use crate::world::Publication;
+use crate::workload::Write;
 
 /// After how many bytes of changes a simulated member stores a document without its history, at least and at most.
 const SNAPSHOT_BYTES: (u64, u64) = (1, 3_000);
@@ -270,7 +272,17 @@ impl Site {
     }
 }
 
-/// Returns the name of a member.
-pub(crate) fn name(number: usize) -> String {
-    format!("m{number}")
+/// The facts that a member publishes, with a number that rises with each publication.
+#[derive(Clone, Debug)]
+pub(crate) struct Publication {
+    /// The key under which the facts were published. The member may have another key when they arrive.
+    pub(crate) by: Fingerprint,
+    pub(crate) number: u64,
+    pub(crate) facts: Arc<Facts>,
+}
+
+impl Publication {
+    pub(crate) fn facts(&self) -> &Facts {
+        &self.facts
+    }
 }

@@ -8,10 +8,10 @@ use collective::proto::roster::Role;
 use serde::{Deserialize, Serialize};
 use toml::Value;
 
+use crate::member::name;
 use crate::notation::form::As;
 use crate::notation::values::{Group, Member, Ms, Within, allowed, texts};
-use crate::site::name;
-use crate::workload::Outcome;
+use crate::outcome::Outcome;
 
 /// One step.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -2,19 +2,13 @@
 //!
 //! The format is JSON lines, documented in docs/simulation.md. Observations of real daemons can use it as well.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use collective::nodes::name::NodeName;
-use collective::proto::core::Core;
-use collective::proto::request::{EventKind, Standing};
+use collective::proto::request::EventKind;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::fault::MS;
-use crate::runner::{FEW_NODES, View as _};
-use crate::scenario::{Members, Scenario};
-use crate::site::name;
-use crate::world::World;
+use crate::notation::names::Members;
 
 /// The version of the format.
 pub(crate) const FORMAT: u32 = 1;
@@ -38,20 +32,6 @@ pub(crate) struct Head {
     pub(crate) drift: f64,
     /// The names of the members.
     pub(crate) members: Vec<String>,
-}
-
-impl Head {
-    pub(crate) fn new(scenario: &Scenario, seed: u64) -> Self {
-        Self {
-            trace: FORMAT,
-            scenario: scenario.name.clone(),
-            seed,
-            lease: f64::from(scenario.timing().lease_ms) / 1e3,
-            margin: f64::from(scenario.timing().margin_permille) / 1e3,
-            drift: 0.025,
-            members: (0..scenario.machines()).map(name).collect(),
-        }
-    }
 }
 
 /// One observation.
@@ -223,14 +203,8 @@ impl Seen {
     }
 }
 
-/// A trace in progress, and the last observed state of each member.
-#[derive(Debug, Default)]
-pub(crate) struct Trace {
-    pub(crate) lines: Vec<Line>,
-    standings: BTreeMap<usize, Option<&'static str>>,
-    /// Until when each member acts for each node, in true nanoseconds.
-    acting: BTreeMap<usize, BTreeMap<NodeName, u64>>,
-}
+/// Up to this many nodes, looking at each after every event takes a negligible time.
+pub(crate) const FEW_NODES: usize = 100;
 
 /// Formats a line of the story, with its time.
 pub(crate) fn story_line(nanos: u64, what: &str) -> String {
@@ -240,67 +214,6 @@ pub(crate) fn story_line(nanos: u64, what: &str) -> String {
 /// Converts a true time to seconds.
 pub(crate) fn seconds(nanos: u64) -> f64 {
     nanos as f64 / 1e9
-}
-
-impl World {
-    /// Adds an observation to the trace and to the story, if there are any.
-    pub(crate) fn note(&mut self, at: Option<usize>, seen: impl FnOnce() -> Seen) {
-        if self.trace.is_none() && !self.has_story {
-            return;
-        }
-        let line = Line { t: seconds(self.time), member: at.map(name), seen: seen() };
-        line.told().into_iter().for_each(|words| self.tell(|| words));
-        if let Some(trace) = &mut self.trace {
-            trace.lines.push(line);
-        }
-    }
-
-    /// Adds the changes of a member since the last call.
-    pub(crate) fn watch(&mut self, at: usize) {
-        let Some(mut trace) = self.trace.take() else { return };
-        let (site, t, member) = (&self.sites[at], seconds(self.time), Some(name(at)));
-        let now = site.now(self.time).boot;
-        let mut line = |seen| trace.lines.push(Line { t, member: member.clone(), seen });
-        let standing = site.core.as_ref().map(|core| match core.standing() {
-            _ if core.removed().is_some() => "removed",
-            Standing::Isolated => "isolated",
-            Standing::Rejoining => "rejoining",
-            Standing::Seated => "seated",
-        });
-        if trace.standings.insert(at, standing) != Some(standing)
-            && let Some(to) = standing
-        {
-            line(Seen::Standing { to: to.to_owned() });
-        }
-        let acting = site.core.iter().flat_map(Core::acting_until).filter(|(_, until)| *until > now);
-        let acting: BTreeMap<_, _> = acting.map(|(node, until)| (node.clone(), site.clock.when(until))).collect();
-        let before = trace.acting.insert(at, acting.clone()).unwrap_or_default();
-        for node in before.keys().filter(|node| !acting.contains_key(*node)) {
-            line(Seen::Rests { node: node.to_string() });
-        }
-        for (node, until) in acting {
-            if before.get(&node).is_none_or(|known| until >= known + MS) {
-                line(Seen::Acts { node: node.to_string(), until: seconds(until), token: None });
-            }
-        }
-        self.trace = Some(trace);
-    }
-
-    /// Adds the roster that a member has in force, if it is new.
-    pub(crate) fn watch_roster(&mut self, at: usize) {
-        let Some(core) = self.sites[at].core.as_ref().filter(|_| self.trace.is_some()) else { return };
-        let roster = core.roster();
-        if self.watched[at].roster.as_ref().is_some_and(|known| known.version == roster.version) {
-            return;
-        }
-        let seen = Seen::Roster {
-            version: format!("{}.{}", roster.version.generation, roster.version.epoch),
-            hash: roster.hash().to_string(),
-            voters: roster.voters().iter().map(ToString::to_string).collect(),
-            ids: roster.ids().map(|id| id.to_string()).collect(),
-        };
-        self.note(Some(at), || seen);
-    }
 }
 
 /// Formats a trace as JSON lines.
@@ -426,7 +339,8 @@ pub(crate) fn counted_as(kind: EventKind) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::run::{Options, run_with};
+    use crate::run::run_with;
+    use crate::runner::Options;
     use crate::scenario::short;
 
     /// Compares the trace of each library scenario with the saved text; `UPDATE=1` saves it again. No scenario may

@@ -1,59 +1,19 @@
 //! The workload: requests of administrators while faults happen.
 
-use std::fmt;
+use std::collections::BTreeSet;
 
 use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::request::{ErrorCode, Request, Response};
+use collective::proto::document::ChangeId;
+use collective::proto::request::Request;
 use collective::proto::roster::Role;
+use serde::{Deserialize, Serialize};
 
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
-use crate::scenario::Load;
-use crate::site::name;
+use crate::notation::form::As;
+use crate::notation::values::Ms;
+use crate::outcome::Outcome;
 use crate::step::{clear, set};
-
-/// The outcome of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    /// The request succeeded.
-    Done,
-    /// The request was refused, and nothing was stored.
-    Refused(ErrorCode),
-    /// The outcome is unknown: indeterminate, timed out, or the member died.
-    Unknown,
-}
-
-impl Outcome {
-    /// Returns the outcome that a response reports.
-    pub(crate) fn of(response: &Response) -> Self {
-        match response {
-            Response::Error(refused) => match refused.error.code {
-                ErrorCode::Indeterminate | ErrorCode::TimedOut => Self::Unknown,
-                code => Self::Refused(code),
-            },
-            _ => Self::Done,
-        }
-    }
-
-    /// Combines the outcome of a repeated write with the outcome before. It is refused only if it was refused each
-    /// time, and done if it ever succeeded.
-    pub(crate) fn said_after(self, before: Option<Self>) -> Self {
-        match (before, self) {
-            (Some(Self::Done), _) | (_, Self::Done) => Self::Done,
-            (Some(Self::Unknown), _) | (_, Self::Unknown) => Self::Unknown,
-            (_, refused) => refused,
-        }
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Done => f.write_str("ok"),
-            Self::Refused(code) => write!(f, "refused, {code:?}"),
-            Self::Unknown => f.write_str("nobody knows"),
-        }
-    }
-}
 
 /// One turn of the random workload.
 #[derive(Debug)]
@@ -152,6 +112,53 @@ impl Errand {
         });
         Self { edits: edits.collect(), first }
     }
+}
+
+/// The requests of administrators while faults happen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Load {
+    /// How long faults and load last, in true milliseconds.
+    #[serde(rename = "for", with = "As::<Ms>")]
+    pub(crate) window_ms: u64,
+    /// The mean time between two requests; zero for no requests.
+    #[serde(rename = "every", with = "As::<Ms>")]
+    pub(crate) every_ms: u64,
+    /// Whether the requests also move nodes and drain members.
+    pub(crate) moves: bool,
+    /// Whether members are deleted, leave, change roles, and are re-invited.
+    pub(crate) churn: bool,
+    /// The mean time between two actions on nodes; zero for no actions.
+    #[serde(rename = "actions-every", with = "As::<Ms>")]
+    pub(crate) actions_every_ms: u64,
+    /// The mean time between two clients that write values which others write, too; zero for no such clients.
+    #[serde(rename = "clients-every", with = "As::<Ms>")]
+    pub(crate) clients_every_ms: u64,
+}
+
+impl Default for Load {
+    fn default() -> Self {
+        Self { window_ms: 20_000, every_ms: 400, moves: false, churn: false, actions_every_ms: 0, clients_every_ms: 0 }
+    }
+}
+
+/// One write, to an attribute that no other write uses.
+#[derive(Clone, Debug)]
+pub(crate) struct Write {
+    pub(crate) node: NodeName,
+    pub(crate) key: String,
+    pub(crate) value: String,
+    /// When it was last requested, in true nanoseconds.
+    pub(crate) asked: u64,
+    /// The changes that the core created for it, where they can be observed.
+    pub(crate) changes: Vec<ChangeId>,
+    pub(crate) outcome: Option<Outcome>,
+    /// When the last answer arrived.
+    pub(crate) answered: u64,
+    /// The members whose disks held a copy and were rolled back before the answer.
+    pub(crate) taken_back: BTreeSet<usize>,
+    /// Whether a lost or rolled back disk took the majority of its copies, so that it need not be present any more.
+    pub(crate) is_written_off: bool,
 }
 
 /// Returns whether a request changes the roster.

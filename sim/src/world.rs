@@ -6,6 +6,7 @@ mod jobs;
 mod joins;
 mod links;
 mod moved;
+mod notes;
 mod platform;
 mod process;
 mod processors;
@@ -16,27 +17,27 @@ mod watch;
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
+use answers::Asked;
 use collective::proto::event::{Event, JobId, JoinId, RequestId, Ticket};
 use collective::proto::identity::{ClusterId, Fingerprint};
 use collective::proto::message::Channel;
 use collective::proto::planted::Bug;
 use collective::proto::request::Standing;
+use gossip::Received;
+use joins::Join;
+use links::LOOK_EVERY;
+use moved::Addresses;
 
 use crate::disk::Disk;
 use crate::fault::MS;
 use crate::mix::Purpose;
 use crate::network::{Frame, Network};
-use crate::run::Options;
+use crate::runner::Options;
 use crate::runner::run::Run;
 use crate::scenario::Scenario;
 use crate::site::Site;
-use crate::trace::Trace;
-use answers::Asked;
-pub(crate) use gossip::Publication;
-use gossip::Received;
-use joins::Join;
-use links::LOOK_EVERY;
-use moved::Addresses;
+use crate::world::notes::Trace;
+
 pub(crate) use platform::Cores;
 
 /// An event in the queue. Frequent kinds have their own variants.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use crate::nodes::name::NodeName;
+use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::secrets::{self, MemberKey};
 use crate::proto::document::{Actor, Documents, PastChange, Requester, ShardId};
 use crate::proto::facts::{Facts, PeerRecord};

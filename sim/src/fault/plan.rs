@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::{FORBIDDEN, Fate, Fault, Kind, SECOND, words};
+use serde::{Deserialize, Serialize};
+
+use super::{Drawn, FORBIDDEN, Fate, Fault, Kind, SECOND, words};
 use crate::mix::{Mix, Purpose};
-use crate::scenario::Random;
+use crate::notation::form::As;
+use crate::notation::values::Counts;
 
 /// How long before the start of a clone no other fault may be active, so that delayed traffic has arrived.
 const BEFORE_CLONE: u64 = 3 * SECOND;
@@ -14,6 +17,31 @@ const AFTER_CLONE: u64 = 8 * SECOND;
 
 /// The length of the window for which the usual number of random faults is meant, in milliseconds.
 const USUAL_WINDOW_MS: u64 = 60_000;
+
+/// The faults that a seed draws.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Random {
+    /// The allowed kinds of faults, from [`words`].
+    #[serde(with = "As::<Drawn>")]
+    pub(crate) kinds: Vec<&'static str>,
+    /// The lowest and the highest number of faults per minute.
+    #[serde(with = "As::<Counts>")]
+    pub(crate) count: (u64, u64),
+    /// Whether each seed draws from its own subset of the kinds.
+    pub(crate) swarm: bool,
+    /// Whether some faults are permanent in a third of the runs.
+    pub(crate) forever: bool,
+    /// Whether members leave and join in half of the runs without permanent faults.
+    pub(crate) churn: bool,
+}
+
+impl Default for Random {
+    fn default() -> Self {
+        let kinds = words().filter(|word| *word != FORBIDDEN).collect();
+        Self { kinds, count: (3, 12), swarm: true, forever: true, churn: true }
+    }
+}
 
 /// Draws the faults of a seed: a random subset of the kinds, at random times within `window_ms`. A longer window has
 /// more faults.

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{Finding, History, Read, Span, Trust, Write, shown};
-use crate::site::name;
+use crate::member::name;
 
 /// How long before and after the write that should count other writes of its node belong to the story, in nanoseconds.
 const NEAR: u64 = 1_000_000_000;

@@ -12,10 +12,11 @@ use super::lab::Cuts;
 use super::machine::Machine;
 use super::switch::Switch;
 use crate::fault::MS;
+use crate::member::name;
 use crate::runner::View as _;
 use crate::runner::run::Run;
 use crate::scenario::{Members, Scenario};
-use crate::site::{Death, name};
+use crate::site::Death;
 use crate::trace::{Line, Seen, seconds};
 
 /// How often a possible grant is written to the trace.

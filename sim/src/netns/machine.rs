@@ -11,7 +11,7 @@ use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::lab::{Lab, listen};
-use crate::site::name;
+use crate::member::name;
 
 /// How long a daemon may take to stop before it is killed.
 const STOP_WITHIN: Duration = Duration::from_secs(15);

@@ -18,11 +18,13 @@ use super::machine::gone;
 use super::switch::Conditions;
 use crate::check::{Final, Rule};
 use crate::fault::Kind;
-use crate::runner::run::{Run, Write};
+use crate::member::name;
+use crate::outcome::Outcome;
+use crate::runner::run::Run;
 use crate::runner::{LOOK, Platform, Runner, View, WITHIN};
-use crate::site::{Death, name};
+use crate::site::Death;
 use crate::trace::{Seen, story_line};
-use crate::workload::Outcome;
+use crate::workload::Write;
 
 /// The machines of a run, with their daemons.
 #[derive(Clone, Debug)]

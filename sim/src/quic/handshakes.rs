@@ -18,8 +18,8 @@ use super::platform::Simulated;
 use super::process::Process;
 use super::wire;
 use crate::fault::{Fault, Kind};
+use crate::member::name;
 use crate::runner::{Platform as _, Runner, View as _, WITHIN};
-use crate::site::name;
 
 type Play = Pin<Box<dyn Future<Output = Result<(), String>> + Send>>;
 

@@ -17,9 +17,9 @@ use super::home::SimHome;
 use super::jobs::SimJobs;
 use super::process::Process;
 use super::wire::{self, Socket};
+use crate::member::name;
 use crate::mix::Purpose;
 use crate::runner::View as _;
-use crate::site::name;
 
 /// The machine of one member, as seen by one of its processes.
 #[derive(Clone, Debug)]

@@ -22,10 +22,11 @@ use super::wire;
 use crate::check::Rule;
 use crate::clock::Clock;
 use crate::fault::Kind;
+use crate::member::name;
 use crate::mix::Purpose;
+use crate::outcome::Outcome;
 use crate::runner::{Platform, Runner, View, WITHIN};
-use crate::site::{Death, name};
-use crate::workload::Outcome;
+use crate::site::Death;
 
 /// The machines of a run, with their daemons.
 #[derive(Clone, Debug)]

@@ -13,9 +13,9 @@ use collective::proto::time::{Instant, Now};
 
 use super::cluster::State;
 use crate::check::{Authority, Rule};
+use crate::outcome::Outcome;
 use crate::runner::View as _;
-use crate::runner::run::Write;
-use crate::workload::Outcome;
+use crate::workload::Write;
 
 impl State {
     /// Records that a run of a member begins. Earlier requests and grants no longer count.

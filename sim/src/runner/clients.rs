@@ -7,9 +7,10 @@ use collective::proto::request::{Request, Target};
 use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::fault::{Kind, MS};
 use crate::mix::{Mix, Purpose};
-use crate::scenario::{Load, Scenario};
+use crate::outcome::Outcome;
+use crate::scenario::Scenario;
 use crate::step::define_groups;
-use crate::workload::{Errand, GROUPS, Outcome};
+use crate::workload::{Errand, GROUPS, Load};
 
 /// How often a client tries an edit before it gives up.
 const TRIES_MAX: usize = 4;

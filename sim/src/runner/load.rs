@@ -6,13 +6,12 @@ use collective::proto::request::Request;
 use tokio::task::JoinHandle;
 
 use super::quiet::moves_nothing;
-use super::run::Write;
 use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::check::Rule;
 use crate::fault::{MS, standstill};
 use crate::mix::{Mix, Purpose};
-use crate::scenario::Load;
-use crate::workload::{Outcome, Turn, changes_roster};
+use crate::outcome::Outcome;
+use crate::workload::{Load, Turn, Write, changes_roster};
 
 impl<P: Platform> Runner<P> {
     /// Sends requests at random times until `end`.

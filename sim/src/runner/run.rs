@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective::nodes::name::NodeName;
-use collective::proto::document::ChangeId;
 use collective::proto::identity::ClusterId;
 use collective::proto::planted::Planted;
 use collective::proto::request::Request;
@@ -14,14 +13,15 @@ use super::joins::PendingCrash;
 use super::quiet::Quiet;
 use super::shared::Shared;
 use super::watch::Watched;
-use crate::backup::Rewrites;
 use crate::check::{Checker, Rule, Violation};
 use crate::fault::{Active, Fault, MS, SECOND};
 use crate::hash::Hash;
 use crate::mix::{Mix, Purpose};
+use crate::outcome::Outcome;
+use crate::runner::backup::Rewrites;
 use crate::scenario::{Scenario, Usual};
 use crate::step::Bound;
-use crate::workload::Outcome;
+use crate::workload::Write;
 
 /// The time after which an administrator notices that a member's votes are refused, and reinstalls it.
 pub(crate) const NOTICED_AFTER: u64 = 3 * SECOND;
@@ -108,25 +108,6 @@ impl Convergence {
         self.since = since.or(is_so.then_some(now));
         since.is_some_and(|since| now >= since + 5 * SECOND)
     }
-}
-
-/// One write, to an attribute that no other write uses.
-#[derive(Clone, Debug)]
-pub(crate) struct Write {
-    pub(crate) node: NodeName,
-    pub(crate) key: String,
-    pub(crate) value: String,
-    /// When it was last requested, in true nanoseconds.
-    pub(crate) asked: u64,
-    /// The changes that the core created for it, where they can be observed.
-    pub(crate) changes: Vec<ChangeId>,
-    pub(crate) outcome: Option<Outcome>,
-    /// When the last answer arrived.
-    pub(crate) answered: u64,
-    /// The members whose disks held a copy and were rolled back before the answer.
-    pub(crate) taken_back: BTreeSet<usize>,
-    /// Whether a lost or rolled back disk took the majority of its copies, so that it need not be present any more.
-    pub(crate) is_written_off: bool,
 }
 
 impl Run {

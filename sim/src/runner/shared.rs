@@ -15,7 +15,7 @@ use collective::proto::request::{Request, Target};
 use super::run::Run;
 use crate::check::Rule;
 use crate::order::{History, Moment};
-use crate::workload::Outcome;
+use crate::outcome::Outcome;
 
 /// What a group's history has as value while the node is in the group.
 const MEMBER: &str = "member";

@@ -6,12 +6,13 @@ use collective::nodes::name::MemberName;
 use collective::proto::request::{ErrorCode, Request, Response};
 use collective::proto::roster::Role;
 
+use super::backup::{Command, Next};
 use super::{LOOK, Platform, Runner, View, WITHIN};
-use crate::backup::{Command, Next};
 use crate::fault::MS;
-use crate::site::{Death, name};
+use crate::member::name;
+use crate::outcome::Outcome;
+use crate::site::Death;
 use crate::step::{Act, Check, Step, What, are_open, named, reveal};
-use crate::workload::Outcome;
 
 impl<P: Platform> Runner<P> {
     /// How much later than it happens a change may be observed, in nanoseconds.

@@ -11,10 +11,10 @@ use collective::proto::time::Instant;
 use super::run::{Held, Run};
 use crate::check::{Final, Rule, unconverged};
 use crate::clock::Clock;
-use crate::site::name;
+use crate::member::name;
+use crate::outcome::Outcome;
 use crate::step::{Check, Managers};
 use crate::trace::{Line, Seen, story_line};
-use crate::workload::Outcome;
 
 /// The state of the members, and the observations of the run.
 pub(crate) trait View: DerefMut<Target = Run> {

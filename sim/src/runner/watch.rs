@@ -12,9 +12,9 @@ use collective::proto::request::Standing;
 use collective::proto::roster::Roster;
 use collective::proto::time::Instant;
 
-use super::FEW_NODES;
 use super::run::Run;
 use crate::check::{Authority, Final};
+use crate::trace::FEW_NODES;
 
 /// Later than any clock time.
 const FOREVER: Instant = Instant::from_nanos(u64::MAX);

@@ -19,11 +19,11 @@ use super::World;
 use crate::check::{Authority, Rule};
 use crate::fault::{SECOND, standstill};
 use crate::mix::Purpose;
-use crate::runner::run::Write;
+use crate::outcome::Outcome;
 use crate::runner::{Platform as _, View as _};
 use crate::site::Site;
 use crate::trace::Seen;
-use crate::workload::{Outcome, changes_roster};
+use crate::workload::{Write, changes_roster};
 
 /// How much later than it should an answer may arrive.
 const GRACE: u64 = SECOND;

@@ -13,21 +13,7 @@ use super::World;
 use crate::fault::{Kind, MS};
 use crate::mix::Purpose;
 use crate::runner::View as _;
-
-/// The facts that a member publishes, with a number that rises with each publication.
-#[derive(Clone, Debug)]
-pub(crate) struct Publication {
-    /// The key under which the facts were published. The member may have another key when they arrive.
-    by: Fingerprint,
-    number: u64,
-    facts: Arc<Facts>,
-}
-
-impl Publication {
-    pub(crate) fn facts(&self) -> &Facts {
-        &self.facts
-    }
-}
+use crate::site::Publication;
 
 /// Which publications each member has received.
 #[derive(Debug)]

@@ -6,10 +6,10 @@ use collective::proto::message::Hello;
 
 use super::World;
 use crate::fault::{MS, SECOND};
+use crate::member::name;
 use crate::mix::Purpose;
 use crate::network::IDLE_TIMEOUT;
 use crate::runner::View as _;
-use crate::site::name;
 use crate::trace::Seen;
 
 /// How often a link that is down is dialled.

@@ -10,8 +10,8 @@ use collective::proto::event::{Event, Peer};
 use collective::proto::identity::Fingerprint;
 
 use super::World;
+use crate::member::name;
 use crate::scenario::Scenario;
-use crate::site::name;
 use crate::step::{Step, What};
 
 /// The addresses and names that members know.

@@ -111,7 +111,7 @@ impl World {
     }
 
     /// Handles the events that arrived while a process was paused or busy.
-    pub(super) fn handle_waiting(&mut self, at: usize) {
+    pub(crate) fn handle_waiting(&mut self, at: usize) {
         for event in std::mem::take(&mut self.sites[at].inbox) {
             self.handle(at, event);
         }

@@ -45,6 +45,27 @@ fn the_figures_of_failover_are_kept_and_are_the_same_at_any_number_of_jobs() {
 }
 
 #[test]
+fn members_see_in_time_who_is_gone_or_back_and_take_nobody_for_dead_who_is_not() {
+    for only in [
+        "by every live member 3",
+        "10 % loss 3",
+        "10 % loss 10",
+        "by the smaller side 3",
+        "by the smaller side 10",
+        "one link dead",
+        "pause",
+        "by all",
+        "after 30 s of partition",
+        "after an hour",
+    ] {
+        let output = sim(&["figures", "--seeds", "0..8", "-j", "2", only]);
+        let lines: Vec<_> = text(&output).lines().skip(1).map(str::to_owned).collect();
+        assert!(!lines.is_empty() && lines.iter().all(|line| line.ends_with(": met")), "{only}: {lines:#?}");
+        assert_eq!(output.status.code(), Some(0), "{only}");
+    }
+}
+
+#[test]
 fn other_seeds_are_other_runs() {
     let runs = ["1", "2"].map(|seed| text(&sim(&["run", "healthy-three", "--seed", seed])));
     assert_ne!(runs[0], runs[1]);

@@ -237,7 +237,7 @@ impl Actions {
                 self.on_results(cx, inputs, batch, done.into_iter().collect(), results);
             }
             Some(Arrived::Last(Elsewhere { batch, nodes }, results)) => {
-                self.on_results(cx, inputs, batch, nodes, results)
+                self.on_results(cx, inputs, batch, nodes, results);
             }
             None => self.on_keeping_response(cx, from, response),
         }

@@ -18,8 +18,6 @@ use crate::proto::roster::Timing;
 use crate::proto::time::Instant;
 
 mod frame;
-#[cfg(test)]
-mod harness;
 mod out;
 mod pending;
 mod receive;

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::mark::Mark;
 use crate::check::{Checker, token_of};
-use crate::site::name;
+use crate::member::name;
+use crate::netns::mark::Mark;
 
 /// Checks actions in the order in which they began. The checker remembers the tokens of earlier ones.
 pub(super) fn check(checker: &mut Checker, members: usize, marks: &[Mark]) {

@@ -11,11 +11,11 @@ use collective::nodes::name::MemberName;
 use collective::proto::request::Request;
 use tokio::time::{Instant, sleep_until};
 
-use super::super::lab::{self, Cuts};
 use super::members::Members;
 use crate::history::Span;
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
-use crate::site::name;
+use crate::netns::lab::{self, Cuts};
 
 /// How long a member may take to leave, or to be deleted or drained.
 const DECIDED_WITHIN: Duration = Duration::from_secs(8);

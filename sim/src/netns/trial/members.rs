@@ -12,11 +12,11 @@ use collective::proto::request::{ErrorCode, Request, Response, Standing, Status}
 use collective::proto::roster::Role;
 use tokio::time::{Instant, sleep};
 
-use super::super::lab::listen;
-use super::super::machine::Machine;
 use super::requests::Look;
 use crate::history::{Answer, Read, Register, Span, Trust, Value};
-use crate::site::name;
+use crate::member::name;
+use crate::netns::lab::listen;
+use crate::netns::machine::Machine;
 
 /// How long one request about members may take.
 const WITHIN: Duration = Duration::from_secs(5);

@@ -10,7 +10,6 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::super::mark;
 use super::actions;
 use super::clients::Clients;
 use super::faults::{Faults, Force};
@@ -18,8 +17,9 @@ use super::members::Members;
 use super::requests::Ask;
 use crate::check::Checker;
 use crate::history::{Answer, Finding, History, Read, Register, Rule, Span, Value};
+use crate::member::name;
 use crate::mix::{Mix, Purpose};
-use crate::site::name;
+use crate::netns::mark;
 
 /// The exit codes: something is lost, hidden or doubled; members did not recover in time.
 const WRONG: u8 = 2;

@@ -9,9 +9,9 @@ use collective::nodes::name::NodeName;
 use collective::nodes::noderange;
 use collective::proto::request::{ErrorCode, Refusal, Refused, Request, Response};
 
+use crate::outcome::Outcome;
 use crate::runner::run::Run;
 use crate::step::What;
-use crate::workload::Outcome;
 
 /// The effects of these commands so far.
 #[derive(Debug, Default)]

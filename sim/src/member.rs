@@ -1,0 +1,6 @@
+//! Members are numbered in the order of their machines.
+
+/// Returns the name that a member has in its collective, whatever a scenario calls it.
+pub(crate) fn name(number: usize) -> String {
+    format!("m{number}")
+}

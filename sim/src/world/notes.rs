@@ -1,0 +1,83 @@
+//! Notes in the trace what the members of a world do.
+
+use std::collections::BTreeMap;
+
+use collective::nodes::name::NodeName;
+use collective::proto::core::Core;
+use collective::proto::request::Standing;
+
+use crate::fault::MS;
+use crate::member::name;
+use crate::runner::View as _;
+use crate::trace::{Line, Seen, seconds};
+use crate::world::World;
+
+/// A trace in progress, and the last observed state of each member.
+#[derive(Debug, Default)]
+pub(crate) struct Trace {
+    pub(crate) lines: Vec<Line>,
+    standings: BTreeMap<usize, Option<&'static str>>,
+    /// Until when each member acts for each node, in true nanoseconds.
+    acting: BTreeMap<usize, BTreeMap<NodeName, u64>>,
+}
+
+impl World {
+    /// Adds an observation to the trace and to the story, if there are any.
+    pub(crate) fn note(&mut self, at: Option<usize>, seen: impl FnOnce() -> Seen) {
+        if self.trace.is_none() && !self.has_story {
+            return;
+        }
+        let line = Line { t: seconds(self.time), member: at.map(name), seen: seen() };
+        line.told().into_iter().for_each(|words| self.tell(|| words));
+        if let Some(trace) = &mut self.trace {
+            trace.lines.push(line);
+        }
+    }
+
+    /// Adds the changes of a member since the last call.
+    pub(crate) fn watch(&mut self, at: usize) {
+        let Some(mut trace) = self.trace.take() else { return };
+        let (site, t, member) = (&self.sites[at], seconds(self.time), Some(name(at)));
+        let now = site.now(self.time).boot;
+        let mut line = |seen| trace.lines.push(Line { t, member: member.clone(), seen });
+        let standing = site.core.as_ref().map(|core| match core.standing() {
+            _ if core.removed().is_some() => "removed",
+            Standing::Isolated => "isolated",
+            Standing::Rejoining => "rejoining",
+            Standing::Seated => "seated",
+        });
+        if trace.standings.insert(at, standing) != Some(standing)
+            && let Some(to) = standing
+        {
+            line(Seen::Standing { to: to.to_owned() });
+        }
+        let acting = site.core.iter().flat_map(Core::acting_until).filter(|(_, until)| *until > now);
+        let acting: BTreeMap<_, _> = acting.map(|(node, until)| (node.clone(), site.clock.when(until))).collect();
+        let before = trace.acting.insert(at, acting.clone()).unwrap_or_default();
+        for node in before.keys().filter(|node| !acting.contains_key(*node)) {
+            line(Seen::Rests { node: node.to_string() });
+        }
+        for (node, until) in acting {
+            if before.get(&node).is_none_or(|known| until >= known + MS) {
+                line(Seen::Acts { node: node.to_string(), until: seconds(until), token: None });
+            }
+        }
+        self.trace = Some(trace);
+    }
+
+    /// Adds the roster that a member has in force, if it is new.
+    pub(crate) fn watch_roster(&mut self, at: usize) {
+        let Some(core) = self.sites[at].core.as_ref().filter(|_| self.trace.is_some()) else { return };
+        let roster = core.roster();
+        if self.watched[at].roster.as_ref().is_some_and(|known| known.version == roster.version) {
+            return;
+        }
+        let seen = Seen::Roster {
+            version: format!("{}.{}", roster.version.generation, roster.version.epoch),
+            hash: roster.hash().to_string(),
+            voters: roster.voters().iter().map(ToString::to_string).collect(),
+            ids: roster.ids().map(|id| id.to_string()).collect(),
+        };
+        self.note(Some(at), || seen);
+    }
+}
