@@ -92,11 +92,9 @@ pub(super) fn operations(record: &StoredRecord, out: &mut Vec<Operation>) -> Res
         StoredRecord::Sequence(number) => out.push(put(vec![SEQUENCE], &number.to_be_bytes())?),
         StoredRecord::Roster(bytes) => out.push(put(vec![ROSTER], bytes)?),
         StoredRecord::Acceptor(bytes) => out.push(put(vec![ACCEPTOR], bytes)?),
-        StoredRecord::ClearAcceptor => out.push(Operation::Delete { key: vec![ACCEPTOR] }),
         StoredRecord::Invite { id, bytes } => out.push(put(key(INVITE, &[&id.0]), bytes)?),
         StoredRecord::DropInvite(id) => out.push(Operation::Delete { key: key(INVITE, &[&id.0]) }),
         StoredRecord::Peer { id, bytes } => out.push(put(key(PEER, &[&id.0]), bytes)?),
-        StoredRecord::DropPeer(id) => out.push(Operation::Delete { key: key(PEER, &[&id.0]) }),
         StoredRecord::Setting { key: name, .. } if name.len() > SETTING_KEY_BYTES_MAX => {
             return Err(StoreError::Refused(format!("the key of a setting has {} bytes", name.len())));
         }

@@ -67,8 +67,6 @@ pub enum StoredRecord {
     Roster(Vec<u8>),
     /// What this member promised and accepted for the next epoch, encoded. R1: stored before the reply.
     Acceptor(Vec<u8>),
-    /// Deletes what was promised, because the epoch of that promise is decided.
-    ClearAcceptor,
     /// A pending invitation made by this member.
     Invite {
         /// Its ID.
@@ -123,8 +121,6 @@ pub enum StoredRecord {
         /// What is known of it, encoded.
         bytes: Vec<u8>,
     },
-    /// Deletes what is known of a member.
-    DropPeer(MemberId),
     /// Any other fact: `me`, `refilling`, `removed` or `member-secret`.
     Setting {
         /// Its name, at most [`SETTING_KEY_BYTES_MAX`] bytes.
@@ -165,7 +161,7 @@ pub struct Loaded {
     pub sequence: Option<u64>,
     /// The last [`StoredRecord::Roster`].
     pub roster: Option<Vec<u8>>,
-    /// The last [`StoredRecord::Acceptor`], unless it was cleared.
+    /// The last [`StoredRecord::Acceptor`].
     pub acceptor: Option<Vec<u8>>,
     /// Pending invitations.
     pub invites: BTreeMap<InviteId, Vec<u8>>,

@@ -77,15 +77,11 @@ fn a_later_record_replaces_an_earlier_one(open: &mut dyn FnMut() -> Box<dyn Stor
 }
 
 fn what_is_dropped_is_gone(open: &mut dyn FnMut() -> Box<dyn Store>) {
-    let drops = [
-        StoredRecord::ClearAcceptor,
-        StoredRecord::DropInvite(InviteId([1; 8])),
-        StoredRecord::DropPeer(MemberId([2; 16])),
-    ];
+    let drops = [StoredRecord::DropInvite(InviteId([1; 8]))];
     assert_eq!(open().commit(&drops), Ok(()));
     assert_eq!(open().commit(&drops), Ok(()), "dropping what is gone is no error");
     let loaded = open().load().expect("readable");
-    assert_eq!((loaded.acceptor, loaded.invites.len(), loaded.peers.len()), (None, 0, 0));
+    assert_eq!((loaded.acceptor, loaded.invites.len(), loaded.peers.len()), (Some(b"promise".to_vec()), 0, 1));
     assert_eq!(loaded.roster, Some(b"roster".to_vec()));
 }
 
@@ -282,7 +278,10 @@ fn workload(rng: &mut ChaCha8Rng) -> Vec<Vec<StoredRecord>> {
         }
         match below(rng, 4) {
             0 => group.push(StoredRecord::Acceptor(round.to_be_bytes().to_vec())),
-            1 => group.push(StoredRecord::ClearAcceptor),
+            1 => group.extend([
+                StoredRecord::Invite { id: InviteId([1; 8]), bytes: vec![1] },
+                StoredRecord::DropInvite(InviteId([1; 8])),
+            ]),
             _ => group.push(StoredRecord::Roster(vec![0; below(rng, 9_000)])),
         }
         groups.push(group);

@@ -190,6 +190,7 @@ impl Core {
     fn update_data(&mut self) {
         self.data.report_durable(&mut self.cx);
         self.data.finish_comparisons(&mut self.cx);
+        self.data.await_new_names(&mut self.cx);
         self.continue_catching_up();
         self.data.continue_exchanges(&mut self.cx, &self.peers, &self.leases);
         if self.data.writes.are_waiting() {

@@ -150,7 +150,7 @@ impl Data {
         self.comparisons.compared.extend(&self.comparisons.comparing);
         let (mut attributes, mut named) = (0_usize, Vec::new());
         for id in ids {
-            let touched = self.documents.durable(id);
+            let touched = self.apply_durable(cx.now.boot, id);
             let is_shown = |touched: &&Touched| touched.is_changed && !touched.attribute.starts_with('!');
             for touched in touched.iter().filter(is_shown) {
                 attributes += 1;
@@ -161,7 +161,6 @@ impl Data {
             self.touch(cx, &touched);
             self.find_stale_edits(&touched);
             self.note_lists(cx.now.boot, &touched);
-            self.renamed.note(cx.now.boot, &touched);
             if id.actor != self.actor {
                 self.note_arrival(id.shard, &touched);
             }

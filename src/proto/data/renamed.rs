@@ -1,50 +1,97 @@
-//! Shows a node under one name while its renaming arrives.
+//! Shows a node under exactly one name while its renaming arrives.
 //!
-//! The old name and the new one are in two documents, and a member that lags may have the new one only. So a renaming notes
-//! under the new name which definitions it ends ([`FORMERLY`]), and answers leave those out. A node that gets one of these
-//! names later has another definition, and is shown.
+//! The old name and the new one are in two documents, and a member that lags may have only one of them:
+//!
+//! | what has arrived | what answers show |
+//! |---|---|
+//! | the new name | only that. It notes which definitions it ends ([`FORMERLY`]); a node that gets an old name later has another one |
+//! | the end of the old name | the node as it was, until the new name is here, or a majority lacks it, too |
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::nodes::name::NodeName;
+use crate::proto::context::Context;
 use crate::proto::data::Data;
-use crate::proto::document::{Ahead, Documents, Entity, FORMERLY, Put, Touched, Values};
+use crate::proto::document::{
+    Ahead, ChangeId, Documents, Entity, FORMERLY, KeptRow, PRESENT, Put, RENAMED_TO, Touched, Values,
+};
 use crate::proto::time::Instant;
 
 /// How long an old name is left out. If its end has not arrived by then, the renaming broke off, and people must see both.
 const HIDDEN_FOR: Duration = Duration::from_secs(60);
+/// For how many leases a new name may be on its way to a majority.
+const AWAITED_FOR: u32 = 2;
 /// The maximum number of former names that are noted. The documents of the names between may be late, too.
-const NAMES_MAX: usize = 4;
+const NAMES_MAX: usize = 8;
 
-/// The new names that arrived lately, with the time when they did.
+/// The renamings of which a part may be missing.
 #[derive(Debug)]
-pub(super) struct Renamed(BTreeMap<Entity, Instant>);
+pub(super) struct Renamed {
+    /// The new names that arrived lately, with the time when they did.
+    new: BTreeMap<Entity, Instant>,
+    /// The old names that ended before the new ones arrived.
+    old: BTreeMap<Entity, Ended>,
+}
+
+/// A node whose old name has ended.
+#[derive(Debug)]
+struct Ended {
+    row: KeptRow,
+    at: Instant,
+    /// The number of the last comparison before that.
+    after: u64,
+}
 
 impl Renamed {
-    /// Finds the renamings of which a part was missing when this member stopped.
+    /// Finds the old names whose end was missing when this member stopped.
     pub(super) fn of(documents: &Documents, now: Instant) -> Self {
         let values = documents.values();
         let renamed = values.rows().filter(|(_, row)| row.get(FORMERLY).is_some());
         let renamed = renamed.map(|(node, _)| Entity::Node(node.clone()));
-        Self(renamed.filter(|new| not_ended(values, new).next().is_some()).map(|new| (new, now)).collect())
-    }
-
-    /// Notes the new names among attributes that changed.
-    pub(super) fn note(&mut self, now: Instant, touched: &[Touched]) {
-        for Touched { entity, .. } in touched.iter().filter(|touched| touched.attribute == FORMERLY) {
-            self.0.retain(|_, since| now.since(*since) < HIDDEN_FOR);
-            self.0.insert(entity.clone(), now);
-        }
+        let new = renamed.filter(|new| !not_ended(values, new).is_empty()).map(|new| (new, now)).collect();
+        Self { new, old: BTreeMap::new() }
     }
 }
 
 impl Data {
+    /// Makes a change visible, and notes the parts of renamings that it has.
+    pub(super) fn apply_durable(&mut self, now: Instant, id: &ChangeId) -> Vec<Touched> {
+        let keep = |old: &Entity| Some((old.clone(), self.documents.values().keep(old)?));
+        let before: Vec<_> = self.documents.renamed_ahead(id.shard).filter_map(keep).collect();
+        let touched = self.documents.durable(id);
+        let values = self.documents.values();
+        for (old, row) in before.into_iter().filter(|(old, _)| !is_there(values, old)) {
+            self.renamed.old.insert(old, Ended { row, at: now, after: self.comparisons.round });
+        }
+        let mut new = touched.iter().filter(|touched| touched.attribute == FORMERLY).peekable();
+        if new.peek().is_some() {
+            self.renamed.new.retain(|_, since| now.since(*since) < HIDDEN_FOR);
+            self.renamed.new.extend(new.map(|touched| (touched.entity.clone(), now)));
+        }
+        touched
+    }
+
+    /// Fetches the new names that are missing. One that a majority lacks for long, too, was removed since.
+    pub(crate) fn await_new_names(&mut self, cx: &mut Context) {
+        let mut old = std::mem::take(&mut self.renamed.old);
+        let is_over = |Ended { at, after, .. }: &Ended| {
+            cx.now.boot.since(*at) >= cx.roster.timing.lease() * AWAITED_FOR && self.has_caught_up(cx, *after)
+        };
+        old.retain(|old, ended| !is_there(self.documents.values(), old) && !is_over(ended));
+        if let Some(after) = old.values().map(|ended| ended.after).max() {
+            self.catch_up(cx, after);
+        }
+        self.renamed.old = old;
+    }
+
     /// Returns the values that answers show.
     pub(crate) fn shown_values(&self, now: Instant) -> Values {
-        let stored = self.documents.values();
-        let lately = self.renamed.0.iter().filter(|(_, since)| now.since(**since) < HIDDEN_FOR);
-        stored.without(lately.flat_map(|(new, _)| not_ended(stored, new)))
+        let mut shown = self.documents.values().clone();
+        self.renamed.old.iter().for_each(|(old, ended)| shown.show_again(old, &ended.row));
+        let lately = self.renamed.new.iter().filter(|(_, since)| now.since(**since) < HIDDEN_FOR);
+        let ended: Vec<_> = lately.flat_map(|(new, _)| not_ended(&shown, new)).collect();
+        ended.iter().for_each(|old| shown.hide(old));
+        shown
     }
 }
 
@@ -57,10 +104,16 @@ pub(crate) fn note_of_renaming(stored: &Ahead<'_>, old: &Entity, new: &Entity) -
 }
 
 /// Returns the former names of a node that are still there.
-fn not_ended<'a>(values: &'a Values, new: &Entity) -> impl Iterator<Item = NodeName> + use<'a> {
-    values.get(new, FORMERLY).unwrap_or_default().split(',').filter_map(|former| {
+fn not_ended(values: &Values, new: &Entity) -> Vec<Entity> {
+    let not_ended = |former: &str| {
         let (name, definition) = former.split_once(' ')?;
-        let name = NodeName::new(name).ok()?;
-        (values.definition(&Entity::Node(name.clone()))? == definition).then_some(name)
-    })
+        new.namesake(name).filter(|old| values.definition(old).is_some_and(|stored| stored == definition))
+    };
+    values.get(new, FORMERLY).unwrap_or_default().split(',').filter_map(not_ended).collect()
+}
+
+/// Returns whether a node is there, under this name or one that it got later.
+fn is_there(values: &Values, name: &Entity) -> bool {
+    let next = |name: &Entity| name.namesake(values.all(name, RENAMED_TO).first()?);
+    std::iter::successors(Some(name.clone()), next).take(NAMES_MAX).any(|name| values.get(&name, PRESENT).is_some())
 }

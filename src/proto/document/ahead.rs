@@ -6,7 +6,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::key::{Entity, PRESENT};
+use super::key::{Entity, PRESENT, RENAMED_TO};
 use super::vet::{Op, OpId};
 use super::{Documents, ShardId};
 use crate::nodes::name::{GroupName, NodeName};
@@ -36,6 +36,13 @@ impl Documents {
             versions.sort_unstable_by_key(|(id, _)| (id.counter, id.actor));
         }
         Ahead { documents: self, written }
+    }
+
+    /// Returns the nodes of a document that get another name by changes which are not durable yet.
+    pub fn renamed_ahead(&self, shard: ShardId) -> impl Iterator<Item = &Entity> {
+        let ops = self.shards[shard.index()].pending().map(|(op, _)| op);
+        let renamed = ops.filter(|op| op.attribute == RENAMED_TO && op.value.is_some()).map(|op| &op.entity);
+        renamed.filter(|entity| matches!(entity, Entity::Node(_)))
     }
 
     /// Returns every concurrent value of an attribute in that state, the visible one first, even for an absent entity.

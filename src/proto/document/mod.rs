@@ -50,7 +50,7 @@ pub use vet::CHANGE_BYTES_MAX;
 use crate::nodes::name::{GroupName, NodeName};
 use crate::proto::time::WallTime;
 use read::AttributeChange;
-pub use read::{Near, Row, Values};
+pub use read::{KeptRow, Near, Row, Values};
 pub use requester::{REQUESTER, Requester};
 use shard::{Shard, Taken};
 use snapshot::{Snapshot, WrittenValue};

@@ -42,6 +42,10 @@ struct Record(Vec<Cell>, Option<ShardId>);
 #[derive(Clone, Copy, Debug)]
 pub struct Row<'a>(&'a Record);
 
+/// The attributes that a node had at some time.
+#[derive(Clone, Debug)]
+pub struct KeptRow(Record);
+
 /// Where an attribute was found in a row.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Near<'a> {
@@ -304,14 +308,23 @@ impl Values {
         self.versions(entity, PRESENT).next_back().map(|stored| stored.op.to_string())
     }
 
-    /// Returns a copy that lacks these nodes.
-    pub fn without(&self, nodes: impl Iterator<Item = NodeName>) -> Self {
-        let mut rest = self.clone();
-        for node in nodes.map(Entity::Node) {
-            rest.present_nodes -= usize::from(rest.present(&node).is_some());
-            rest.drop_record(&node);
+    /// Returns a copy of the attributes of a node; none if it is not present.
+    pub fn keep(&self, node: &Entity) -> Option<KeptRow> {
+        self.present(node).cloned().map(KeptRow)
+    }
+
+    /// Gives a node that is not present the attributes that it had. For copies only: no document says so.
+    pub fn show_again(&mut self, node: &Entity, row: &KeptRow) {
+        if self.present(node).is_none() {
+            self.present_nodes += 1;
+            self.record_mut(node).clone_from(&row.0);
         }
-        rest
+    }
+
+    /// Leaves a node out. For copies only: no document says so.
+    pub fn hide(&mut self, node: &Entity) {
+        self.present_nodes -= usize::from(self.present(node).is_some());
+        self.drop_record(node);
     }
 
     /// Returns the author and time of the visible value of an attribute.

@@ -234,9 +234,11 @@ fn what_was_deleted_does_not_come_back_from_the_commit_before() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut store = open(dir.path()).store;
     store.commit(&small()).expect("a good disk");
-    store.commit(&[StoredRecord::ClearAcceptor]).expect("a good disk");
+    let id = InviteId([1; 8]);
+    store.commit(&[StoredRecord::Invite { id, bytes: vec![1] }]).expect("a good disk");
+    store.commit(&[StoredRecord::DropInvite(id)]).expect("a good disk");
     let left = tempfile::tempdir().expect("a temporary directory");
     write_private(&left.path().join(DATABASE_FILE), &std::fs::read(dir.path().join(DATABASE_FILE)).expect("readable"));
     let remains = Remains::read(left.path()).expect("readable").load();
-    assert_eq!((remains.incarnation, remains.acceptor), (Some(4), None));
+    assert_eq!((remains.incarnation, remains.invites.len()), (Some(4), 0));
 }

@@ -84,19 +84,21 @@ fn a_disk_that_is_full_of_documents_takes_promises_and_can_be_opened_again() {
 #[test]
 fn the_copy_has_every_promise_and_nothing_that_was_deleted() {
     let peer = || StoredRecord::Peer { id: MemberId([2; 16]), bytes: b"later".to_vec() };
-    for (record, acceptor) in
-        [(StoredRecord::Acceptor(b"next".to_vec()), Some(&b"next"[..])), (StoredRecord::ClearAcceptor, None)]
+    let id = InviteId([1; 8]);
+    for (record, acceptor, invites) in
+        [(StoredRecord::Acceptor(b"next".to_vec()), &b"next"[..], 1), (StoredRecord::DropInvite(id), b"promise", 0)]
     {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let mut store = open(dir.path()).store;
         store.commit(&small()).expect("a good disk");
+        store.commit(&[StoredRecord::Invite { id, bytes: vec![1] }]).expect("a good disk");
         // What is known of another member needs no copy, but may follow in the same save.
         store.commit(&[record, peer()]).expect("a good disk");
         drop(store);
         std::fs::remove_file(dir.path().join(DATABASE_FILE)).expect("it was just closed");
         let error = RedbStore::open(dir.path(), OnDamage::Refuse).expect_err("the database is gone");
         let StoreError::Damaged { known: Some(known), .. } = &error else { panic!("{error}") };
-        assert_eq!(known.acceptor.as_deref(), acceptor);
+        assert_eq!((known.acceptor.as_deref(), known.invites.len()), (Some(acceptor), invites));
     }
 }
 

@@ -209,16 +209,38 @@ impl Lone {
 
 #[test]
 fn a_node_has_one_name_whatever_is_missing_of_its_renamings() {
-    let mut lone = prepared();
-    let mut other = Other::of(&mut lone, true);
-    let ([web1, n1_ends], [db1, web1_ends]) = (other.rename("n1", "web1"), other.rename("web1", "db1"));
-    for change in [db1, web1, web1_ends, n1_ends] {
-        lone.receive(&[change]);
+    // All orders, except that a document's own changes keep theirs.
+    let orders = (0..256_usize).map(|code| [code & 3, code >> 2 & 3, code >> 4 & 3, code >> 6]);
+    let place = |order: &[usize; 4], change| order.iter().position(|other| *other == change);
+    for order in orders.filter(|order| (0..4).all(|it| order.contains(&it)) && place(order, 0) < place(order, 3)) {
+        let mut lone = prepared();
+        let mut other = Other::of(&mut lone, true);
+        let changes = [other.rename("n1", "web1"), other.rename("web1", "db1")].concat();
+        for change in order {
+            lone.receive(&changes[change..=change]);
+            assert_eq!(lone.shown().len(), 1, "{order:?}: {:?}", lone.shown());
+        }
         assert_eq!(lone.shown(), ["db1"]);
     }
+}
+
+#[test]
+fn an_old_name_is_shown_no_longer_than_a_majority_may_have_the_new_one() {
+    let mut lone = prepared();
+    let [_, n1_ends] = Other::of(&mut lone, true).rename("n1", "web1");
+    lone.receive(&[n1_ends]);
+    assert_eq!(lone.shown(), ["n1"]);
+    lone.wake_after(Duration::from_secs(5));
+    assert!(lone.shown().is_empty());
+}
+
+#[test]
+fn another_node_may_get_an_old_name_at_once() {
+    let mut lone = prepared();
+    lone.rename("n1", "db1");
     lone.define("n1");
     lone.finish_saves();
-    assert_eq!(lone.shown(), ["db1", "n1"], "another node may get the old name");
+    assert_eq!(lone.shown(), ["db1", "n1"]);
 }
 
 #[test]
@@ -281,6 +303,7 @@ fn one_of_two_nodes_with_the_same_new_name_gets_its_old_one_back() {
         ("web", "!present", Some("1")),
         ("web", "location.room", Some("b")),
         ("web", RENAMED_FROM, Some("n2")),
+        ("web", FORMERLY, Some("")),
     ]));
     let values = |name| ["location.room", "custom.only", "groups"].map(|attribute| lone.value(name, attribute));
     assert_eq!(values("web"), [Some("b"), None, None]);
@@ -320,6 +343,7 @@ fn fencing_tokens_rise_when_two_members_rename_at_the_same_moment() {
         ("web", "!manager", Some("m3 auto 0.1.2")),
         ("web", "!present", Some("1")),
         ("web", RENAMED_FROM, Some("n2")),
+        ("web", FORMERLY, Some("")),
     ]));
     assert!(lone.value("n1", "!present").is_some());
     assert_eq!(lone.highest_record("n1"), "m1 auto 0.1.9");
