@@ -1,6 +1,7 @@
 //! The command line of a collective.
 
 use std::io::IsTerminal;
+use std::path::Path;
 use std::process::ExitCode;
 
 use collective::cli::{InitArgs, Io, Offline, RecoverArgs, run};
@@ -9,6 +10,10 @@ use collective::daemon;
 use collective::proto::request::{Done, ErrorCode, Refusal, Response};
 
 fn main() -> ExitCode {
+    // This program holds the whole daemon for the demo. So packages have it once, under both names.
+    if std::env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("collectived")) {
+        return daemon::program::main();
+    }
     let environment: Environment = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();

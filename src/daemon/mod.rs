@@ -21,6 +21,7 @@ mod monitoring;
 mod notes;
 mod passwords;
 pub mod persist;
+pub mod program;
 mod recording;
 pub mod recover;
 mod seeds;

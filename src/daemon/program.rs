@@ -1,0 +1,224 @@
+//! The program `collectived`: parses the arguments, sets up logging, runs.
+
+use std::io::{self, IsTerminal, Write};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+
+use anyhow::Context;
+use clap::Parser;
+use tokio::signal::unix::{SignalKind, signal};
+use tracing::{Level, Metadata};
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{Registry, reload};
+
+use crate::actions;
+use crate::config::{Config, DaemonArgs, KEYS};
+use crate::daemon::{self, Options};
+
+/// Makes the C library's allocator return free memory to the system at once: one arena, and a mapping of its own for
+/// every block of 128 KiB or more. By default these thresholds grow with the largest block ever freed, and an import
+/// would leave tens of megabytes unused.
+const ALLOCATOR_SETTINGS: [(&str, &str); 3] =
+    [("MALLOC_ARENA_MAX", "1"), ("MALLOC_TRIM_THRESHOLD_", "131072"), ("MALLOC_MMAP_THRESHOLD_", "131072")];
+
+/// The daemon of one member of a collective
+#[derive(Debug, Parser)]
+#[command(name = "collectived", version, about)]
+struct Arguments {
+    #[command(flatten)]
+    daemon: DaemonArgs,
+}
+
+/// Runs the daemon with the arguments and the environment of this process.
+pub fn main() -> ExitCode {
+    if let Some(daemon) = guarded_daemon() {
+        actions::keep_watch(daemon);
+        return ExitCode::SUCCESS;
+    }
+    let arguments = match Arguments::try_parse() {
+        Ok(arguments) => arguments,
+        Err(error) => {
+            let _ = error.print();
+            return ExitCode::from(if error.use_stderr() { 64 } else { 0 });
+        }
+    };
+    restart_with_allocator_settings();
+    if std::process::id() == 1 {
+        return daemon::run_as_first_process().unwrap_or_else(|error| {
+            complain(&format!("{error:#}"));
+            ExitCode::FAILURE
+        });
+    }
+    let environment = std::env::vars().collect();
+    let for_signals = arguments.daemon.clone();
+    let config = match arguments.daemon.load(environment) {
+        Ok((config, _)) => config,
+        Err(error) => {
+            complain(&error.to_string());
+            eprintln!("hint: collective config check");
+            return ExitCode::from(78);
+        }
+    };
+    let (filter, levels) = reload::Layer::new(levels_of(&config));
+    let logs = tracing_subscriber::fmt::layer();
+    let subscriber = tracing_subscriber::registry().with(filter);
+    if io::stderr().is_terminal() {
+        subscriber.with(logs.with_writer(io::stderr)).init();
+    } else if is_journal() {
+        subscriber.with(logs.with_writer(Journal).without_time().with_ansi(false)).init();
+    } else {
+        subscriber.with(logs.with_writer(io::stderr).json().flatten_event(true)).init();
+    }
+    let options = Options { guard: std::env::current_exe().ok(), is_service: true, ..Options::default() };
+    match run(config, options, Signals { arguments: for_signals, levels }) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            complain(&format!("{error:#}"));
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// Runs the daemon until it ends. Threads that hang do not delay that.
+fn run(config: Config, options: Options, signals: Signals) -> anyhow::Result<()> {
+    daemon::end_in_time().context("signals cannot be watched")?;
+    // One thread: nearly every packet on the socket is for the loop, and handing it over to another thread costs more
+    // than the work itself. The local API and the store have a thread each.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    // A spawned task: waking the future that `block_on` itself polls goes through the kernel, even on one thread.
+    let result = runtime.block_on(async {
+        tokio::spawn(signals.heed(config.clone()));
+        tokio::spawn(daemon::run(config, options)).await
+    });
+    // One of its threads may wait forever, for an action on a dead disk or for a name server.
+    runtime.shutdown_background();
+    result?
+}
+
+/// Returns the levels of the log that a configuration asks for.
+fn levels_of(config: &Config) -> Targets {
+    let levels: Targets =
+        config.log.as_str().parse().unwrap_or_else(|_| Targets::new().with_default(LevelFilter::INFO));
+    // Every address of a family that this machine lacks would log a warning, and every change of a document would format
+    // what the document library says about it.
+    let quiet = ["quinn_udp", "automerge"].into_iter().filter(|target| !config.log.as_str().contains(target));
+    if levels.default_level() <= Some(LevelFilter::ERROR) {
+        return levels;
+    }
+    quiet.fold(levels, |levels, target| levels.with_target(target, LevelFilter::ERROR))
+}
+
+/// What the signals need that do not end the daemon.
+struct Signals {
+    arguments: DaemonArgs,
+    levels: reload::Handle<Targets, Registry>,
+}
+
+impl Signals {
+    /// Reads the configuration again at each SIGHUP. SIGUSR1 and SIGUSR2 have no meaning, and must not end the daemon.
+    async fn heed(self, mut config: Config) {
+        let signals =
+            (signal(SignalKind::hangup()), signal(SignalKind::user_defined1()), signal(SignalKind::user_defined2()));
+        let (Ok(mut hangup), Ok(mut first), Ok(mut second)) = signals else { return };
+        loop {
+            tokio::select! {
+                biased;
+                _ = hangup.recv() => self.read_again(&mut config),
+                _ = first.recv() => {}
+                _ = second.recv() => {}
+            }
+        }
+    }
+
+    /// Applies the levels of the log, and names the other settings that changed.
+    fn read_again(&self, config: &mut Config) {
+        let changed = match self.arguments.clone().load(std::env::vars().collect()) {
+            Ok((changed, _)) => changed,
+            Err(error) => return tracing::warn!("the configuration was not read again: {error}"),
+        };
+        let values = |config: &Config| serde_json::to_value(config).unwrap_or_default();
+        let (before, now) = (values(config), values(&changed));
+        let differs = |key: &&&str| **key != "log" && before.get(**key) != now.get(**key);
+        let waiting: Vec<&str> = KEYS.iter().filter(differs).copied().collect();
+        if changed.log.as_str() != config.log.as_str() {
+            let _ = self.levels.reload(levels_of(&changed));
+            tracing::info!(log = changed.log.as_str(), "the log has other levels now");
+            config.log = changed.log;
+        }
+        if !waiting.is_empty() {
+            tracing::warn!("these settings count from the next start: {}", waiting.join(", "));
+        }
+    }
+}
+
+/// Prints why the daemon does not run.
+fn complain(why: &str) {
+    eprintln!("{}collectived: {why}", if is_journal() { "<3>" } else { "" });
+}
+
+/// Returns whether standard error goes to systemd's journal, which people read and which adds the time itself.
+fn is_journal() -> bool {
+    let Ok(stderr) = rustix::fs::fstat(io::stderr()) else { return false };
+    std::env::var("JOURNAL_STREAM").is_ok_and(|stream| stream == format!("{}:{}", stderr.st_dev, stderr.st_ino))
+}
+
+/// Prefixes each line with its priority for the journal, as described in sd-daemon(3).
+struct Journal;
+
+/// A writer for one line with this priority.
+struct Line(u8);
+
+impl Write for Line {
+    fn write(&mut self, text: &[u8]) -> io::Result<usize> {
+        // In a single write, because other threads write, too.
+        io::stderr().write_all(&[format!("<{}>", self.0).as_bytes(), text].concat())?;
+        Ok(text.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl MakeWriter<'_> for Journal {
+    type Writer = Line;
+
+    fn make_writer(&self) -> Line {
+        Line(6)
+    }
+
+    fn make_writer_for(&self, event: &Metadata<'_>) -> Line {
+        Line(match *event.level() {
+            Level::ERROR => 3,
+            Level::WARN => 4,
+            Level::INFO => 6,
+            _ => 7,
+        })
+    }
+}
+
+/// Returns the process ID of the daemon whose jobs this process must watch, if it was started for that.
+fn guarded_daemon() -> Option<u32> {
+    let mut arguments = std::env::args().skip(1);
+    (arguments.next()? == actions::GUARD_FLAG).then(|| arguments.next()?.parse().ok())?
+}
+
+/// Restarts this program with the allocator's settings in its environment, unless the environment has some already. The
+/// allocator reads them before `main`, and there is no safe way to change them later.
+fn restart_with_allocator_settings() {
+    if std::env::vars_os().any(|(name, _)| name.as_encoded_bytes().starts_with(b"MALLOC_")) {
+        return;
+    }
+    let Ok(program) = std::env::current_exe() else { return };
+    let mut again = Command::new(program);
+    again.args(std::env::args_os().skip(1)).envs(ALLOCATOR_SETTINGS);
+    if let Some(name) = std::env::args_os().next() {
+        again.arg0(name);
+    }
+    // `exec` returns only if it failed. The daemon then runs all the same, with more memory.
+    let error = again.exec();
+    eprintln!("collectived: cannot be started with a thrifty allocator: {error}");
+}
