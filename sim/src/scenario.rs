@@ -344,7 +344,7 @@ pub(crate) struct Kept {
     pub(crate) format: u32,
     #[serde(with = "As::<Seed>")]
     pub(crate) seed: u64,
-    /// The code that produced the failure, see [`CODE`].
+    /// The code that produced the failure, see [`crate::case::CODE`].
     pub(crate) code: String,
     /// The hash of everything that happened in the run.
     #[serde(rename = "trace")]

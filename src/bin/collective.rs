@@ -1,7 +1,7 @@
 //! The command line of a collective.
 
 use std::io::IsTerminal;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use collective::cli::{InitArgs, Io, Offline, RecoverArgs, run};
@@ -10,8 +10,7 @@ use collective::daemon;
 use collective::proto::request::{Done, ErrorCode, Refusal, Response};
 
 fn main() -> ExitCode {
-    // This program holds the whole daemon for the demo. So packages have it once, under both names.
-    if std::env::args_os().next().is_some_and(|name| Path::new(&name).ends_with("collectived")) {
+    if is_called_as_daemon() {
         return daemon::program::main();
     }
     let environment: Environment = std::env::vars_os()
@@ -28,6 +27,17 @@ fn main() -> ExitCode {
     };
     let offline = Offline { demo: |arguments| daemon::demo(arguments.stay, arguments.http), init, recover };
     ExitCode::from(run(std::env::args_os(), &environment, &mut io, &offline))
+}
+
+/// Returns whether this program runs as the daemon. It holds all of that for the demo, so packages have it once, under both names.
+fn is_called_as_daemon() -> bool {
+    // Links and `exec -a` change the first argument, but not the name of the file.
+    let names = [std::env::args_os().next().map(PathBuf::from), std::env::current_exe().ok()];
+    names
+        .iter()
+        .flatten()
+        .filter_map(|path| path.file_name())
+        .any(|name| name.as_encoded_bytes().starts_with(b"collectived"))
 }
 
 /// Creates an identity and a collective with one member on disk, before the daemon's first start.

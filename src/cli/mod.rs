@@ -37,7 +37,7 @@ mod what_if;
 mod tests;
 
 use std::ffi::OsString;
-use std::io::{self};
+use std::io;
 use std::iter::successors;
 
 use clap::error::{ContextKind, ErrorKind};

@@ -194,3 +194,16 @@ fn the_journal_gets_lines_that_people_read() {
     });
     assert!(line.starts_with("<6>") && line.contains("INFO") && !line.contains("timestamp"), "{line}");
 }
+
+#[test]
+fn the_command_line_is_the_daemon_under_that_name_and_through_links_to_it() {
+    let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let place = |name: &str| folder.path().join(name);
+    std::fs::hard_link(COLLECTIVE, place("collective")).expect("the same file system");
+    std::fs::hard_link(place("collective"), place("collectived")).expect("the same file system");
+    std::os::unix::fs::symlink(place("collectived"), place("daemon-0.3")).expect("our directory");
+    for (name, is) in [("collective", "collective "), ("collectived", "collectived "), ("daemon-0.3", "collectived ")] {
+        let output = Command::new(place(name)).arg("--version").output().expect("it starts");
+        assert!(output.stdout.starts_with(is.as_bytes()), "{name}: {output:?}");
+    }
+}

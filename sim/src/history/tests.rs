@@ -67,6 +67,14 @@ fn an_acknowledged_write_that_is_gone_is_found() {
 }
 
 #[test]
+fn a_write_that_was_taken_back_may_show_for_a_while_but_must_not_stay() {
+    let lost = || Answer::Withdrawn("another name".into());
+    let told = || Told::default().write(0, 1, 5, "a", Answer::Done).write(1, 2, 6, "b", lost());
+    assert_eq!(told().read(Trust::Quorum, 1, 4, "b").settled("a").found(), CLEAN);
+    assert_eq!(told().settled("b").found(), [(Rule::Written, Some(1))]);
+}
+
+#[test]
 fn a_later_write_that_an_earlier_one_hides_is_found() {
     let told = || Told::default().write(0, 1, 5, "earlier", Answer::Done).write(1, 6, 9, "later", Answer::Done);
     assert_eq!(told().settled("earlier").found(), [(Rule::Kept, Some(1))]);

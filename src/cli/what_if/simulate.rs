@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -56,7 +56,7 @@ pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path) -> Result<u8, Fa
         let _ = write!(played, "\n[workload]\nfor = \"{}s\"\n", (ends + AFTERWARDS).max(WORKLOAD).as_secs());
     }
     played.push_str(&mesh(cx)?);
-    let mut command = Command::new(SIMULATOR);
+    let mut command = Command::new(simulator());
     command.args(["run", STDIN]).stdin(Stdio::piped()).stderr(Stdio::piped());
     match cx.format {
         Format::Json => drop(command.args(["-o", "json"])),
@@ -144,6 +144,12 @@ fn mesh(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
 fn list(names: &[MemberName]) -> String {
     let names: Vec<_> = names.iter().map(|name| format!("{:?}", name.as_str())).collect();
     format!("[{}]", names.join(", "))
+}
+
+/// Returns the simulator beside this program, or else its name, for the search in PATH.
+fn simulator() -> PathBuf {
+    let beside = std::env::current_exe().ok().map(|program| program.with_file_name(SIMULATOR));
+    beside.filter(|path| path.is_file()).unwrap_or_else(|| SIMULATOR.into())
 }
 
 #[cfg(test)]

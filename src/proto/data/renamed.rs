@@ -5,15 +5,18 @@
 //! | what has arrived | what answers show |
 //! |---|---|
 //! | the new name | only that. It notes which definitions it ends ([`FORMERLY`]); a node that gets an old name later has another one |
+//! | two new names, which two members gave at the same moment | the one that will stay, as far as that is known here |
 //! | the end of the old name | the node as it was, until the new name is here, or a majority lacks it, too |
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::proto::context::Context;
 use crate::proto::data::Data;
+use crate::proto::data::repeats::CHAIN_MAX;
 use crate::proto::document::{
-    Ahead, ChangeId, Documents, Entity, FORMERLY, KeptRow, PRESENT, Put, RENAMED_TO, Touched, Values,
+    Ahead, ChangeId, Documents, Entity, FORMERLY, KeptRow, PRESENT, Put, RENAMED_FROM, RENAMED_TO, Touched, Values,
 };
 use crate::proto::time::Instant;
 
@@ -50,6 +53,11 @@ impl Renamed {
         let renamed = renamed.map(|(node, _)| Entity::Node(node.clone()));
         let new = renamed.filter(|new| !not_ended(values, new).is_empty()).map(|new| (new, now)).collect();
         Self { new, old: BTreeMap::new() }
+    }
+
+    /// Returns whether answers show a node under a name that has ended.
+    pub(super) fn are_awaited(&self) -> bool {
+        !self.old.is_empty()
     }
 }
 
@@ -89,8 +97,10 @@ impl Data {
         let mut shown = self.documents.values().clone();
         self.renamed.old.iter().for_each(|(old, ended)| shown.show_again(old, &ended.row));
         let lately = self.renamed.new.iter().filter(|(_, since)| now.since(**since) < HIDDEN_FOR);
-        let ended: Vec<_> = lately.flat_map(|(new, _)| not_ended(&shown, new)).collect();
+        let lately: Vec<_> = lately.map(|(new, _)| new).collect();
+        let ended: Vec<_> = lately.iter().flat_map(|new| not_ended(&shown, new)).collect();
         ended.iter().for_each(|old| shown.hide(old));
+        rivals(&shown, lately).into_iter().for_each(|new| shown.hide(new));
         shown
     }
 }
@@ -112,8 +122,25 @@ fn not_ended(values: &Values, new: &Entity) -> Vec<Entity> {
     values.get(new, FORMERLY).unwrap_or_default().split(',').filter_map(not_ended).collect()
 }
 
+/// Returns those new names of which another one stands for the same node. Their authors remove them (`repeats.rs`).
+fn rivals<'a>(values: &Values, mut names: Vec<&'a Entity>) -> Vec<&'a Entity> {
+    let former = |new: &Entity| values.get(new, FORMERLY).into_iter().flat_map(|names| names.split(','));
+    let has_won = |new: &Entity| {
+        let old = values.get(new, RENAMED_FROM).and_then(|old| new.namesake(old));
+        old.is_some_and(|old| values.all(&old, RENAMED_TO).first().is_some_and(|name| name == new.name()))
+    };
+    names.sort_by_cached_key(|new| Reverse((former(new).count(), has_won(new))));
+    let mut taken = BTreeSet::new();
+    names.retain(|new| {
+        let is_rival = former(new).any(|definition| taken.contains(definition));
+        taken.extend(former(new));
+        is_rival
+    });
+    names
+}
+
 /// Returns whether a node is there, under this name or one that it got later.
 fn is_there(values: &Values, name: &Entity) -> bool {
     let next = |name: &Entity| name.namesake(values.all(name, RENAMED_TO).first()?);
-    std::iter::successors(Some(name.clone()), next).take(NAMES_MAX).any(|name| values.get(&name, PRESENT).is_some())
+    std::iter::successors(Some(name.clone()), next).take(CHAIN_MAX).any(|name| values.get(&name, PRESENT).is_some())
 }

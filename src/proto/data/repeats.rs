@@ -20,7 +20,7 @@ use crate::proto::time::Instant;
 /// Maximum number of nodes whose edits are remembered for one write.
 const EDITS_MAX: usize = 20_000;
 /// Maximum number of names in a row that are followed.
-const NAMES_MAX: usize = 100;
+pub(super) const CHAIN_MAX: usize = 100;
 /// Maximum number of nodes and groups whose edits are repeated in one turn.
 const TURN_MAX: usize = 250;
 
@@ -257,7 +257,7 @@ impl Data {
     /// Returns the name that a node or group has after all its renamings; none if it is gone.
     pub(crate) fn last_name(&self, stored: &Ahead<'_>, name: &Entity) -> Option<Entity> {
         let mut last = name.clone();
-        for _ in 0..NAMES_MAX {
+        for _ in 0..CHAIN_MAX {
             if stored.get(&last, PRESENT).is_some() {
                 return Some(last);
             }

@@ -188,7 +188,7 @@ impl Rounds {
         for write in &history.writes {
             let told = match write.answer {
                 Answer::Done => "writes acknowledged",
-                Answer::Refused(_) => "refused",
+                Answer::Refused(_) | Answer::Withdrawn(_) => "refused",
                 Answer::Unknown(_) => "unknown",
             };
             *answers.entry(told).or_default() += 1;

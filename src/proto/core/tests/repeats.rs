@@ -230,8 +230,21 @@ fn an_old_name_is_shown_no_longer_than_a_majority_may_have_the_new_one() {
     let [_, n1_ends] = Other::of(&mut lone, true).rename("n1", "web1");
     lone.receive(&[n1_ends]);
     assert_eq!(lone.shown(), ["n1"]);
+    assert_eq!(lone.ask(Request::Converge, 60_000), None);
     lone.wake_after(Duration::from_secs(5));
     assert!(lone.shown().is_empty());
+    assert!(matches!(lone.replies.last(), Some(Response::Done(done)) if done.message.contains("exchanged")));
+}
+
+#[test]
+fn of_two_new_names_the_one_that_stays_is_shown() {
+    let mut lone = prepared();
+    let (mut winner, mut loser) = (Other::of(&mut lone, true), Other::of(&mut lone, false));
+    for change in [loser.rename("n1", "db1"), winner.rename("n1", "web1")].concat() {
+        lone.receive(&[change]);
+        assert_eq!(lone.shown().len(), 1, "{:?}", lone.shown());
+    }
+    assert_eq!(lone.shown(), ["web1"]);
 }
 
 #[test]
