@@ -210,7 +210,7 @@ fn what_one_member_alone_does_is_right_in_every_order() {
             let answer = [Answer::Done, Answer::Done, refused(), unknown()][draw(turn * 3 + 1, 4) as usize].clone();
             let takes_effect = match answer {
                 Answer::Done => true,
-                Answer::Refused(_) => false,
+                Answer::Refused(_) | Answer::Withdrawn(_) => false,
                 Answer::Unknown(_) => draw(turn * 3 + 2, 2) == 0,
             };
             told = told.write((turn % 3) as usize, at, at + 10, name, answer.clone());
