@@ -60,7 +60,7 @@ pub(crate) struct Data {
     refill: Refill,
     repeats: Repeats,
     lists: Lists,
-    renamed: Renamed,
+    pub(crate) renamed: Renamed,
     arrivals: Arrivals,
     /// The keys that seal secrets.
     keys: Keys,

@@ -1,4 +1,4 @@
-//! Shows a node under exactly one name while its renaming arrives.
+//! Shows a node under one name while its renaming arrives. docs/internals/why-safety.md has the limits.
 //!
 //! The old name and the new one are in two documents, and a member that lags may have only one of them:
 //!
@@ -29,9 +29,14 @@ const NAMES_MAX: usize = 8;
 
 /// The renamings of which a part may be missing.
 #[derive(Debug)]
-pub(super) struct Renamed {
-    /// The new names that arrived lately, with the time when they did.
-    new: BTreeMap<Entity, Instant>,
+pub(crate) struct Renamed {
+    /// The new names that arrived lately, with the time when they did, by each of their former names.
+    later: BTreeMap<Entity, BTreeMap<Entity, Instant>>,
+    /// Those of them that may stand beside another name of their node. Reads look at these only, so they cost no more
+    /// after thousands of renamings.
+    doubled: BTreeMap<Entity, Instant>,
+    /// When the names that are not new any more are next forgotten.
+    forget_at: Instant,
     /// The old names that ended before the new ones arrived.
     old: BTreeMap<Entity, Ended>,
 }
@@ -51,8 +56,52 @@ impl Renamed {
         let values = documents.values();
         let renamed = values.rows().filter(|(_, row)| row.get(FORMERLY).is_some());
         let renamed = renamed.map(|(node, _)| Entity::Node(node.clone()));
-        let new = renamed.filter(|new| !not_ended(values, new).is_empty()).map(|new| (new, now)).collect();
-        Self { new, old: BTreeMap::new() }
+        let doubled = renamed.filter(|new| !not_ended(values, new).is_empty()).map(|new| (new, now)).collect();
+        Self { later: BTreeMap::new(), doubled, forget_at: now, old: BTreeMap::new() }
+    }
+
+    /// Notes which new names stand beside another one, after a node got a name or lost it.
+    fn note(&mut self, values: &Values, now: Instant, Touched { entity, attribute, .. }: &Touched) {
+        let changed = match attribute.as_str() {
+            PRESENT => vec![entity.clone()],
+            FORMERLY => {
+                let former: Vec<_> = former_names(values, entity).collect();
+                former
+                    .iter()
+                    .for_each(|old| drop(self.later.entry(old.clone()).or_default().insert(entity.clone(), now)));
+                former
+            }
+            _ => return,
+        };
+        for (new, since) in changed.iter().filter_map(|old| self.later.get(old)).flatten() {
+            let is_rival = |other: &Entity| other != new && values.get(other, PRESENT).is_some();
+            let is_beside = |old: Entity| {
+                self.old.contains_key(&old) || self.later.get(&old).is_some_and(|names| names.keys().any(is_rival))
+            };
+            if !not_ended(values, new).is_empty() || former_names(values, new).any(is_beside) {
+                self.doubled.insert(new.clone(), *since);
+            } else {
+                self.doubled.remove(new);
+            }
+        }
+    }
+
+    /// Forgets the names that are not new any more, from time to time.
+    fn forget(&mut self, now: Instant) {
+        if now < self.forget_at {
+            return;
+        }
+        self.forget_at = now + HIDDEN_FOR;
+        for names in self.later.values_mut().chain([&mut self.doubled]) {
+            names.retain(|_, since| now.since(*since) < HIDDEN_FOR);
+        }
+        self.later.retain(|_, names| !names.is_empty());
+    }
+
+    /// Returns how many new names each read looks at.
+    #[cfg(test)]
+    pub(crate) fn looked_at(&self) -> usize {
+        self.doubled.len()
     }
 
     /// Returns whether answers show a node under a name that has ended.
@@ -71,16 +120,13 @@ impl Data {
         for (old, row) in before.into_iter().filter(|(old, _)| !is_there(values, old)) {
             self.renamed.old.insert(old, Ended { row, at: now, after: self.comparisons.round });
         }
-        let mut new = touched.iter().filter(|touched| touched.attribute == FORMERLY).peekable();
-        if new.peek().is_some() {
-            self.renamed.new.retain(|_, since| now.since(*since) < HIDDEN_FOR);
-            self.renamed.new.extend(new.map(|touched| (touched.entity.clone(), now)));
-        }
+        touched.iter().for_each(|touched| self.renamed.note(values, now, touched));
         touched
     }
 
     /// Fetches the new names that are missing. One that a majority lacks for long, too, was removed since.
     pub(crate) fn await_new_names(&mut self, cx: &mut Context) {
+        self.renamed.forget(cx.now.boot);
         let mut old = std::mem::take(&mut self.renamed.old);
         let is_over = |Ended { at, after, .. }: &Ended| {
             cx.now.boot.since(*at) >= cx.roster.timing.lease() * AWAITED_FOR && self.has_caught_up(cx, *after)
@@ -96,7 +142,7 @@ impl Data {
     pub(crate) fn shown_values(&self, now: Instant) -> Values {
         let mut shown = self.documents.values().clone();
         self.renamed.old.iter().for_each(|(old, ended)| shown.show_again(old, &ended.row));
-        let lately = self.renamed.new.iter().filter(|(_, since)| now.since(**since) < HIDDEN_FOR);
+        let lately = self.renamed.doubled.iter().filter(|(_, since)| now.since(**since) < HIDDEN_FOR);
         let lately: Vec<_> = lately.map(|(new, _)| new).collect();
         let ended: Vec<_> = lately.iter().flat_map(|new| not_ended(&shown, new)).collect();
         ended.iter().for_each(|old| shown.hide(old));
@@ -111,6 +157,15 @@ pub(crate) fn note_of_renaming(stored: &Ahead<'_>, old: &Entity, new: &Entity) -
     let before = stored.get(old, FORMERLY).into_iter().flat_map(|names| names.split(','));
     let names: Vec<_> = last.as_deref().into_iter().chain(before).take(NAMES_MAX).collect();
     Put { entity: new.clone(), attribute: FORMERLY.into(), value: Some(names.join(",")) }
+}
+
+/// Returns the former names of a node.
+fn former_names<'a>(values: &'a Values, new: &'a Entity) -> impl Iterator<Item = Entity> {
+    values
+        .get(new, FORMERLY)
+        .unwrap_or_default()
+        .split(',')
+        .filter_map(|former| new.namesake(former.split_once(' ')?.0))
 }
 
 /// Returns the former names of a node that are still there.

@@ -248,6 +248,40 @@ fn of_two_new_names_the_one_that_stays_is_shown() {
 }
 
 #[test]
+fn reads_do_not_look_at_renamings_that_are_whole() {
+    let mut lone = prepared();
+    let [web1, n1_ends] = Other::of(&mut lone, true).rename("n1", "web1");
+    lone.receive(&[web1]);
+    assert_eq!(lone.core.data.renamed.looked_at(), 1);
+    lone.receive(&[n1_ends]);
+    lone.rename("web1", "db1");
+    assert_eq!((lone.shown(), lone.core.data.renamed.looked_at()), (vec!["db1".to_owned()], 0));
+}
+
+#[test]
+fn an_old_name_goes_once_a_chain_of_any_length_has_arrived() {
+    let mut lone = prepared();
+    let mut other = Other::of(&mut lone, true);
+    let [first, n1_ends] = other.rename("n1", "web1");
+    lone.receive(&[n1_ends, first]);
+    // Names in documents of their own, so that each renaming has two parts.
+    let mut documents = std::collections::BTreeSet::new();
+    let is_apart = |name: &String| documents.insert(Entity::Node(NodeName::new(name).expect("a name")).shard());
+    let names: Vec<_> = (1..).map(|number| format!("web{number}")).filter(is_apart).take(12).collect();
+    let mut changes: Vec<_> = names.windows(2).flat_map(|pair| other.rename(&pair[0], &pair[1])).collect();
+    // The first name ends before any of the others is here.
+    changes.swap(0, 1);
+    lone.receive(&changes[..1]);
+    assert_eq!(lone.shown(), ["web1"]);
+    for NewChange { id, bytes } in &changes[1..] {
+        lone.core.data.documents.receive(id.shard, id.generation, bytes, &|_| true, false).expect("valid");
+        lone.core.data.on_received_durable(&mut lone.core.cx, &[*id]);
+    }
+    lone.wake_after(Duration::from_millis(1));
+    assert_eq!(lone.shown(), names[11..]);
+}
+
+#[test]
 fn another_node_may_get_an_old_name_at_once() {
     let mut lone = prepared();
     lone.rename("n1", "db1");
