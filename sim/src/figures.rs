@@ -76,6 +76,8 @@ const FIGURES: &[Figure] = &[
     Figure::new("crash seen by every live member", 100, crash_seen).goal(6.0, 10.0).share(50),
     Figure::new("crash seen, 10 % loss", 3, crash_seen).loss(100).most(12.0),
     Figure::new("crash seen, 10 % loss", 10, crash_seen).loss(100).most(12.0),
+    Figure::new("absence seen after a cold start", 3, absence_seen).most(4.0),
+    Figure::new("late starters seen alive by all", 3, late_start_seen).most(3.0),
     Figure::new("partition seen by the smaller side", 3, partition_seen).most(6.0),
     Figure::new("partition seen by the smaller side", 10, partition_seen).most(8.0),
     Figure::new("partition seen by the smaller side", 50, partition_seen).most(12.0).share(50),
@@ -295,6 +297,27 @@ fn crash_seen(world: &mut World) -> Option<u64> {
     world.die(gone, Death::Killed);
     let others = world.everybody_but(gone);
     world.until(GIVE_UP, |world| world.all_believe(&others, &[gone], GONE))
+}
+
+/// All members were down, and one stays so.
+fn absence_seen(world: &mut World) -> Option<u64> {
+    let gone = world.somebody();
+    let others = world.everybody_but(gone);
+    world.everybody().into_iter().for_each(|at| world.die(at, Death::Killed));
+    others.iter().for_each(|at| world.boot(*at));
+    let took = world.until(GIVE_UP, |world| world.all_believe(&others, &[gone], GONE));
+    took.filter(|_| world.all_believe(&others, &others, &[Liveness::Alive]))
+}
+
+/// All members were down, and start eight seconds apart.
+fn late_start_seen(world: &mut World) -> Option<u64> {
+    let all = world.everybody();
+    all.iter().for_each(|at| world.die(*at, Death::Killed));
+    for at in &all {
+        world.run_until(world.time + 8 * SECOND);
+        world.boot(*at);
+    }
+    world.until(GIVE_UP, |world| world.all_believe(&all, &all, &[Liveness::Alive]))
 }
 
 fn partition_seen(world: &mut World) -> Option<u64> {

@@ -39,8 +39,6 @@ pub(crate) enum Answer {
     Done,
     /// It was refused for this reason. Nothing was stored.
     Refused(String),
-    /// It was stored, but lost to another write at the same moment, and was taken back for this reason.
-    Withdrawn(String),
     /// Nobody knows whether it counts: a limit was exceeded, or the connection was lost.
     Unknown(String),
 }
@@ -148,7 +146,7 @@ impl fmt::Display for Answer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Done => f.write_str("ok"),
-            Self::Refused(why) | Self::Withdrawn(why) => write!(f, "refused: {why}"),
+            Self::Refused(why) => write!(f, "refused: {why}"),
             Self::Unknown(why) => write!(f, "nobody knows: {why}"),
         }
     }
@@ -174,9 +172,7 @@ impl History {
                 let mut find =
                     |rule, write| findings.push(Finding { rule, register: register.clone(), read: number, write });
                 let Some(last) = past.last_of(value, read.span.to) else {
-                    let is_withdrawn = |write: usize| matches!(self.writes[write].answer, Answer::Withdrawn(_));
                     match past.refused(value) {
-                        Some(write) if is_withdrawn(write) && read.trust < Trust::Settled => {}
                         Some(refused) => find(Rule::Written, Some(refused)),
                         None if value.is_some() => find(Rule::Written, None),
                         // A member that is only just joining has nothing yet, and may say so if an old copy is enough.
@@ -257,7 +253,7 @@ impl<'a> Past<'a> {
         let until = match write.answer {
             Answer::Done => write.span.to,
             Answer::Unknown(_) => u64::MAX,
-            Answer::Refused(_) | Answer::Withdrawn(_) => return self.refused.push((value, number)),
+            Answer::Refused(_) => return self.refused.push((value, number)),
         };
         let held = Held { from: write.span.from, write: Some(number) };
         let same = self.values.entry(value).or_default();

@@ -67,14 +67,6 @@ fn an_acknowledged_write_that_is_gone_is_found() {
 }
 
 #[test]
-fn a_write_that_was_taken_back_may_show_for_a_while_but_must_not_stay() {
-    let lost = || Answer::Withdrawn("another name".into());
-    let told = || Told::default().write(0, 1, 5, "a", Answer::Done).write(1, 2, 6, "b", lost());
-    assert_eq!(told().read(Trust::Quorum, 1, 4, "b").settled("a").found(), CLEAN);
-    assert_eq!(told().settled("b").found(), [(Rule::Written, Some(1))]);
-}
-
-#[test]
 fn a_later_write_that_an_earlier_one_hides_is_found() {
     let told = || Told::default().write(0, 1, 5, "earlier", Answer::Done).write(1, 6, 9, "later", Answer::Done);
     assert_eq!(told().settled("earlier").found(), [(Rule::Kept, Some(1))]);
@@ -210,7 +202,7 @@ fn what_one_member_alone_does_is_right_in_every_order() {
             let answer = [Answer::Done, Answer::Done, refused(), unknown()][draw(turn * 3 + 1, 4) as usize].clone();
             let takes_effect = match answer {
                 Answer::Done => true,
-                Answer::Refused(_) | Answer::Withdrawn(_) => false,
+                Answer::Refused(_) => false,
                 Answer::Unknown(_) => draw(turn * 3 + 2, 2) == 0,
             };
             told = told.write((turn % 3) as usize, at, at + 10, name, answer.clone());

@@ -48,6 +48,7 @@ fn the_figures_of_failover_are_kept_and_are_the_same_at_any_number_of_jobs() {
 fn members_see_in_time_who_is_gone_or_back_and_take_nobody_for_dead_who_is_not() {
     for only in [
         "by every live member 3",
+        "after a cold start",
         "10 % loss 3",
         "10 % loss 10",
         "by the smaller side 3",

@@ -95,9 +95,6 @@ impl Members {
                 ErrorCode::Indeterminate | ErrorCode::TimedOut | ErrorCode::Internal => {
                     Answer::Unknown(refused.error.message)
                 }
-                ErrorCode::NotFound if refused.error.message.contains("was renamed at the same moment") => {
-                    Answer::Withdrawn(refused.error.message)
-                }
                 _ => Answer::Refused(refused.error.message),
             }),
             Ok(response) => Ok(response),

@@ -10,6 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::super::mark;
 use super::actions;
 use super::clients::Clients;
 use super::faults::{Faults, Force};
@@ -19,7 +20,6 @@ use crate::check::Checker;
 use crate::history::{Answer, Finding, History, Read, Register, Rule, Span, Value};
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
-use crate::netns::mark;
 
 /// The exit codes: something is lost, hidden or doubled; members did not recover in time.
 const WRONG: u8 = 2;
@@ -188,7 +188,7 @@ impl Rounds {
         for write in &history.writes {
             let told = match write.answer {
                 Answer::Done => "writes acknowledged",
-                Answer::Refused(_) | Answer::Withdrawn(_) => "refused",
+                Answer::Refused(_) => "refused",
                 Answer::Unknown(_) => "unknown",
             };
             *answers.entry(told).or_default() += 1;
