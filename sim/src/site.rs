@@ -280,9 +280,3 @@ pub(crate) struct Publication {
     pub(crate) number: u64,
     pub(crate) facts: Arc<Facts>,
 }
-
-impl Publication {
-    pub(crate) fn facts(&self) -> &Facts {
-        &self.facts
-    }
-}

@@ -1,4 +1,4 @@
-//! The commands that need no running daemon, but its code.
+//! The commands that work without a running daemon. The program passes in their functions, since they use the daemon's code.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

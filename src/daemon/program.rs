@@ -32,7 +32,8 @@ struct Arguments {
     daemon: DaemonArgs,
 }
 
-/// Runs the daemon with the arguments and the environment of this process.
+/// Runs the daemon with the arguments and the environment of this process. Returns its exit code: 64 for wrong arguments, 78 for a
+/// wrong configuration, 1 if it cannot run.
 pub fn main() -> ExitCode {
     if let Some(daemon) = guarded_daemon() {
         actions::keep_watch(daemon);

@@ -49,7 +49,7 @@ impl Run {
         let mut last_parts = BTreeMap::new();
         for (node, arguments) in orders {
             match arguments {
-                Err(refusal) => results.push(not_run(node, refusal)),
+                Err(refusal) => results.push(ActionResult::not_run(node.clone(), None, refusal.clone())),
                 Ok(arguments) => match last_parts.get(arguments).and_then(|at: &usize| parts.get_mut(*at)) {
                     Some((_, nodes)) if nodes.len() < nodes_max => nodes.push(node),
                     _ => {
@@ -75,7 +75,7 @@ impl Run {
                 Ok(_) => Refusal::new(ErrorCode::Internal, "unexpected answer from the daemon", ""),
                 Err(error) => error.into(),
             };
-            nodes.into_iter().map(|node| not_run(node, &refusal)).collect()
+            nodes.into_iter().map(|node| ActionResult::not_run(node.clone(), None, refusal.clone())).collect()
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?;
@@ -101,11 +101,6 @@ fn shares(at_once: Option<NonZeroUsize>) -> (usize, usize) {
     let Some(at_once) = at_once.map(NonZeroUsize::get) else { return (NODES_A_REQUEST, REQUESTS_MAX) };
     let nodes = at_once.div_ceil(REQUESTS_MAX);
     (nodes.min(NODES_A_REQUEST), at_once / nodes)
-}
-
-fn not_run(node: &NodeName, refusal: &Refusal) -> ActionResult {
-    let (node, error) = (node.clone(), Some(refusal.clone()));
-    ActionResult { node, manager: None, token: None, status: None, output: Vec::new(), stderr: Vec::new(), error }
 }
 
 #[cfg(test)]

@@ -30,7 +30,8 @@ pub(crate) struct Questions {
 #[derive(Debug)]
 struct Open {
     question: Question,
-    asked: Vec<MemberName>,
+    /// The first member that was asked. A ping has no other.
+    first: Option<MemberName>,
     missing: BTreeSet<MemberId>,
     /// The answers so far. For a member that gave none, it is the reason.
     results: Vec<ActionResult>,
@@ -62,8 +63,8 @@ impl Questions {
                 self.calls.begin(cx, *member, what, request);
             }
         }
-        let asked = members.iter().map(|member| cx.name_of(*member)).collect();
-        self.open.insert(request, Open { question, asked, missing: members, results: Vec::new(), at, until });
+        let first = members.first().map(|member| cx.name_of(*member));
+        self.open.insert(request, Open { question, first, missing: members, results: Vec::new(), at, until });
     }
 
     /// Answers a question of another member. `running` returns the actions under way here.
@@ -174,7 +175,7 @@ impl Open {
     /// Returns what the administrator is told.
     fn response(mut self, cx: &Context) -> Response {
         let error = self.results.iter().find_map(|result| result.error.clone());
-        match (self.question, error, self.asked.pop()) {
+        match (self.question, error, self.first) {
             (Question::Receipts(query), ..) => {
                 self.results.sort_by(|a, b| a.node.cmp(&b.node));
                 log_of(cx, &query, &self.results)

@@ -66,9 +66,9 @@ impl Renamed {
             PRESENT => vec![entity.clone()],
             FORMERLY => {
                 let former: Vec<_> = former_names(values, entity).collect();
-                former
-                    .iter()
-                    .for_each(|old| drop(self.later.entry(old.clone()).or_default().insert(entity.clone(), now)));
+                for old in &former {
+                    self.later.entry(old.clone()).or_default().insert(entity.clone(), now);
+                }
                 former
             }
             _ => return,
