@@ -62,6 +62,9 @@ impl Renamed {
 
     /// Notes which new names stand beside another one, after a node got a name or lost it.
     fn note(&mut self, values: &Values, now: Instant, Touched { entity, attribute, .. }: &Touched) {
+        if attribute == PRESENT && values.get(entity, PRESENT).is_none() && !self.old.contains_key(entity) {
+            self.doubled.remove(entity);
+        }
         let changed = match attribute.as_str() {
             PRESENT => vec![entity.clone()],
             FORMERLY => {
@@ -78,7 +81,11 @@ impl Renamed {
             let is_beside = |old: Entity| {
                 self.old.contains_key(&old) || self.later.get(&old).is_some_and(|names| names.keys().any(is_rival))
             };
-            if !not_ended(values, new).is_empty() || former_names(values, new).any(is_beside) {
+            // A name that has ended too, but is still shown, has its former names in the row that was kept.
+            if self.old.contains_key(new)
+                || !not_ended(values, new).is_empty()
+                || former_names(values, new).any(is_beside)
+            {
                 self.doubled.insert(new.clone(), *since);
             } else {
                 self.doubled.remove(new);
