@@ -61,6 +61,7 @@ fn at_a_time(text: &str) -> Result<usize, String> {
 
 /// Plans the moves, asks whether they are many, and makes them.
 pub(super) fn rebalance(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, Failure> {
+    exchange_first(cx)?;
     let request = Request::PlanBalance { nodes: args.noderange.clone() };
     let Response::Balance(plan) = cx.ask(&request, PLAN_TIMEOUT)? else { return Err(unexpected()) };
     if args.dry_run || plan.moves.is_empty() {
@@ -98,6 +99,19 @@ pub(super) fn rebalance(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result
         (Some(failure), _) => Err(failure),
         (None, 0) => Ok(0),
         (None, signal) => Ok(u8::try_from(SIGNALED + signal).unwrap_or(u8::MAX)),
+    }
+}
+
+/// Waits until the members know the same. The one that plans, or a manager, may not have heard of the last `undrain` yet.
+fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    match cx.ask(&Request::Converge, ANSWER_TIMEOUT) {
+        // One slow member is no reason to move nothing.
+        Err(Failure::Refused(late)) if late.code == ErrorCode::TimedOut => {
+            cx.note(&format!("{}; the plan may not follow the latest changes", late.message))
+        }
+        // A daemon of an older release cannot do it.
+        Err(Failure::Refused(unknown)) if unknown.code == ErrorCode::Usage => Ok(()),
+        answer => answer.map(drop),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::actions::action;
 use crate::nodes::{managers, manages};
-use crate::site::{PATIENCE, Site, three, wait_until};
+use crate::site::{PATIENCE, Plan, Site, assemble, three, wait_until};
 
 const MEMBERS: [&str; 3] = ["mgt1", "mgt2", "mgt3"];
 
@@ -65,6 +65,24 @@ fn nodes_are_spread_again_and_stay_there_and_no_action_is_disturbed() {
     wait_until("every node has the same manager", PATIENCE, || managers(&sites[2]) == spread);
     assert!(sites[2].ok(&["rebalance"]).starts_with("nothing to move; mgt[1-3]: 4 nodes each"));
     sites[2].refuses(&["rebalance", "nosuch"], 105);
+}
+
+#[test]
+fn the_plan_counts_a_member_whose_drain_ended_a_moment_before() {
+    // A pause must not cost a lease.
+    let sites = MEMBERS.map(|name| Plan::new(name).wan().start());
+    assemble(&sites);
+    sites[0].ok(&["node", "define", "n[1-12]", "collective.managercandidates=mgt[1-3]"]);
+    sites[0].ok(&["drain", "mgt3"]);
+    sites[0].ok(&["wait", "--managed", "--converged"]);
+    sites[0].pause();
+    sites[2].ok(&["node", "define", "idle[1-400]", "collective.managercandidates="]);
+    sites[2].ok(&["undrain", "mgt3"]);
+    sites[0].resume();
+
+    let plan = sites[0].json(&["rebalance", "--dry-run"]);
+
+    assert_eq!(plan["members"].as_array().map(Vec::len), Some(3), "{plan}");
 }
 
 #[test]

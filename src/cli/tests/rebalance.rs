@@ -46,6 +46,7 @@ fn daemon(nodes: usize, refuse: fn(&str) -> Option<Refusal>) -> Daemon {
             Response::Ran(Ran { results, ..Ran::default() })
         }
         Request::Managers { nodes: Some(nodes), .. } => Response::Managers(managed_by_mgt2(nodes)),
+        Request::Converge => Response::done("exchanged"),
         other => panic!("not expected: {other:?}"),
     })
 }
@@ -106,6 +107,7 @@ fn who_meets_somebody_else_that_spreads_the_nodes_makes_a_new_plan() {
             Response::Ran(Ran { results: results.collect(), ..Ran::default() })
         }
         Request::Managers { nodes: Some(nodes), .. } => Response::Managers(managed_by_mgt2(nodes)),
+        Request::Converge => Response::done("exchanged"),
         other => panic!("not expected: {other:?}"),
     });
     let answer = daemon.run("collective rebalance");
@@ -146,4 +148,20 @@ fn many_nodes_move_only_after_a_confirmation() {
 fn an_even_spread_is_left_alone() {
     let answer = daemon(0, |_| None).run("collective rebalance");
     assert_eq!((answer.code, answer.out.as_str()), (0, "nothing to move; mgt[1-2]: 0 nodes each\n"), "{answer:?}");
+}
+
+#[test]
+fn a_member_that_is_slow_to_catch_up_is_named_and_the_plan_is_made() {
+    let daemon = Daemon::start(|request| match request {
+        Request::Converge => {
+            Refusal::new(ErrorCode::TimedOut, "the documents are not exchanged with mgt3 yet", "").into()
+        }
+        _ => Response::Balance(plan(5)),
+    });
+    let answer = daemon.run("collective rebalance --dry-run");
+    assert!(answer.code == 0 && answer.out.contains("5 nodes would move"), "{answer:?}");
+    assert_eq!(
+        answer.err,
+        "the documents are not exchanged with mgt3 yet; the plan may not follow the latest changes\n"
+    );
 }
