@@ -92,13 +92,16 @@ impl Core {
                 (attributes::plan_remove(&ahead, &there), there)
             }
             Wish::Rename(from, to) => {
-                // Of two new names one stays (`data/repeats.rs`).
+                // Of two new names one stays (`data/second_names.rs`). This one is stored until then, and stays if
+                // somebody builds on it.
                 let names = self.data.documents.values().all(from, RENAMED_TO);
                 let Some(name) = names.first().filter(|name| *name != to.name()) else {
                     return Ok((Vec::new(), Vec::new()));
                 };
-                let message = format!("{from} was renamed at the same moment: it is called {name}");
-                return Err(Refusal::new(ErrorCode::NotFound, message, "rename it once more if you want another name"));
+                let message =
+                    format!("written, but another member renamed {from} to {name} at this moment (indeterminate)");
+                let hint = format!("one name stays, most likely {name}; rename it once more if you want another one");
+                return Err(Refusal::new(ErrorCode::Indeterminate, message, hint));
             }
             Wish::Settings(puts) => return Ok((puts.clone(), Vec::new())),
             Wish::Import(_) => return Ok((Vec::new(), Vec::new())),

@@ -11,6 +11,7 @@ pub(crate) mod records;
 mod refill;
 pub(crate) mod renamed;
 mod repeats;
+mod second_names;
 pub(crate) mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,6 +26,7 @@ use crate::proto::data::news::Arrivals;
 use crate::proto::data::refill::Refill;
 use crate::proto::data::renamed::Renamed;
 use crate::proto::data::repeats::Repeats;
+use crate::proto::data::second_names::SecondNames;
 use crate::proto::data::writes::Writes;
 use crate::proto::document::{Actor, ChangeId, Documents, Entity, NewChange, PRESENT, REQUESTER, ShardId, Touched};
 use crate::proto::election::ManagerRecord;
@@ -61,6 +63,7 @@ pub(crate) struct Data {
     repeats: Repeats,
     lists: Lists,
     pub(crate) renamed: Renamed,
+    second_names: SecondNames,
     arrivals: Arrivals,
     /// The keys that seal secrets.
     keys: Keys,
@@ -75,6 +78,7 @@ impl Data {
         Self {
             lists: Lists::of(&documents),
             renamed: Renamed::of(&documents, now),
+            second_names: SecondNames::default(),
             arrivals: Arrivals::default(),
             documents,
             actor,
@@ -159,7 +163,7 @@ impl Data {
                 }
             }
             self.touch(cx, &touched);
-            self.find_stale_edits(&touched);
+            self.find_stale_edits(cx.now.boot, &touched);
             self.note_lists(cx.now.boot, &touched);
             if id.actor != self.actor {
                 self.note_arrival(id.shard, &touched);

@@ -20,7 +20,7 @@ use crate::proto::document::{
 };
 use crate::proto::time::Instant;
 
-/// How long an old name is left out. If its end has not arrived by then, the renaming broke off, and people must see both.
+/// How long a second name is left out. If it has not ended by then, no leader has quorum, and people must see both.
 const HIDDEN_FOR: Duration = Duration::from_secs(60);
 /// For how many leases a new name may be on its way to a majority.
 const AWAITED_FOR: u32 = 2;
@@ -30,12 +30,12 @@ const NAMES_MAX: usize = 8;
 /// The renamings of which a part may be missing.
 #[derive(Debug)]
 pub(crate) struct Renamed {
-    /// The new names that arrived lately, with the time when they did, by each of their former names.
-    later: BTreeMap<Entity, BTreeMap<Entity, Instant>>,
-    /// Those of them that may stand beside another name of their node. Reads look at these only, so they cost no more
-    /// after thousands of renamings.
+    /// The new names, by each of their former names. A rival may arrive at any time, from a member that was away.
+    later: BTreeMap<Entity, Vec<Entity>>,
+    /// Those of them that may stand beside another name of their node, and since when. Reads look at these only, so they
+    /// cost no more after thousands of renamings.
     doubled: BTreeMap<Entity, Instant>,
-    /// When the names that are not new any more are next forgotten.
+    /// When the names that are gone are next forgotten.
     forget_at: Instant,
     /// The old names that ended before the new ones arrived.
     old: BTreeMap<Entity, Ended>,
@@ -51,13 +51,25 @@ struct Ended {
 }
 
 impl Renamed {
-    /// Finds the old names whose end was missing when this member stopped.
+    /// Finds the nodes and groups that had two names when this member stopped.
     pub(super) fn of(documents: &Documents, now: Instant) -> Self {
         let values = documents.values();
-        let renamed = values.rows().filter(|(_, row)| row.get(FORMERLY).is_some());
-        let renamed = renamed.map(|(node, _)| Entity::Node(node.clone()));
-        let doubled = renamed.filter(|new| !not_ended(values, new).is_empty()).map(|new| (new, now)).collect();
-        Self { later: BTreeMap::new(), doubled, forget_at: now, old: BTreeMap::new() }
+        let nodes = values.rows().filter(|(_, row)| row.get(FORMERLY).is_some());
+        let nodes = nodes.map(|(node, _)| Entity::Node(node.clone()));
+        let names: Vec<_> = nodes.chain(values.groups().cloned().map(Entity::Group)).collect();
+        let mut found = Self { later: BTreeMap::new(), doubled: BTreeMap::new(), forget_at: now, old: BTreeMap::new() };
+        names.iter().for_each(|new| found.add(values, new));
+        found.doubled = names.into_iter().filter(|new| found.is_doubled(values, new)).map(|new| (new, now)).collect();
+        found
+    }
+
+    fn add(&mut self, values: &Values, new: &Entity) {
+        for old in former_names(values, new) {
+            let later = self.later.entry(old).or_default();
+            if !later.contains(new) {
+                later.push(new.clone());
+            }
+        }
     }
 
     /// Notes which new names stand beside another one, after a node got a name or lost it.
@@ -68,41 +80,59 @@ impl Renamed {
         let changed = match attribute.as_str() {
             PRESENT => vec![entity.clone()],
             FORMERLY => {
-                let former: Vec<_> = former_names(values, entity).collect();
-                for old in &former {
-                    self.later.entry(old.clone()).or_default().insert(entity.clone(), now);
-                }
-                former
+                self.add(values, entity);
+                former_names(values, entity).collect()
             }
             _ => return,
         };
-        for (new, since) in changed.iter().filter_map(|old| self.later.get(old)).flatten() {
-            let is_rival = |other: &Entity| other != new && values.get(other, PRESENT).is_some();
-            let is_beside = |old: Entity| {
-                self.old.contains_key(&old) || self.later.get(&old).is_some_and(|names| names.keys().any(is_rival))
-            };
-            // A name that has ended too, but is still shown, has its former names in the row that was kept.
-            if self.old.contains_key(new)
-                || !not_ended(values, new).is_empty()
-                || former_names(values, new).any(is_beside)
-            {
-                self.doubled.insert(new.clone(), *since);
+        let names: BTreeSet<_> = changed.iter().filter_map(|old| self.later.get(old)).flatten().collect();
+        for new in names {
+            if self.is_doubled(values, new) {
+                self.doubled.insert(new.clone(), now);
             } else {
                 self.doubled.remove(new);
             }
         }
     }
 
-    /// Forgets the names that are not new any more, from time to time.
-    fn forget(&mut self, now: Instant) {
+    /// Returns whether another name of the same node may be shown beside a new one.
+    fn is_doubled(&self, values: &Values, new: &Entity) -> bool {
+        let is_same = |other: &Entity| former(values, other).any(|one| former(values, new).any(|own| own == one));
+        let is_rival = |other: &Entity| other != new && is_same(other);
+        let is_beside =
+            |old: Entity| self.old.contains_key(&old) || self.later.get(&old).is_some_and(|it| it.iter().any(is_rival));
+        // A name that has ended too, but is still shown, has its former names in the row that was kept.
+        self.old.contains_key(new) || !not_ended(values, new).is_empty() || former_names(values, new).any(is_beside)
+    }
+
+    /// Forgets the names that are gone or stand alone, from time to time.
+    fn forget(&mut self, values: &Values, now: Instant) {
         if now < self.forget_at {
             return;
         }
         self.forget_at = now + HIDDEN_FOR;
-        for names in self.later.values_mut().chain([&mut self.doubled]) {
-            names.retain(|_, since| now.since(*since) < HIDDEN_FOR);
-        }
-        self.later.retain(|_, names| !names.is_empty());
+        self.later.retain(|_, names| {
+            names.retain(|new| values.get(new, FORMERLY).is_some() || self.old.contains_key(new));
+            !names.is_empty()
+        });
+        let mut doubled = std::mem::take(&mut self.doubled);
+        doubled.retain(|new, since| now.since(*since) < HIDDEN_FOR || self.is_doubled(values, new));
+        self.doubled = doubled;
+    }
+
+    /// Returns the names that must end, each with the one that stays. `is_left` gets the time since when both are there.
+    pub(super) fn second_names(&self, values: &Values, is_left: impl Fn(Instant) -> bool) -> BTreeMap<Entity, Entity> {
+        let mut left: Vec<_> = self.doubled.iter().filter(|(_, since)| is_left(**since)).map(|(new, _)| new).collect();
+        let ended = |new: &Entity| not_ended(values, new).into_iter().map(|old| (old, new.clone())).collect::<Vec<_>>();
+        let mut second: BTreeMap<_, _> = left.iter().flat_map(|new| ended(new)).collect();
+        left.retain(|new| !second.contains_key(new));
+        // A member of the previous release passes the note on as it is. The end of the older name is still to come then.
+        let rivals = rivals(values, left).into_iter();
+        let rivals = rivals.filter(|(gone, stays)| values.get(gone, RENAMED_FROM) != Some(stays.name()));
+        second.extend(rivals.map(|(gone, stays)| (gone.clone(), stays.clone())));
+        let ending: BTreeSet<_> = second.keys().cloned().collect();
+        second.retain(|_, stays| !ending.contains(stays));
+        second
     }
 
     /// Returns how many new names each read looks at.
@@ -133,7 +163,7 @@ impl Data {
 
     /// Fetches the new names that are missing. One that a majority lacks for long, too, was removed since.
     pub(crate) fn await_new_names(&mut self, cx: &mut Context) {
-        self.renamed.forget(cx.now.boot);
+        self.renamed.forget(self.documents.values(), cx.now.boot);
         let mut old = std::mem::take(&mut self.renamed.old);
         let is_over = |Ended { at, after, .. }: &Ended| {
             cx.now.boot.since(*at) >= cx.roster.timing.lease() * AWAITED_FOR && self.has_caught_up(cx, *after)
@@ -150,15 +180,15 @@ impl Data {
         let mut shown = self.documents.values().clone();
         self.renamed.old.iter().for_each(|(old, ended)| shown.show_again(old, &ended.row));
         let lately = self.renamed.doubled.iter().filter(|(_, since)| now.since(**since) < HIDDEN_FOR);
-        let lately: Vec<_> = lately.map(|(new, _)| new).collect();
+        let lately: Vec<_> = lately.map(|(new, _)| new).filter(|new| matches!(new, Entity::Node(_))).collect();
         let ended: Vec<_> = lately.iter().flat_map(|new| not_ended(&shown, new)).collect();
         ended.iter().for_each(|old| shown.hide(old));
-        rivals(&shown, lately).into_iter().for_each(|new| shown.hide(new));
+        rivals(&shown, lately).into_iter().for_each(|(new, _)| shown.hide(new));
         shown
     }
 }
 
-/// Returns the write that notes under a node's new name which definitions its renaming ends.
+/// Returns the write that notes under a new name which definitions its renaming ends.
 pub(crate) fn note_of_renaming(stored: &Ahead<'_>, old: &Entity, new: &Entity) -> Put {
     let last = stored.definition(old).map(|definition| format!("{} {definition}", old.name()));
     let before = stored.get(old, FORMERLY).into_iter().flat_map(|names| names.split(','));
@@ -166,39 +196,39 @@ pub(crate) fn note_of_renaming(stored: &Ahead<'_>, old: &Entity, new: &Entity) -
     Put { entity: new.clone(), attribute: FORMERLY.into(), value: Some(names.join(",")) }
 }
 
-/// Returns the former names of a node.
-fn former_names<'a>(values: &'a Values, new: &'a Entity) -> impl Iterator<Item = Entity> {
-    values
-        .get(new, FORMERLY)
-        .unwrap_or_default()
-        .split(',')
-        .filter_map(|former| new.namesake(former.split_once(' ')?.0))
+/// Returns the former names of a node or group, each followed by its definition.
+fn former<'a>(values: &'a Values, new: &Entity) -> impl Iterator<Item = &'a str> + use<'a> {
+    values.get(new, FORMERLY).into_iter().flat_map(|names| names.split(','))
 }
 
-/// Returns the former names of a node that are still there.
-fn not_ended(values: &Values, new: &Entity) -> Vec<Entity> {
+/// Returns the former names of a node or group.
+fn former_names<'a>(values: &'a Values, new: &'a Entity) -> impl Iterator<Item = Entity> {
+    former(values, new).filter_map(|former| new.namesake(former.split_once(' ')?.0))
+}
+
+/// Returns the former names of a node or group that are still there.
+pub(super) fn not_ended(values: &Values, new: &Entity) -> Vec<Entity> {
     let not_ended = |former: &str| {
         let (name, definition) = former.split_once(' ')?;
         new.namesake(name).filter(|old| values.definition(old).is_some_and(|stored| stored == definition))
     };
-    values.get(new, FORMERLY).unwrap_or_default().split(',').filter_map(not_ended).collect()
+    former(values, new).filter_map(not_ended).collect()
 }
 
-/// Returns those new names of which another one stands for the same node. Their authors remove them (`repeats.rs`).
-fn rivals<'a>(values: &Values, mut names: Vec<&'a Entity>) -> Vec<&'a Entity> {
-    let former = |new: &Entity| values.get(new, FORMERLY).into_iter().flat_map(|names| names.split(','));
+/// Returns those new names of which another one stands for the same node, each with the one that stays (`second_names.rs`).
+fn rivals<'a>(values: &Values, mut names: Vec<&'a Entity>) -> Vec<(&'a Entity, &'a Entity)> {
     let has_won = |new: &Entity| {
         let old = values.get(new, RENAMED_FROM).and_then(|old| new.namesake(old));
         old.is_some_and(|old| values.all(&old, RENAMED_TO).first().is_some_and(|name| name == new.name()))
     };
-    names.sort_by_cached_key(|new| Reverse((former(new).count(), has_won(new))));
-    let mut taken = BTreeSet::new();
-    names.retain(|new| {
-        let is_rival = former(new).any(|definition| taken.contains(definition));
-        taken.extend(former(new));
-        is_rival
-    });
-    names
+    names.sort_by_cached_key(|new| Reverse((former(values, new).count(), has_won(new))));
+    let mut taken = BTreeMap::new();
+    let rival = |new: &'a Entity| {
+        let stays = former(values, new).find_map(|definition| taken.get(definition).copied());
+        taken.extend(former(values, new).map(|definition| (definition, stays.unwrap_or(new))));
+        Some((new, stays?))
+    };
+    names.into_iter().filter_map(rival).collect()
 }
 
 /// Returns whether a node is there, under this name or one that it got later.

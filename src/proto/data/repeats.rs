@@ -4,7 +4,7 @@
 //! joins a group while that is renamed or removed follows it.
 //!
 //! If two members rename one node at the same moment, only one of the new names stays. If they give two nodes the same new
-//! name, one of these gets its old name back.
+//! name, one of these gets its old name back (`second_names.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::schema;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
-use crate::proto::data::records::raised_record;
+use crate::proto::data::second_names::without_repeats;
 use crate::proto::document::{Ahead, Entity, MOVED, PRESENT, Put, RENAMED_FROM, RENAMED_TO, Touched};
 use crate::proto::time::Instant;
 
@@ -22,7 +22,7 @@ const EDITS_MAX: usize = 20_000;
 /// Maximum number of names in a row that are followed.
 pub(super) const CHAIN_MAX: usize = 100;
 /// Maximum number of nodes and groups whose edits are repeated in one turn.
-const TURN_MAX: usize = 250;
+pub(super) const TURN_MAX: usize = 250;
 
 /// Own edits of lists of groups, and those that must be repeated.
 #[derive(Debug, Default)]
@@ -89,7 +89,7 @@ impl Data {
     }
 
     /// Looks for own edits that were left behind after these attributes changed.
-    pub(crate) fn find_stale_edits(&mut self, touched: &[Touched]) {
+    pub(crate) fn find_stale_edits(&mut self, now: Instant, touched: &[Touched]) {
         let values = self.documents.values();
         // Most changes set several attributes of one node.
         let mut last: Option<(&Entity, bool)> = None;
@@ -110,8 +110,13 @@ impl Data {
                 RENAMED_FROM => {
                     let old = values.get(entity, RENAMED_FROM).and_then(|name| entity.namesake(name));
                     self.repeats.renamed.extend(old);
-                    if *is_contested && self.hidden_name(entity).is_some() {
-                        self.repeats.doubled.insert(entity.clone());
+                    if *is_contested {
+                        self.second_names.shared.insert(entity.clone(), now);
+                        if self.hidden_renaming(entity, Some(self.actor)).is_some() {
+                            self.repeats.doubled.insert(entity.clone());
+                        }
+                    } else {
+                        self.second_names.shared.remove(entity);
                     }
                 }
                 PRESENT => self.repeats.find_members(entity),
@@ -168,7 +173,8 @@ impl Data {
             puts.extend(self.removal_of(&stored, &name));
         }
         for name in doubled {
-            puts.extend(self.values_for_old_name(&stored, &name));
+            let Some((old, actor)) = self.hidden_renaming(&name, Some(self.actor)) else { continue };
+            puts.extend(self.values_for_old_name(&stored, &name, (&old, actor)));
         }
         if !puts.is_empty() {
             self.write_in_background(cx, puts);
@@ -182,43 +188,7 @@ impl Data {
             groups.retain(|group| !edit.joined.contains(group) && !edit.left.contains(group));
             groups.splice(0..0, edit.joined.iter().cloned());
         }
-        let mut names: Vec<GroupName> = Vec::new();
-        for name in groups.into_iter().filter_map(|group| self.present_name(stored, group)) {
-            if !names.contains(&name) {
-                names.push(name);
-            }
-        }
-        list_text(&names)
-    }
-
-    /// Returns the old name of a node or group to which this member gave a name that another one got, too.
-    fn hidden_name(&self, entity: &Entity) -> Option<Entity> {
-        let names = self.documents.values().conflicts(entity, RENAMED_FROM);
-        let (visible, others) = names.split_first()?;
-        let own = others.iter().find(|version| version.actor == self.actor && version.value != visible.value)?;
-        entity.namesake(&own.value)
-    }
-
-    /// Returns the writes that give a node or group its old name and own values back, because another one has the new name.
-    fn values_for_old_name(&self, stored: &Ahead<'_>, name: &Entity) -> Vec<Put> {
-        let Some(old) = self.hidden_name(name).filter(|old| stored.get(old, PRESENT).is_none()) else {
-            return Vec::new();
-        };
-        let put = |entity: &Entity, name: &str, value| Put { entity: entity.clone(), attribute: name.into(), value };
-        let mut puts = vec![put(&old, PRESENT, Some("1".to_owned())), put(&old, RENAMED_TO, None)];
-        puts.extend(raised_record(&self.documents, &old, name));
-        let values = self.documents.values();
-        let attributes = stored.entity(name).into_iter().flatten();
-        for (attribute, _) in attributes.filter(|(name, _)| !schema::is_internal(name) || *name == RENAMED_FROM) {
-            let versions = values.conflicts(name, attribute);
-            let Some(own) = versions.iter().find(|version| version.actor == self.actor) else { continue };
-            if attribute != RENAMED_FROM {
-                puts.push(put(&old, attribute, Some(own.value.clone())));
-            }
-            let others = versions.iter().find(|version| version.actor != self.actor);
-            puts.push(put(name, attribute, others.map(|version| version.value.clone())));
-        }
-        puts
+        list_text(&without_repeats(groups.into_iter().filter_map(|group| self.present_name(stored, group))))
     }
 
     /// Returns the name that a group has now; none if it was removed. Its definition may still be on its way.
@@ -232,26 +202,6 @@ impl Data {
             Some(name) => GroupName::new(name).ok(),
             None => values.all(&entity, MOVED).is_empty().then_some(group),
         }
-    }
-
-    /// Returns the writes that remove a node or group which has another name by now.
-    fn removal_of(&self, stored: &Ahead<'_>, name: &Entity) -> Vec<Put> {
-        let values = self.documents.values();
-        let from = values.all(name, RENAMED_FROM).first().and_then(|from| name.namesake(from));
-        let winner = from.and_then(|from| self.documents.values().all(&from, RENAMED_TO).into_iter().next());
-        let Some(winner) = winner.filter(|winner| winner != name.name()).and_then(|it| name.namesake(&it)) else {
-            return Vec::new();
-        };
-        // Who gave this one a further name knew it, so that name stays.
-        let (gone, stays) = match self.last_name(stored, name) {
-            Some(last) if last != *name => (winner, last),
-            _ => (name.clone(), winner),
-        };
-        let put = |attribute: &str, value| Put { entity: gone.clone(), attribute: attribute.into(), value };
-        let all = stored.entity(&gone).into_iter().flatten().filter(|(attribute, _)| *attribute != RENAMED_FROM);
-        let removed = all.map(|(attribute, _)| put(attribute, None));
-        let record = raised_record(&self.documents, &stays, &gone);
-        removed.chain([put(RENAMED_TO, Some(stays.name().to_owned()))]).chain(record).collect()
     }
 
     /// Returns the name that a node or group has after all its renamings; none if it is gone.

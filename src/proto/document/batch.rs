@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use super::key::{Actor, Entity, RENAMED_TO, SHARDS, ShardId};
+use super::key::{Actor, Entity, FORMERLY, RENAMED_TO, SHARDS, ShardId};
 use super::requester::Requester;
 use super::{DocumentError, Documents, PUT_BYTES_MAX, PUTS_MAX, Put, Written, check};
 use crate::proto::time::WallTime;
@@ -84,7 +84,7 @@ impl Documents {
         for (shard, mut puts) in by_shard {
             // Reversed, because the first of equal puts is kept.
             puts.reverse();
-            puts.sort_by(|a, b| (&a.entity, &a.attribute).cmp(&(&b.entity, &b.attribute)));
+            puts.sort_by(|a, b| place(a).cmp(&place(b)));
             puts.dedup_by(|a, b| a.entity == b.entity && a.attribute == b.attribute);
             let mut bytes = 0;
             for put in puts {
@@ -126,4 +126,10 @@ impl Documents {
             None => Written { awaits: shard.tips(), changes: Vec::new() },
         })
     }
+}
+
+/// Returns the place of a put in its change. The note of a renaming comes after the values that it moves, so the counters of
+/// the operations tell which values were written since.
+fn place(put: &Put) -> (&Entity, bool, &str) {
+    (&put.entity, &*put.attribute == FORMERLY, &put.attribute)
 }

@@ -30,7 +30,7 @@ pub const PRESENT: &str = "!present";
 pub const RENAMED_FROM: &str = "!renamed-from";
 /// Records under the old name, which is free now, the new name.
 pub const RENAMED_TO: &str = "!renamed-to";
-/// Records under a node's new name its last names, each with the definition that a renaming ended.
+/// Records under the new name of a node or group its last names, each with the definition that a renaming ended.
 pub const FORMERLY: &str = "!formerly";
 /// Counts how often nodes joined or left a group. It outlives the group.
 pub const MOVED: &str = "!moved";

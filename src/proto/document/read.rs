@@ -333,6 +333,12 @@ impl Values {
         record.0[record.range(attribute)].last().map(|cell| self.written(cell))
     }
 
+    /// Returns whether the visible value of an attribute was written after that of `mark`; false if either has none.
+    pub fn is_written_after(&self, entity: &Entity, attribute: &str, mark: &str) -> bool {
+        let counter = |attribute| self.versions(entity, attribute).next_back().map(|stored| stored.op.counter);
+        counter(attribute).zip(counter(mark)).is_some_and(|(written, mark)| written > mark)
+    }
+
     fn written(&self, cell: &Cell) -> (Actor, WallTime) {
         (self.actors[cell.actor as usize], WallTime(u64::from(cell.time) * 1_000))
     }

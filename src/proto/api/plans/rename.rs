@@ -43,7 +43,6 @@ impl Parts<'_> {
 
         let (old, new) = (Entity::Node(node.clone()), Entity::Node(to.clone()));
         let mut puts = moved(&ahead, &old, &new);
-        puts.push(note_of_renaming(&ahead, &old, &new));
         // The next claim continues from the highest term of either name, so that fencing tokens rise for the machine.
         if let Some(mut record) = record_ahead(&self.data.documents, &old) {
             let namesake = record_ahead(&self.data.documents, &new).map(|namesake| namesake.token);
@@ -140,6 +139,7 @@ fn moved(source: &Ahead<'_>, old: &Entity, new: &Entity) -> Vec<Put> {
     }
     puts.push(put(new, RENAMED_FROM, Some(old.name().to_owned())));
     puts.push(put(old, RENAMED_TO, Some(new.name().to_owned())));
+    puts.push(note_of_renaming(source, old, new));
     puts
 }
 

@@ -192,10 +192,17 @@ impl Other {
     fn rename(&mut self, old: &str, new: &str) -> [NewChange; 2] {
         let [from, to] = [old, new].map(|name| Entity::Node(NodeName::new(name).expect("a name")));
         let formerly = note_of_renaming(&self.documents.ahead(), &from, &to).value;
-        let ends = [(old, "!present", None), (old, RENAMED_TO, Some(new))];
-        let begins =
-            [(new, "!present", Some("1")), (new, RENAMED_FROM, Some(old)), (new, FORMERLY, formerly.as_deref())];
-        let changes: [NewChange; 2] = self.write(&[&ends[..], &begins].concat()).try_into().expect("two documents");
+        let stored = self.documents.ahead().entity(&from).into_iter().flatten();
+        let moved = stored.filter(|(attribute, _)| !attribute.starts_with('!'));
+        let moved: Vec<_> = moved.map(|(attribute, value)| (attribute.to_owned(), value.to_owned())).collect();
+        let mut lines = vec![(old, "!present", None), (old, RENAMED_TO, Some(new))];
+        lines.extend([
+            (new, "!present", Some("1")),
+            (new, RENAMED_FROM, Some(old)),
+            (new, FORMERLY, formerly.as_deref()),
+        ]);
+        lines.extend(moved.iter().flat_map(|(name, value)| [(old, &**name, None), (new, &**name, Some(&**value))]));
+        let changes: [NewChange; 2] = self.write(&lines).try_into().expect("two documents");
         assert_eq!(changes[0].id.shard, to.shard(), "the new name goes first");
         changes
     }
@@ -290,15 +297,122 @@ fn another_node_may_get_an_old_name_at_once() {
     assert_eq!(lone.shown(), ["db1", "n1"]);
 }
 
+impl Lone {
+    /// Gives the leader the time to end second names. Returns the nodes that are stored then.
+    fn nodes_in_the_end(&mut self) -> Vec<String> {
+        for _ in 0..5 {
+            self.wake_after(self.core.cx.roster.timing.lease());
+            self.finish_saves();
+        }
+        self.core.data.documents.nodes().map(ToString::to_string).collect()
+    }
+
+    fn restarted(&self) -> Self {
+        Self::start_with(roster_of_one(), self.core.data.documents.clone(), 2)
+    }
+}
+
 #[test]
-fn a_renaming_that_broke_off_shows_both_names_in_the_end() {
+fn the_leader_ends_a_renaming_that_broke_off_and_keeps_what_was_written_since() {
     let mut lone = prepared();
     let [web1, _] = Other::of(&mut lone, true).rename("n1", "web1");
     lone.receive(&[web1]);
-    let mut lone = Lone::start_with(roster_of_one(), lone.core.data.documents.clone(), 2);
+    let mut lone = lone.restarted();
     assert_eq!(lone.shown(), ["web1"], "also after a restart");
-    lone.wake_after(Duration::from_secs(60));
-    assert_eq!(lone.shown(), ["n1", "web1"]);
+    for (node, assignment) in [("n1", "location.room=b"), ("n1", "custom.old=1"), ("web1", "custom.new=1")] {
+        lone.set(node, assignment);
+        lone.finish_saves();
+    }
+    assert_eq!(lone.nodes_in_the_end(), ["web1"]);
+    let values = ["location.room", "custom.old", "custom.new"].map(|attribute| lone.value("web1", attribute));
+    assert_eq!(values, [Some("b"), Some("1"), Some("1")]);
+}
+
+#[test]
+fn a_name_that_lost_ends_although_its_member_stopped() {
+    let mut lone = prepared();
+    let mut winner = Other::of(&mut lone, true);
+    lone.rename("n1", "db1");
+    let mut lone = lone.restarted();
+    // The other name may come at any time.
+    lone.wake_after(Duration::from_secs(600));
+    lone.receive(&winner.rename("n1", "web1"));
+    assert_eq!(lone.shown(), ["web1"]);
+    let mut lone = lone.restarted();
+    assert_eq!(lone.shown(), ["web1"], "also after a restart with both");
+    assert_eq!(lone.nodes_in_the_end(), ["web1"]);
+}
+
+#[test]
+fn what_was_written_under_a_name_that_lost_goes_to_the_one_that_stays() {
+    for has_stopped in [false, true] {
+        let mut lone = prepared();
+        lone.set("n1", "custom.same=0");
+        lone.finish_saves();
+        let mut winner = Other::of(&mut lone, true);
+        let mut changes = winner.rename("n1", "web1").to_vec();
+        changes.extend(winner.write(&[("web1", "custom.same", Some("1")), ("web1", "groups", Some("b,old"))]));
+        lone.rename("n1", "db1");
+        for assignment in ["location.room=b", "custom.new=1", "groups,=a"] {
+            lone.set("db1", assignment);
+            lone.finish_saves();
+        }
+        let mut lone = if has_stopped { lone.restarted() } else { lone };
+        // What the other member wrote since is there before its renaming is whole.
+        changes.swap(1, 2);
+        lone.receive(&changes);
+        assert_eq!(lone.nodes_in_the_end(), ["web1"]);
+        let values = ["location.room", "custom.new", "custom.same"].map(|attribute| lone.value("web1", attribute));
+        assert_eq!(values, [Some("b"), Some("1"), Some("1")], "{has_stopped}");
+        assert_eq!(merged_groups(&mut lone, "web1"), ["a", "b", "old"]);
+    }
+}
+
+#[test]
+fn a_member_that_returns_leaves_the_name_that_the_leader_kept() {
+    let mut lone = prepared();
+    let mut leader = Other::of(&mut lone, true);
+    lone.rename("n1", "db1");
+    let [web1, n1_ends] = leader.rename("n1", "web1");
+    let mut leader = Other { actor: Actor([7; 16]), ..Other::of(&mut lone, true) };
+    lone.receive(&[web1]);
+    lone.receive(&leader.write(&[("db1", "!present", None), ("db1", RENAMED_TO, Some("web1"))]));
+    lone.receive(&[n1_ends]);
+    assert_eq!(lone.nodes_in_the_end(), ["web1"]);
+}
+
+#[test]
+fn two_nodes_that_had_one_name_after_each_other_both_stay() {
+    let mut lone = prepared();
+    lone.rename("n1", "db1");
+    lone.define("n1");
+    lone.finish_saves();
+    lone.rename("n1", "db2");
+    assert_eq!(lone.restarted().nodes_in_the_end(), ["db1", "db2"]);
+    assert_eq!(lone.core.data.renamed.looked_at(), 0);
+}
+
+#[test]
+fn a_group_keeps_one_of_two_new_names_and_its_nodes() {
+    let mut lone = prepared();
+    let (mut winner, mut loser) = (Other::of(&mut lone, true), Other::of(&mut lone, false));
+    for (other, new) in [(&mut winner, "@x"), (&mut loser, "@y")] {
+        let [from, to] = ["a", &new[1..]].map(|name| Entity::Group(GroupName::new(name).expect("a name")));
+        let formerly = note_of_renaming(&other.documents.ahead(), &from, &to).value;
+        lone.receive(&other.write(&[
+            ("@a", "!present", None),
+            ("@a", RENAMED_TO, Some(&new[1..])),
+            (new, "!present", Some("1")),
+            (new, RENAMED_FROM, Some("a")),
+            (new, FORMERLY, formerly.as_deref()),
+        ]));
+    }
+    lone.set("n1", "groups,=y");
+    lone.finish_saves();
+    let mut lone = lone.restarted();
+    lone.nodes_in_the_end();
+    let groups: Vec<_> = lone.core.data.documents.groups().map(GroupName::as_str).collect();
+    assert_eq!((groups, lone.value("n1", "groups")), (vec!["b", "old", "x"], Some("x,old")));
 }
 
 #[test]
@@ -337,12 +451,17 @@ fn one_of_two_new_names_stays() {
 
 #[test]
 fn one_of_two_nodes_with_the_same_new_name_gets_its_old_one_back() {
+    [false, true].into_iter().for_each(two_nodes_get_one_name);
+}
+
+fn two_nodes_get_one_name(has_stopped: bool) {
     let mut lone = prepared();
     lone.define("n2");
     lone.finish_saves();
     let mut other = Other::of(&mut lone, true);
     lone.set("n1", "custom.only=1");
     lone.rename("n1", "web");
+    let mut lone = if has_stopped { lone.restarted() } else { lone };
     lone.receive(&other.write(&[
         ("n2", "!present", None),
         ("n2", "location.room", None),
@@ -352,6 +471,8 @@ fn one_of_two_nodes_with_the_same_new_name_gets_its_old_one_back() {
         ("web", RENAMED_FROM, Some("n2")),
         ("web", FORMERLY, Some("")),
     ]));
+    assert_eq!(lone.value("n1", "!present").is_none(), has_stopped, "its own member does it at once");
+    assert_eq!(lone.nodes_in_the_end(), ["n1", "web"]);
     let values = |name| ["location.room", "custom.only", "groups"].map(|attribute| lone.value(name, attribute));
     assert_eq!(values("web"), [Some("b"), None, None]);
     assert_eq!(values("n1"), [Some("a"), Some("1"), Some("old")]);
