@@ -254,7 +254,7 @@ fn seeds(text: &str) -> Result<(u64, u64), String> {
 }
 
 /// Parses the command line, runs, and returns the exit code.
-pub(crate) fn main() -> ExitCode {
+pub fn main() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
         Err(error) => {

@@ -1,51 +1,9 @@
-//! The simulator: runs the shipped code in virtual time, with simulated networks, disks and clocks.
-//!
-//! `collective-sim list` shows the scenarios; see also docs/simulation.md.
-
-mod audit;
-mod bench;
-mod case;
-mod check;
-mod cli;
-mod clock;
-mod datagram;
-mod disk;
-mod fault;
-mod figures;
-mod hash;
-mod history;
-mod html;
-mod member;
-mod mix;
-mod model;
-mod netns;
-mod network;
-mod notation;
-mod order;
-mod outcome;
-mod payload;
-mod planted;
-mod quic;
-mod release;
-mod report;
-mod run;
-mod runner;
-mod scenario;
-mod schema;
-mod selftest;
-mod shrink;
-mod site;
-mod spent;
-mod step;
-mod sweep;
-mod trace;
-mod workload;
-mod world;
+//! The program `collective-sim`.
 
 /// A run allocates and frees many small objects on one thread, and ends soon.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    cli::main()
+    collective_sim::main()
 }

@@ -1,0 +1,47 @@
+//! The simulator: runs the shipped code in virtual time, with simulated networks, disks and clocks.
+//!
+//! `collective-sim list` shows the scenarios; see also docs/simulation.md.
+//!
+//! It is a library only so that it is compiled at the same time as `collective`. A program would wait for that.
+
+mod audit;
+mod bench;
+mod case;
+mod check;
+mod cli;
+mod clock;
+mod datagram;
+mod disk;
+mod fault;
+mod figures;
+mod hash;
+mod history;
+mod html;
+mod member;
+mod mix;
+mod model;
+mod netns;
+mod network;
+mod notation;
+mod order;
+mod outcome;
+mod payload;
+mod planted;
+mod quic;
+mod release;
+mod report;
+mod run;
+mod runner;
+mod scenario;
+mod schema;
+mod selftest;
+mod shrink;
+mod site;
+mod spent;
+mod step;
+mod sweep;
+mod trace;
+mod workload;
+mod world;
+
+pub use cli::main;
