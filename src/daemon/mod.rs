@@ -36,6 +36,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
@@ -70,25 +71,29 @@ pub struct Options {
 
 /// Runs a daemon until it is stopped.
 ///
+/// The future is boxed, as are those below it. Otherwise every caller would compile the whole daemon again.
+///
 /// # Errors
 /// When the daemon cannot start, with what to do about it; or when its disk failed, after which the process must end.
-pub async fn run(config: Config, options: Options) -> anyhow::Result<()> {
-    let Options { ready, stop, guard, switch, is_service } = options;
-    let service = if is_service { Service::of_this_process().map(Arc::new) } else { None };
-    let counts = Arc::new(Counts::new(config.state_dir.clone()));
-    let machine = Arc::new(Host::new(switch, guard, service.clone(), counts.clone()));
-    let result = serve(&config, machine, stopped(stop)?, ready, (service.as_ref(), counts)).await;
-    if let (Some(service), Err(error)) = (&service, &result) {
-        service.without_loop(&format!("it ended: {error:#}"));
-    }
-    result
+pub fn run(config: Config, options: Options) -> BoxFuture<'static, anyhow::Result<()>> {
+    Box::pin(async move {
+        let Options { ready, stop, guard, switch, is_service } = options;
+        let service = if is_service { Service::of_this_process().map(Arc::new) } else { None };
+        let counts = Arc::new(Counts::new(config.state_dir.clone()));
+        let machine = Arc::new(Host::new(switch, guard, service.clone(), counts.clone()));
+        let result = serve(&config, machine, stopped(stop)?, ready, (service.as_ref(), counts)).await;
+        if let (Some(service), Err(error)) = (&service, &result) {
+            service.without_loop(&format!("it ended: {error:#}"));
+        }
+        result
+    })
 }
 
 /// Runs a daemon with its local API.
 async fn serve(
     config: &Config,
     machine: Arc<dyn Machine>,
-    stop: impl Future<Output = ()>,
+    stop: impl Future<Output = ()> + Send,
     ready: Option<oneshot::Sender<SocketAddr>>,
     (service, counts): (Option<&Arc<Service>>, Arc<Counts>),
 ) -> anyhow::Result<()> {
@@ -117,7 +122,7 @@ async fn serve(
             service.stopping();
         }
     };
-    let result = run_sessions(config, (machine, joining), state, requests, stop, ready).await;
+    let result = run_sessions(config, (machine, joining), state, requests, Box::pin(stop), ready).await;
     drop(admin);
     remove_sockets(&config.runtime_dir);
     result
@@ -136,14 +141,16 @@ fn tell_name(config: &Config, state: &State) {
 ///
 /// # Errors
 /// As [`run`].
-pub async fn run_on(
+pub fn run_on<'a>(
     machine: Arc<dyn Machine>,
-    config: &Config,
+    config: &'a Config,
     requests: mpsc::Receiver<Asked>,
-    stop: impl Future<Output = ()>,
-) -> anyhow::Result<()> {
-    let state = State::open(config, machine.as_ref())?;
-    run_sessions(config, (machine, Joining::default()), state, requests, stop, None).await
+    stop: BoxFuture<'a, ()>,
+) -> BoxFuture<'a, anyhow::Result<()>> {
+    Box::pin(async move {
+        let state = State::open(config, machine.as_ref())?;
+        run_sessions(config, (machine, Joining::default()), state, requests, stop, None).await
+    })
 }
 
 /// Runs one driver after another.
@@ -152,7 +159,7 @@ async fn run_sessions(
     (machine, joining): (Arc<dyn Machine>, Joining),
     state: State,
     mut requests: mpsc::Receiver<Asked>,
-    stop: impl Future<Output = ()>,
+    stop: BoxFuture<'_, ()>,
     mut ready: Option<oneshot::Sender<SocketAddr>>,
 ) -> anyhow::Result<()> {
     let stop = stop.shared();

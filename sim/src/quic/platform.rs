@@ -82,7 +82,7 @@ impl Platform for Simulated {
             }
         };
         process.run(async move {
-            let ended = daemon::run_on(Arc::new(machine), &config, asked, stop_signal).await;
+            let ended = daemon::run_on(Arc::new(machine), &config, asked, Box::pin(stop_signal)).await;
             let mut state = cluster.lock();
             match ended {
                 Ok(()) => state.gone(member, Death::Stopped),
