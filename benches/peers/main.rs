@@ -1,7 +1,10 @@
 //! Compares three members with three members of etcd, in turn and in one run, on loopback.
 //!
 //! `cargo bench --bench peers` prints a table with the ratio of each pair of figures; `-- 10000` measures with that many
-//! nodes. Without etcd (`apt install etcd-server`) the table has one column. The benchmark asserts nothing about time.
+//! nodes. Without etcd (`apt install etcd-server`) the table has one column.
+//!
+//! With `BEFORE=DIRECTORY` the other column is the `collectived` in there. The benchmark then fails if a write takes a
+//! quarter more processor time than with that one.
 
 mod etcd;
 #[allow(dead_code, reason = "each benchmark uses a part")]
@@ -9,11 +12,13 @@ mod etcd;
 mod fleet;
 #[path = "../support/network.rs"]
 mod network;
+mod rounds;
 mod sides;
 #[allow(dead_code, reason = "each benchmark uses a part")]
 #[path = "../support/mod.rs"]
 mod support;
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
@@ -30,6 +35,11 @@ const CLIENTS: usize = 60;
 /// How many changes a member misses before it starts again.
 const MISSED: usize = 10_000;
 
+/// How many rounds each system gets.
+const ROUNDS: usize = 5;
+/// By which factor the processor time of a write may exceed that of an earlier release.
+const GROWTH_MAX: f64 = 1.25;
+
 /// A figure of one system: its value, and how to print it.
 type Figure = (&'static str, f64, fn(f64) -> String);
 
@@ -43,45 +53,73 @@ fn main() -> anyhow::Result<()> {
 async fn compare() -> anyhow::Result<()> {
     let nodes = std::env::args().skip(1).find_map(|word| word.parse().ok()).unwrap_or(NODES);
     println!("Three members each on one machine, {nodes} nodes with one value");
-    let ours = measure(Collective::start(nodes).await?, nodes).await?;
-    let theirs = match etcd::Etcd::start().await? {
-        Some(etcd) => measure(etcd, nodes).await?,
-        None => Vec::new(),
-    };
-    println!("{:<64} {:>12} {:>12} {:>7}", "", "collective", "etcd", "ratio");
-    for (place, (what, value, print)) in ours.iter().enumerate() {
-        let (other, ratio) = match theirs.get(place) {
-            Some((_, other, _)) => (print(*other), format!("{:.2}", value / other)),
-            None => ("missing".to_owned(), String::new()),
-        };
-        println!("{what:<64} {:>12} {other:>12} {ratio:>7}", print(*value));
+    let mut ours = Collective::start(fleet::program(), nodes).await?;
+    if let Some(directory) = std::env::var_os("BEFORE") {
+        let mut before = Collective::start(Path::new(&directory).join("collectived"), nodes).await?;
+        let (ours, theirs) = in_turn(&mut ours, Some(&mut before), nodes).await?;
+        print(&ours, "before", &theirs);
+        let cost = |figures: &[Figure]| figures.iter().find(|figure| figure.0 == rounds::COST).map_or(0.0, |it| it.1);
+        let growth = cost(&ours) / cost(&theirs);
+        anyhow::ensure!(growth <= GROWTH_MAX, "a write takes {growth:.2} times as much processor time as before");
+        return Ok(());
     }
+    let mut etcd = etcd::Etcd::start().await?;
+    let (mut our_figures, mut their_figures) = in_turn(&mut ours, etcd.as_mut(), nodes).await?;
+    our_figures.extend(measure(ours, nodes).await?);
+    if let Some(etcd) = etcd {
+        their_figures.extend(measure(etcd, nodes).await?);
+    }
+    print(&our_figures, "etcd", &their_figures);
     Ok(())
 }
 
-/// Measures one system.
+/// Returns the medians of the rounds of both systems.
+async fn in_turn(
+    ours: &mut impl Side,
+    mut theirs: Option<&mut impl Side>,
+    nodes: usize,
+) -> anyhow::Result<(Vec<Figure>, Vec<Figure>)> {
+    ours.write_all(nodes, "first").await?;
+    if let Some(theirs) = &mut theirs {
+        theirs.write_all(nodes, "first").await?;
+    }
+    let (mut our_rounds, mut their_rounds) = (Vec::new(), Vec::new());
+    for round in 0..ROUNDS {
+        our_rounds.push(rounds::round(ours, nodes, round).await?);
+        if let Some(theirs) = &mut theirs {
+            their_rounds.push(rounds::round(*theirs, nodes, round).await?);
+        }
+    }
+    Ok((rounds::medians(&our_rounds), rounds::medians(&their_rounds)))
+}
+
+fn print(ours: &[Figure], other: &str, theirs: &[Figure]) {
+    println!("{:<64} {:>12} {other:>12} {:>7}", "", "collective", "ratio");
+    for (place, (what, value, print)) in ours.iter().enumerate() {
+        let (other, ratio) = match theirs.get(place) {
+            Some((_, other, _)) if *other > 0.0 => (print(*other), format!("{:.2}", value / other)),
+            Some(_) => Default::default(),
+            None => ("missing".to_owned(), String::new()),
+        };
+        println!("{}", format!("{what:<64} {:>12} {other:>12} {ratio:>7}", print(*value)).trim_end());
+    }
+}
+
+fn seconds(seconds: f64) -> String {
+    time(Duration::from_secs_f64(seconds))
+}
+
+/// Measures what takes too long for rounds.
 async fn measure(mut side: impl Side, nodes: usize) -> anyhow::Result<Vec<Figure>> {
-    let seconds: fn(f64) -> String = |seconds| time(Duration::from_secs_f64(seconds));
-    let rate: fn(f64) -> String = |rate| format!("{rate:.0}");
     let mut figures: Vec<Figure> = Vec::new();
-    side.write_all(nodes, "first").await?;
     let leader = side.leader().await?;
     let (other, third) = ((leader + 1) % 3, (leader + 2) % 3);
 
-    let written = writes(&side, leader, nodes).await?;
-    figures.push(("one write after the other, p50", written.percentile(50).as_secs_f64(), seconds));
-    figures.push(("  p99", written.percentile(99).as_secs_f64(), seconds));
-    let written = writes(&side, other, nodes).await?;
-    figures.push(("the same on a member that does not lead, p50", written.percentile(50).as_secs_f64(), seconds));
-    figures.push(("writes a second, 60 under way", burst(&side, leader, nodes).await?, rate));
     let start = Instant::now();
     side.write_all(nodes, "second").await?;
     figures.push(("one value on all nodes", start.elapsed().as_secs_f64(), seconds));
     let seen = visible(&side, leader, [other, third]).await?;
     figures.push(("a write is visible on both other members, p50", seen.percentile(50).as_secs_f64(), seconds));
-    let read = reads(&side, leader, nodes).await?;
-    figures.push(("a read while 60 writes are under way, p50", read.percentile(50).as_secs_f64(), seconds));
-    figures.push(("  p99", read.percentile(99).as_secs_f64(), seconds));
 
     // Threads that wait for work end after ten seconds, and their processor time is no longer counted.
     tokio::time::sleep(Duration::from_secs(15)).await;
@@ -114,35 +152,6 @@ async fn measure(mut side: impl Side, nodes: usize) -> anyhow::Result<Vec<Figure
     Ok(figures)
 }
 
-/// Writes one value after the other through one member.
-async fn writes(side: &impl Side, member: usize, nodes: usize) -> anyhow::Result<Samples> {
-    let mut client = side.connect(member).await?;
-    let mut measured = Vec::new();
-    for run in 0..2_000 {
-        let start = Instant::now();
-        client.put(run % nodes + 1, &format!("w{run}")).await?;
-        measured.push(start.elapsed());
-    }
-    Ok(Samples::new(measured))
-}
-
-/// Returns how many writes a second one member takes from many clients.
-async fn burst(side: &impl Side, member: usize, nodes: usize) -> anyhow::Result<f64> {
-    const LASTING: Duration = Duration::from_secs(5);
-    let start = Instant::now();
-    let client = async |number: usize| {
-        let mut client = side.connect(member).await?;
-        let mut done = 0;
-        while start.elapsed() < LASTING {
-            client.put((number + done * CLIENTS) % nodes + 1, &format!("b{number}-{done}")).await?;
-            done += 1;
-        }
-        anyhow::Ok(done)
-    };
-    let done: usize = try_join_all((0..CLIENTS).map(client)).await?.into_iter().sum();
-    Ok(done as f64 / start.elapsed().as_secs_f64())
-}
-
 /// Measures the time from a write on one member until both others return it. They are asked without a pause, so the
 /// result includes the time of one read.
 async fn visible(side: &impl Side, writer: usize, readers: [usize; 2]) -> anyhow::Result<Samples> {
@@ -162,25 +171,6 @@ async fn visible(side: &impl Side, writer: usize, readers: [usize; 2]) -> anyhow
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
     Ok(Samples::new(measured))
-}
-
-/// Measures reads of one value while the member takes as many writes as it can.
-async fn reads(side: &impl Side, member: usize, nodes: usize) -> anyhow::Result<Samples> {
-    let mut reader = side.connect(member).await?;
-    let reading = async {
-        let mut measured = Vec::new();
-        let start = Instant::now();
-        while start.elapsed() < Duration::from_secs(4) {
-            let asked = Instant::now();
-            reader.get(1).await?;
-            measured.push(asked.elapsed());
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-        anyhow::Ok(Samples::new(measured))
-    };
-    let (writing, measured) = futures_util::future::join(burst(side, member, nodes), reading).await;
-    writing?;
-    measured
 }
 
 /// Makes the changes that a stopped member misses.

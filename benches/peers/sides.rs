@@ -1,5 +1,6 @@
 //! What the benchmark does with either system.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -44,8 +45,8 @@ pub(crate) trait Connection {
 pub(crate) struct Collective(Fleet);
 
 impl Collective {
-    pub(crate) async fn start(nodes: usize) -> anyhow::Result<Self> {
-        let mut fleet = Fleet::start(3).await?;
+    pub(crate) async fn start(program: PathBuf, nodes: usize) -> anyhow::Result<Self> {
+        let mut fleet = Fleet::start_with(3, program).await?;
         let define = Request::DefineNodes { nodes: format!("n[1-{nodes}]"), assignments: Vec::new() };
         fleet.members[0].ask(&define).await?;
         while fleet.members[0].managed().await? < nodes {

@@ -23,12 +23,18 @@ const LOG: &str = "log";
 #[derive(Debug)]
 pub(crate) struct Fleet {
     pub(crate) members: Vec<Daemon>,
+    program: PathBuf,
 }
 
 impl Fleet {
     /// Starts `count` daemons, mgt1 and so on, and joins them.
     pub(crate) async fn start(count: usize) -> anyhow::Result<Self> {
-        let mut fleet = Self { members: Vec::new() };
+        Self::start_with(count, program()).await
+    }
+
+    /// Does the same with another build of the daemon.
+    pub(crate) async fn start_with(count: usize, program: PathBuf) -> anyhow::Result<Self> {
+        let mut fleet = Self { members: Vec::new(), program };
         for number in 1..=count {
             fleet.join(&format!("mgt{number}")).await?;
         }
@@ -38,7 +44,7 @@ impl Fleet {
 
     /// Starts another daemon and lets it join.
     pub(crate) async fn join(&mut self, name: &str) -> anyhow::Result<()> {
-        let mut member = Daemon::start(name).await?;
+        let mut member = Daemon::start(&self.program, name).await?;
         if let Some(founder) = self.members.first_mut() {
             let server = founder.address().await?;
             let request = Request::Invite { name: member.name.clone(), role: Role::Voter, ttl_ms: 60_000, uses: 1 };
@@ -84,6 +90,7 @@ impl Fleet {
 #[derive(Debug)]
 pub(crate) struct Daemon {
     pub(crate) name: MemberName,
+    program: PathBuf,
     state: tempfile::TempDir,
     runtime: tempfile::TempDir,
     process: Child,
@@ -92,13 +99,14 @@ pub(crate) struct Daemon {
 }
 
 impl Daemon {
-    async fn start(name: &str) -> anyhow::Result<Self> {
+    async fn start(program: &Path, name: &str) -> anyhow::Result<Self> {
         // State goes on the disk that the programs were built on. Sockets need a short path.
         let state = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
         let runtime = tempfile::tempdir()?;
-        let mut process = spawn(name, state.path(), runtime.path())?;
+        let mut process = spawn(program, name, state.path(), runtime.path())?;
         let client = first_answer(&mut process, state.path(), &runtime.path().join(ADMIN_SOCKET)).await?;
-        Ok(Self { name: MemberName::new(name)?, state, runtime, process, client, asked: Instant::now() })
+        let (name, program) = (MemberName::new(name)?, program.to_owned());
+        Ok(Self { name, program, state, runtime, process, client, asked: Instant::now() })
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
@@ -184,7 +192,7 @@ impl Daemon {
 
     /// Starts the daemon again. Returns once it answers.
     pub(crate) async fn restart(&mut self) -> anyhow::Result<()> {
-        self.process = spawn(self.name.as_str(), self.state.path(), self.runtime.path())?;
+        self.process = spawn(&self.program, self.name.as_str(), self.state.path(), self.runtime.path())?;
         let socket = self.socket();
         self.client = first_answer(&mut self.process, self.state.path(), &socket).await?;
         self.asked = Instant::now();
@@ -226,16 +234,16 @@ impl Drop for Daemon {
 }
 
 /// Returns the daemon that was built with the benchmark, or the one in the folder that `BIN` names.
-fn program() -> PathBuf {
+pub(crate) fn program() -> PathBuf {
     let in_folder = |folder| Path::new(&folder).join("collectived");
     std::env::var_os("BIN").map_or_else(|| env!("CARGO_BIN_EXE_collectived").into(), in_folder)
 }
 
-fn spawn(name: &str, state: &Path, runtime: &Path) -> anyhow::Result<Child> {
+fn spawn(program: &Path, name: &str, state: &Path, runtime: &Path) -> anyhow::Result<Child> {
     let log = std::fs::File::options().create(true).append(true).open(state.join(LOG))?;
     // An empty file, so that the machine's own configuration has no effect.
     std::fs::write(runtime.join("collective.toml"), "")?;
-    Command::new(program())
+    Command::new(program)
         .args(["--name", name, "--listen", "127.0.0.1:0"])
         .arg("--config")
         .arg(runtime.join("collective.toml"))
@@ -306,8 +314,14 @@ pub(crate) fn status_kib_of(process: u32, key: &str) -> u64 {
 
 /// Returns the processor time that a process has used so far.
 pub(crate) fn cpu_of(process: u32) -> Duration {
+    cpu_of_threads(process, "")
+}
+
+/// Returns the same for the threads whose names begin like this.
+pub(crate) fn cpu_of_threads(process: u32, name: &str) -> Duration {
     let tasks = std::fs::read_dir(format!("/proc/{process}/task")).into_iter().flatten().flatten();
-    let nanos = tasks.filter_map(|task| {
+    let name_of = |task: &std::fs::DirEntry| std::fs::read_to_string(task.path().join("comm")).unwrap_or_default();
+    let nanos = tasks.filter(|task| name_of(task).starts_with(name)).filter_map(|task| {
         // schedstat counts in nanoseconds, /proc/PID/stat only in hundredths of a second.
         let text = std::fs::read_to_string(task.path().join("schedstat")).ok()?;
         text.split_whitespace().next()?.parse::<u64>().ok()
