@@ -3,10 +3,11 @@
 //! This state is not shown to users, because a crash may undo it. But a value that is computed from the previous one,
 //! such as a list with one more item, must be based on it. Otherwise it would undo changes that are being saved.
 
+use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::key::{Entity, PRESENT, RENAMED_TO};
+use super::key::{Entity, PRESENT, RENAMED_TO, SHARDS};
 use super::vet::{Op, OpId};
 use super::{Documents, ShardId};
 use crate::nodes::name::{GroupName, NodeName};
@@ -15,27 +16,35 @@ use crate::nodes::name::{GroupName, NodeName};
 #[derive(Debug)]
 pub struct Ahead<'a> {
     documents: &'a Documents,
-    /// The versions of every value that such changes write, the visible one last.
-    written: BTreeMap<(&'a Entity, &'a str), Vec<(OpId, &'a str)>>,
+    /// What such changes write in each document, once that was looked at; none if there are no such changes. A write of
+    /// one value must not cost more the more others are being saved.
+    written: Option<[OnceCell<Written<'a>>; SHARDS]>,
 }
+
+/// The versions of values, the visible one last.
+type Written<'a> = BTreeMap<(&'a Entity, &'a str), Vec<(OpId, &'a str)>>;
 
 impl Documents {
     /// Returns the documents as they will be once all changes received here are durable. Use it to compute writes.
     pub fn ahead(&self) -> Ahead<'_> {
-        let mut written: BTreeMap<_, Vec<_>> = BTreeMap::new();
-        for shard in ShardId::all() {
-            for (op, id) in self.shards[shard.index()].pending() {
-                let versions = written.entry((&op.entity, &*op.attribute)).or_insert_with(|| {
-                    let durable = self.read.versions(&op.entity, &op.attribute);
-                    durable.map(|stored| (stored.op, stored.value)).collect()
-                });
-                follow(versions, op, id);
-            }
+        let is_ahead = self.shards.iter().any(|shard| shard.pending().next().is_some());
+        Ahead { documents: self, written: is_ahead.then(|| std::array::from_fn(|_| OnceCell::new())) }
+    }
+
+    /// Returns every value that the changes of a document write which are not durable yet.
+    fn written_ahead(&self, shard: ShardId) -> Written<'_> {
+        let mut written = Written::new();
+        for (op, id) in self.shards[shard.index()].pending() {
+            let versions = written.entry((&op.entity, &*op.attribute)).or_insert_with(|| {
+                let durable = self.read.versions(&op.entity, &op.attribute);
+                durable.map(|stored| (stored.op, stored.value)).collect()
+            });
+            follow(versions, op, id);
         }
         for versions in written.values_mut() {
             versions.sort_unstable_by_key(|(id, _)| (id.counter, id.actor));
         }
-        Ahead { documents: self, written }
+        written
     }
 
     /// Returns the nodes of a document that get another name by changes which are not durable yet.
@@ -66,10 +75,11 @@ impl<'a> Ahead<'a> {
     }
 
     /// Returns the attributes of an entity with their values, ordered by name; none if the entity is not present.
-    pub fn entity(&self, entity: &Entity) -> Option<impl Iterator<Item = (&'a str, &'a str)> + use<'a>> {
+    pub fn entity<'s>(&'s self, entity: &Entity) -> Option<impl Iterator<Item = (&'s str, &'s str)> + use<'s, 'a>> {
         self.is_present(entity).then(|| {
             let mut values: BTreeMap<_, _> = self.documents.stored_attributes(entity).collect();
-            let written = self.written.range((entity, "")..).take_while(|((of, _), _)| *of == entity);
+            let written = self.written_with(entity).into_iter().flat_map(|written| written.range((entity, "")..));
+            let written = written.take_while(|((of, _), _)| *of == entity);
             for ((_, attribute), versions) in written {
                 match versions.last() {
                     Some((_, value)) => drop(values.insert(attribute, value)),
@@ -82,20 +92,20 @@ impl<'a> Ahead<'a> {
 
     /// Returns what tells an entity from all others that had its name or will get it; none if it is not present.
     pub fn definition(&self, entity: &Entity) -> Option<String> {
-        match self.written.get(&(entity, PRESENT)) {
+        match self.written_with(entity).and_then(|written| written.get(&(entity, PRESENT))) {
             Some(versions) => versions.last().map(|(id, _)| id.to_string()),
             None => self.documents.read.definition(entity),
         }
     }
 
     /// Returns the nodes that are present, in natural order.
-    pub fn nodes(&self) -> impl Iterator<Item = &'a NodeName> + use<'a> {
+    pub fn nodes(&self) -> impl Iterator<Item = &NodeName> {
         let name_of = |entity: &'a Entity| if let Entity::Node(name) = entity { Some(name) } else { None };
         self.names(self.documents.nodes(), name_of).into_iter()
     }
 
     /// Returns the groups that are present, in natural order.
-    pub fn groups(&self) -> impl Iterator<Item = &'a GroupName> + use<'a> {
+    pub fn groups(&self) -> impl Iterator<Item = &GroupName> {
         let name_of = |entity: &'a Entity| if let Entity::Group(name) = entity { Some(name) } else { None };
         self.names(self.documents.groups(), name_of).into_iter()
     }
@@ -107,7 +117,8 @@ impl<'a> Ahead<'a> {
         name_of: impl Fn(&'a Entity) -> Option<&'a N>,
     ) -> BTreeSet<&'a N> {
         let mut names: BTreeSet<_> = visible.collect();
-        for ((entity, _), versions) in self.written.iter().filter(|((_, attribute), _)| *attribute == PRESENT) {
+        let written = ShardId::all().filter_map(|shard| self.written_in(shard)).flatten();
+        for ((entity, _), versions) in written.filter(|((_, attribute), _)| *attribute == PRESENT) {
             match name_of(entity) {
                 Some(name) if versions.is_empty() => drop(names.remove(name)),
                 Some(name) => drop(names.insert(name)),
@@ -117,12 +128,21 @@ impl<'a> Ahead<'a> {
         names
     }
 
+    fn written_in(&self, shard: ShardId) -> Option<&Written<'a>> {
+        Some(self.written.as_ref()?[shard.index()].get_or_init(|| self.documents.written_ahead(shard)))
+    }
+
+    /// Returns what is written in the document of an entity.
+    fn written_with(&self, entity: &Entity) -> Option<&Written<'a>> {
+        self.written.as_ref().and_then(|_| self.written_in(self.documents.read.shard_of(entity)))
+    }
+
     fn is_present(&self, entity: &Entity) -> bool {
         *entity == Entity::Settings || self.visible(entity, PRESENT).is_some()
     }
 
     fn visible(&self, entity: &Entity, attribute: &str) -> Option<&'a str> {
-        match self.written.get(&(entity, attribute)) {
+        match self.written_with(entity).and_then(|written| written.get(&(entity, attribute))) {
             Some(versions) => versions.last().map(|(_, value)| *value),
             None => self.documents.read.versions(entity, attribute).next_back().map(|stored| stored.value),
         }

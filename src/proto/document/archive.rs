@@ -12,17 +12,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use automerge::ChangeHash;
-use ring::digest;
 
+use super::chunk::{CHANGE, DOCUMENT, chunk, hash};
 use super::columns::{Columns, Differences, Runs, put_bytes, put_signed, put_unsigned};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, BUCKETS};
 use super::vet::{self, GENESIS, OpId, Raw, RawOps};
 
-const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
-/// The kinds of chunks.
-const DOCUMENT: u8 = 0;
-const CHANGE: u8 = 1;
 /// What operations do.
 const MAKE_MAP: u64 = 0;
 const PUT: u64 = 1;
@@ -349,11 +345,7 @@ impl<'a> History<'a> {
         body.extend_from_slice(&ops.data);
         put_unsigned(&mut body, self.count - 1);
 
-        let mut bytes = MAGIC.to_vec();
-        bytes.extend_from_slice(&hash(DOCUMENT, &body)[..4]);
-        bytes.push(DOCUMENT);
-        put_bytes(&mut bytes, &body);
-        Archive { bytes, head: self.last }
+        Archive { bytes: chunk(DOCUMENT, &body), head: self.last }
     }
 }
 
@@ -413,18 +405,6 @@ fn never(count: usize) -> Vec<u8> {
     let mut column = Vec::new();
     put_unsigned(&mut column, count as u64);
     column
-}
-
-/// Returns the hash of a chunk.
-fn hash(kind: u8, body: &[u8]) -> [u8; 32] {
-    let mut head = vec![kind];
-    put_unsigned(&mut head, body.len() as u64);
-    let mut context = digest::Context::new(&digest::SHA256);
-    context.update(&head);
-    context.update(body);
-    let (mut hash, found) = ([0; 32], context.finish());
-    hash.copy_from_slice(found.as_ref());
-    hash
 }
 
 #[cfg(test)]

@@ -274,7 +274,7 @@ impl Chronicle {
         let is_partly = |(known, change): &&(Known, PastChange)| !known.is_kept() || !is_all_known(&change.replaced);
         let partly: Vec<_> = self.changes.iter().filter(is_partly).filter_map(|(_, change)| parse(change)).collect();
         let others = self.left_by_others(&partly, &[], &covered).into_iter();
-        let others: Vec<_> = others.map(|change| Some(change.change()?.raw_bytes().to_vec())).collect::<Option<_>>()?;
+        let others: Vec<_> = others.map(|change| change.bytes()).collect();
         let kept = self.changes.iter().filter(|(known, _)| known.is_kept()).map(|(_, change)| &*change.bytes);
         archive::write(kept.chain(others.iter().map(Vec::as_slice)))
     }

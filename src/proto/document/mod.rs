@@ -12,6 +12,7 @@ mod archive;
 mod attributes;
 mod batch;
 mod chronicle;
+mod chunk;
 mod columns;
 mod forks;
 mod genesis;

@@ -366,6 +366,11 @@ impl Values {
         self.groups.iter().filter(|(_, record)| record.is_present()).map(|(name, _)| name)
     }
 
+    /// Returns the document of an entity. That takes no hash if anything of it is stored.
+    pub(super) fn shard_of(&self, entity: &Entity) -> ShardId {
+        self.record(entity).and_then(|record| record.1).unwrap_or_else(|| entity.shard())
+    }
+
     fn record(&self, entity: &Entity) -> Option<&Record> {
         match entity {
             Entity::Node(name) => self.nodes.get(name),

@@ -272,8 +272,7 @@ impl Shard {
         deps.sort_unstable();
         let made =
             Parsed { hash: ChangeHash([0; 32]), actor, seq: last + 1, start_op: self.max_op() + 1, time, deps, ops };
-        let change = made.change().ok_or(DocumentError::Invalid(self.id))?;
-        let bytes = change.raw_bytes().to_vec();
+        let bytes = made.bytes();
         // A change that peers would reject must not be stored. It would separate this member from them for ever.
         let parsed = vet::read(&bytes).map_err(|_| DocumentError::Invalid(self.id))?;
         Ok(self.add(parsed, bytes))
@@ -362,7 +361,7 @@ impl Shard {
         if values.len() < parsed.ops.len() {
             return Err(Rejected::Malformed("writes a value twice"));
         }
-        if parsed.to_change(bytes).is_none() {
+        if !parsed.is_written_as(bytes) {
             return Err(Rejected::Malformed("is not written as Automerge writes"));
         }
         Ok(Received::New(self.add(parsed, bytes.to_vec())))
@@ -663,9 +662,7 @@ fn past_of(written: Vec<WrittenValue>, replaced: &[Replaced]) -> Vec<PastChange>
     for change in changes_of(new).into_iter().chain(ended).filter(replaces) {
         let preds = change.ops.iter().flat_map(|op| &op.preds);
         let replaced = preds.filter_map(|id| replaced.get(&(id.actor, id.counter)).copied()).cloned().collect();
-        if let Some(change) = change.change() {
-            past.push(PastChange { bytes: change.raw_bytes().to_vec(), replaced });
-        }
+        past.push(PastChange { bytes: change.bytes(), replaced });
     }
     past
 }

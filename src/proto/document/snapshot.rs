@@ -103,8 +103,7 @@ impl Snapshot {
     /// Encodes it.
     pub(super) fn encode(self) -> Vec<u8> {
         let heads = self.heads.into_iter().map(|(hash, tip)| (hash.0.to_vec().into(), tip)).collect();
-        let changes = changes_of(self.values).into_iter().filter_map(|change| change.change());
-        let changes = changes.map(|change| change.raw_bytes().to_vec().into()).collect();
+        let changes = changes_of(self.values).into_iter().map(|change| change.bytes().into()).collect();
         // Encoding and deflating into a Vec cannot fail.
         let encoded = Encoded { reached: self.reached, heads, changes, lacks_past: self.lacks_past };
         let encoded = minicbor::to_vec(encoded).unwrap_or_default();

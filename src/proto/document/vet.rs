@@ -2,7 +2,7 @@
 //!
 //! Automerge panics or requests gigabytes on many malformed changes with a valid checksum, and a panic ends a process
 //! that is built to abort. So this module first parses a change into puts and deletes of strings. The memory for this
-//! is bounded by the size of the change. Then Automerge writes the same change, and the change is refused unless the
+//! is bounded by the size of the change. Then the same change is written again, and refused unless the
 //! bytes are equal. So Automerge only ever applies changes that it could have written itself.
 //!
 //! The format is that of change chunks in the Automerge binary format,
@@ -15,6 +15,7 @@ use automerge::legacy::{self, ObjectId, OpType};
 use automerge::{ActorId, Change, ChangeHash, ExpandedChange, ScalarValue};
 use ring::digest;
 
+use super::chunk::{CHANGE, MAGIC};
 use super::key::{Actor, Entity, VALUE_BYTES_MAX};
 
 /// Maximum size of an uncompressed change in bytes. One change always fits into a frame.
@@ -80,9 +81,9 @@ impl Parsed {
         OpId { counter: u32::try_from(self.start_op + index as u64).unwrap_or(u32::MAX), actor: self.actor }
     }
 
-    /// Returns the change as Automerge writes it, if `bytes` are equal to that.
-    pub(super) fn to_change(&self, bytes: &[u8]) -> Option<Change> {
-        self.change().filter(|change| change.raw_bytes() == bytes)
+    /// Returns whether Automerge writes this change as these bytes. It is asked itself before a change is refused.
+    pub(super) fn is_written_as(&self, bytes: &[u8]) -> bool {
+        self.bytes() == bytes || self.change().is_some_and(|change| change.raw_bytes() == bytes)
     }
 
     /// Returns the change as Automerge writes it; none when the first operation has the counter zero.
@@ -255,8 +256,6 @@ impl<'a> Opened<'a> {
 
 /// Checks magic number, type, length and checksum. Returns the hash and the body.
 fn open_chunk(bytes: &[u8]) -> Result<(ChangeHash, &[u8]), Malformed> {
-    const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
-    const CHANGE: u8 = 1;
     let mut reader = Reader(bytes);
     if reader.array() != Some(MAGIC) {
         return Err("does not start as one");
@@ -303,7 +302,7 @@ impl<'a> Columns<'a> {
                 0x01 => columns.object_actor = data,
                 0x02 => columns.object_counter = data,
                 0x15 => columns.key = data,
-                0x34 => {} // Insertion into a list: `to_change` writes "never" and compares.
+                0x34 => {} // Insertion into a list: `is_written_as` writes "never" and compares.
                 0x42 => columns.action = data,
                 0x56 => columns.value_meta = data,
                 0x57 => columns.value = data,
@@ -450,7 +449,7 @@ impl<'a> Reader<'a> {
         self.take(1).map(|byte| byte[0])
     }
 
-    /// Reads an unsigned LEB128 number. `to_change` refuses numbers that are longer than necessary.
+    /// Reads an unsigned LEB128 number. `is_written_as` refuses numbers that are longer than necessary.
     fn unsigned(&mut self) -> Option<u64> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
