@@ -25,6 +25,7 @@ pub(crate) enum Purpose {
     Reorder,
     Job,
     Client,
+    Turn,
 }
 
 /// The source of all random draws of a run.

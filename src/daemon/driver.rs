@@ -6,6 +6,7 @@ mod network;
 mod past;
 mod requests;
 mod saves;
+mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::past::PastWatch;
+use self::turns::Turns;
 use super::enrol::Enrolled;
 use super::handler::Asked;
 use super::machine::{Home, Jobs, Machine, random};
@@ -45,8 +47,6 @@ use crate::store::{Report, Saver, Store, StoreError, StoredRecord};
 const QUEUE_MAX: usize = 4_096;
 /// How long to wait before retrying a save that a full disk refused.
 const SAVE_AGAIN: Duration = Duration::from_secs(1);
-/// How long one event may take before the log mentions it. The fastest profile renews leases every 167 ms.
-const BUSY: Duration = Duration::from_millis(150);
 /// After how much work the loop lets the network send and receive, although more events wait.
 const YIELD_AFTER: Duration = Duration::from_millis(10);
 /// How long a stopping daemon waits for its last frames to be sent.
@@ -106,6 +106,7 @@ pub(super) struct Driver {
     address_watch: Option<tokio::task::JoinHandle<()>>,
     loop_events: mpsc::UnboundedReceiver<LoopEvent>,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
+    turns: Turns,
     replies: BTreeMap<RequestId, oneshot::Sender<Answer>>,
     join_replies: BTreeMap<JoinId, oneshot::Sender<JoinAnswer>>,
     /// Saves that a full disk refused, and all later ones, in order.
@@ -240,6 +241,7 @@ impl Driver {
             address_watch,
             loop_events,
             to_loop,
+            turns: Turns::default(),
             replies: BTreeMap::new(),
             join_replies: BTreeMap::new(),
             held_back: BTreeMap::new(),
@@ -311,9 +313,11 @@ impl Driver {
                 }
                 () = sleep_until_some(self.save_again) => self.try_saves_again(),
                 () = tokio::time::sleep_until(self.past_watch.due) => self.complete_past(),
+                () = sleep_until_some(self.turns.writes_due) => {}
                 // Last, so that no lease waits for documents, however many there are.
-                () = tokio::task::yield_now(), if !self.bulk.is_empty() => self.on_bulk(),
+                () = tokio::task::yield_now(), if !self.bulk.is_empty() || self.may_write() => self.on_bulk(),
             }
+            self.complete_turn(requests);
             if self.worked >= YIELD_AFTER {
                 // The network runs on this thread. Answers to lease requests would wait for the last event of the queue.
                 self.worked = Duration::ZERO;
@@ -340,20 +344,6 @@ impl Driver {
     fn stop_core(&mut self) {
         self.jobs.member_stops();
         self.handle(Event::Stop);
-    }
-
-    fn handle(&mut self, event: Event) {
-        let (what, now) = (event.what(), self.machine.now());
-        self.machine.before(&event);
-        self.core.others_wait(!self.net_events.is_empty() || !self.loop_events.is_empty());
-        let effects = self.core.handle(event, now);
-        self.machine.after(&self.core, &effects, now);
-        self.perform(effects);
-        let took = self.machine.now().boot.since(now.boot);
-        self.worked += took;
-        if took >= BUSY {
-            tracing::warn!(what, ms = took.as_millis(), "one event kept this member busy; leases waited for it");
-        }
     }
 
     /// Performs effects in the order given.

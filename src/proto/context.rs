@@ -25,6 +25,9 @@ use crate::proto::time::{Instant, Now, time_text};
 /// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment only.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
 
+/// Up to this size, the changes of one turn share a save. A full disk refuses a save as a whole.
+const SHARED_BYTES_MAX: usize = 16 << 10;
+
 /// The context of all parts. See the module's documentation.
 #[derive(Debug)]
 pub(crate) struct Context {
@@ -99,6 +102,8 @@ pub(crate) struct Outbox {
     pub(crate) to_self: VecDeque<Message>,
     pub(crate) saves: BTreeMap<Ticket, Vec<AfterSave>>,
     last_ticket: Ticket,
+    /// The place of this turn's last save among the effects, and its size, if it only has changes of documents.
+    open_save: Option<(usize, usize)>,
     /// Why the store takes no writes; none if it does.
     pub(crate) disk_trouble: Option<String>,
     /// The saves that the store refused and has not stored since, and when it began to refuse.
@@ -118,7 +123,34 @@ impl Outbox {
 
     /// Removes and returns the effects, in order.
     pub(crate) fn take(&mut self) -> Vec<Effect> {
+        self.open_save = None;
         std::mem::take(&mut self.effects)
+    }
+
+    /// Returns whether nothing follows a save but that changes of documents become visible.
+    pub(crate) fn is_of_changes(&self, ticket: Ticket) -> bool {
+        let is_visible = |after: &AfterSave| matches!(after, AfterSave::Received(_) | AfterSave::Written(_));
+        self.saves.get(&ticket).is_some_and(|after| after.iter().all(is_visible))
+    }
+
+    /// Adds a save. Changes of documents join the last save of this turn if that has only such, so the order stays.
+    fn save(&mut self, mut records: Vec<Record>, after: Vec<AfterSave>) {
+        let size = |record: &Record| if let Record::Change { bytes, .. } = record { Some(bytes.len()) } else { None };
+        let size: Option<usize> = records.iter().map(size).sum();
+        if let Some(((place, before), size)) = self.open_save.zip(size)
+            && before + size <= SHARED_BYTES_MAX
+            && let Some(Effect::Save { ticket, records: shared }) = self.effects.get_mut(place)
+        {
+            shared.append(&mut records);
+            let shared = self.saves.entry(*ticket).or_default();
+            after.into_iter().for_each(|after| after.add_to(shared));
+            self.open_save = Some((place, before + size));
+            return;
+        }
+        self.open_save = size.map(|size| (self.effects.len(), size));
+        self.last_ticket += 1;
+        self.saves.insert(self.last_ticket, after);
+        self.push(Effect::Save { ticket: self.last_ticket, records });
     }
 }
 
@@ -141,6 +173,17 @@ pub(crate) enum AfterSave {
     Sequence(u64),
     /// Reply to the administrator: the invitation, or its end, is durable.
     Invited(RequestId, Box<Response>),
+}
+
+impl AfterSave {
+    /// Adds it to others. Changes that follow each other become visible together, with one event for people and hooks.
+    fn add_to(self, others: &mut Vec<Self>) {
+        match (others.last_mut(), self) {
+            (Some(Self::Received(before)), Self::Received(ids)) => before.extend(ids),
+            (Some(Self::Written(before)), Self::Written(changes)) => before.extend(changes),
+            (_, after) => others.push(after),
+        }
+    }
 }
 
 /// The subject of a logged event.
@@ -196,10 +239,7 @@ impl Context {
 
     /// Requests a save. `after` follows once it is durable.
     pub(crate) fn save(&mut self, records: Vec<Record>, after: Vec<AfterSave>) {
-        let out = &mut self.out;
-        out.last_ticket += 1;
-        out.saves.insert(out.last_ticket, after);
-        out.push(Effect::Save { ticket: out.last_ticket, records });
+        self.out.save(records, after);
     }
 
     /// Notes that a save is durable. The disk keeps space for small ones, so others may still be refused.

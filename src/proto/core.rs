@@ -1,7 +1,8 @@
 //! One member as a state machine: events go in, effects come out.
 //!
 //! ```text
-//!   Event ──> handle(event, now) ──> receive: change state ──> update: derive what follows ──> Vec<Effect>
+//!   Event ──> take_in: change state ──> end_turn: derive what follows ──> Vec<Effect>
+//!     ^──────────────┘ more events, if they only concern values
 //! ```
 //!
 //! An event changes state, and may reply and send; `update` derives the rest from the state. Nothing is shown to others
@@ -30,6 +31,7 @@ mod receive;
 mod spoil;
 #[cfg(test)]
 mod tests;
+mod turn;
 mod update;
 mod wake;
 
@@ -48,6 +50,7 @@ use crate::proto::context::{Changed, Context, Outbox};
 use crate::proto::core::orders::Deferred;
 use crate::proto::core::orders::catching_up::CatchingUp;
 use crate::proto::core::orders::imports::Imports;
+use crate::proto::core::turn::Turn;
 use crate::proto::core::wake::Derived;
 use crate::proto::data::Data;
 use crate::proto::data::data_keys::Keys;
@@ -94,6 +97,7 @@ pub struct Core {
     pub(super) machine: MachineTrouble,
     /// Whether this member has stopped.
     halted: bool,
+    turn: Turn,
     derived: Derived,
     wake: Option<Instant>,
 }
@@ -131,6 +135,7 @@ impl Core {
             imports: Imports::new(),
             machine: MachineTrouble::default(),
             halted: false,
+            turn: Turn::default(),
             derived: Derived::default(),
             wake: None,
             cx: Context {
@@ -166,21 +171,9 @@ impl Core {
         (core, effects)
     }
 
-    /// Tells whether other events wait already, before the next one is handled. What takes long then waits for them.
+    /// Tells whether other events wait already, before a turn ends. What takes long then waits for them.
     pub fn others_wait(&mut self, do_wait: bool) {
         self.cx.others_wait = do_wait;
-    }
-
-    /// Handles one event and returns the effects to perform, in order.
-    ///
-    /// `now` is read from both clocks just before the call. It never goes back on the boot clock.
-    pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
-        self.cx.now = now;
-        // A wake-up may come slightly early; due work is checked anyway.
-        let event = self.spoil_event(event);
-        let is_woken = matches!(event, Event::Wake);
-        let needs_update = self.halted || self.receive(event);
-        if needs_update || is_woken || self.is_due() { self.finish(needs_update) } else { self.cx.out.take() }
     }
 
     /// Returns the parts, to answer questions with.
@@ -376,36 +369,6 @@ impl Core {
             Event::Stop => self.on_stop(),
         }
         true
-    }
-
-    /// Returns whether something is due, even without an event.
-    fn is_due(&self) -> bool {
-        let now = self.cx.now.boot;
-        self.wake.is_none_or(|wake| wake <= now) || self.leases.holder.next_due(&self.cx.roster) <= now
-    }
-
-    /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.
-    fn finish(&mut self, mut needs_update: bool) -> Vec<Effect> {
-        loop {
-            while let Some(message) = self.cx.out.to_self.pop_front() {
-                needs_update |= self.on_message(self.cx.me, message);
-            }
-            if self.halted {
-                break;
-            }
-            if std::mem::take(&mut needs_update) || !self.is_idle() {
-                self.update();
-            } else {
-                self.renew_leases();
-            }
-            self.spoil_effects();
-            // While nodes wait for their review, each turn makes new claims, which go to this member's own voter, too. The
-            // core wakes at once for the next turn, and nothing else waits for all of them.
-            if self.cx.out.to_self.is_empty() || (self.may_manage() && self.ownership.is_behind()) {
-                break;
-            }
-        }
-        self.cx.out.take()
     }
 
     /// Returns whether this member has no vote yet but will get one.

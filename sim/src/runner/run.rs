@@ -37,6 +37,8 @@ pub(crate) struct Run {
     pub(crate) active: Active,
     pub(crate) faults: Vec<Fault>,
     pub(crate) planted: Planted,
+    /// Whether events share turns of a core, as on a busy member. They do with every fourth seed.
+    pub(crate) shares_turns: bool,
     /// The collective that the first member founded. At some levels, other members start in collectives of their own.
     pub(crate) cluster: Option<ClusterId>,
     /// What each member had after its last event, at levels that observe the cores.
@@ -120,6 +122,7 @@ impl Run {
             planted: scenario.expect.planted.map(Planted::one).unwrap_or_default(),
             watched: vec![Watched::default(); scenario.machines()],
             held: vec![Held::default(); scenario.machines()],
+            shares_turns: seed % 4 == 3,
             has_story: is_told,
             ..Self::default()
         }

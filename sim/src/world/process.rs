@@ -24,6 +24,8 @@ use crate::trace::{Seen, seconds};
 
 /// How long an ending daemon waits for its last frames to be sent, as in `daemon::driver`.
 const FAREWELL: u64 = 150 * MS;
+/// The longest time for which a turn stays open.
+const TURN: u64 = 2 * MS;
 /// How long it takes to replace a stopped process by another release.
 const EXCHANGE: u64 = 300 * MS;
 
@@ -126,6 +128,10 @@ impl World {
     }
 
     fn decide(&mut self, at: usize, event: Event) {
+        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.may_share_turn(&event));
+        if !may_share && self.sites[at].is_turn_open {
+            self.end_turn(at);
+        }
         self.is_woken |= self.run.disturb_before(at, &event);
         match &event {
             Event::Received { message: Message::Sync(SyncMessage::Snapshot { more: false, .. }), .. } => {
@@ -149,11 +155,36 @@ impl World {
             let sent = self.sites[at].clock.when(Instant::from_nanos(sent));
             self.note(Some(at), || Seen::Granted { voter: voter.to_string(), sent: seconds(sent) });
         }
-        let others_wait = !self.sites[at].inbox.is_empty();
-        let Some(core) = &mut self.sites[at].core else { return };
-        core.others_wait(others_wait);
+        let site = &mut self.sites[at];
+        let Some(core) = &mut site.core else { return };
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| core.take_in(event, now))) {
+            return self.violate(Rule::NoPanic, format!("m{at} panicked: {}", words(&*panic)));
+        }
+        let (was_open, life) = (std::mem::replace(&mut site.is_turn_open, true), site.life);
+        if was_open {
+            self.count("shared turn");
+        }
+        if !(may_share && self.run.shares_turns && self.run.mix.chance(Purpose::Turn, self.run.events, 800)) {
+            self.end_turn(at);
+        } else if !was_open {
+            // A wake-up shares no turn. It ends this one, unless the process is paused or busy.
+            self.then(self.run.mix.range(Purpose::Turn, !self.queued, 0, TURN), move |world| {
+                if world.sites[at].life == life && world.sites[at].is_turn_open {
+                    world.handle(at, Event::Wake);
+                }
+            });
+        }
+    }
+
+    /// Lets a core derive what follows from the events that it has taken in, and performs it.
+    fn end_turn(&mut self, at: usize) {
+        let site = &mut self.sites[at];
+        site.is_turn_open = false;
+        let now = site.now(self.time);
+        let Some(core) = &mut site.core else { return };
+        core.others_wait(!site.inbox.is_empty());
         let before = core.elections();
-        let decided = catch_unwind(AssertUnwindSafe(|| core.handle(event, now)));
+        let decided = catch_unwind(AssertUnwindSafe(|| core.end_turn(now)));
         let elections = core.elections() - before;
         match decided {
             Ok(effects) => {

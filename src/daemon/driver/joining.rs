@@ -22,6 +22,7 @@ impl Driver {
                 let _ = asked.answer.send(self.keeps_its_key().into());
             }
             Request::PlanUndo { .. } | Request::Undo { .. } => self.catch_up_first(asked),
+            Request::SetAttributes { .. } => self.turns.hold(asked),
             _ => self.on_request(asked),
         }
     }

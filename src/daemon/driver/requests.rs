@@ -202,7 +202,7 @@ impl Driver {
         let Some(mut moment) = self.core.parts().moment_for(&asked.request, now) else { return Some(asked) };
         self.past.iter().for_each(|past| moment.remember(past.clone()));
         let Asked { request, answer, .. } = asked;
-        if moment.is_small() {
+        if moment.is_quick(&request) {
             let _ = answer.send(moment.answer(&request).into());
             return None;
         }

@@ -101,7 +101,7 @@ impl Core {
                 Ok(None)
             }
             Request::ImportParsed { inventory, dry_run } => {
-                self.take_in(id, *inventory, dry_run, within);
+                self.begin_import(id, *inventory, dry_run, within);
                 Ok(None)
             }
             Request::Running { member } => self.ask_running(id, &member, within),

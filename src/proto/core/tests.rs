@@ -8,6 +8,7 @@ mod receipts;
 mod repeats;
 mod secrets;
 mod tokens;
+mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

@@ -6,6 +6,7 @@
 //!      │                             └── the next turn, while few are under way           │
 //!      └── the request is looked at again if a voter knew more (`news.rs`) ───────────────┘
 //! ```
+//! The writes of one turn of the core share the Save, and peers report them together (`core/turn.rs`).
 //! All disks sync side by side. So other members may show a value before its author does, and keep it if the author dies
 //! before its disk has it.
 //!

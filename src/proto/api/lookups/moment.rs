@@ -55,9 +55,11 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Returns whether answering takes no longer than taking the snapshot.
-    pub fn is_small(&self) -> bool {
-        self.past.is_none() && self.values.nodes().take(FEW_NODES + 1).count() <= FEW_NODES
+    /// Returns whether answering a request takes no longer than handing it to another thread.
+    pub fn is_quick(&self, request: &Request) -> bool {
+        let is_node = |name| NodeName::new(name).is_ok_and(|node| self.values.entity(&Entity::Node(node)).is_some());
+        let is_of_one = matches!(request, Request::Attributes { target: Target::Nodes(name), .. } if is_node(name));
+        self.past.is_none() && (is_of_one || self.values.nodes().count() <= FEW_NODES)
     }
 
     /// Lets a request about the past read old changes on disk.

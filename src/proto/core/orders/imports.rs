@@ -81,7 +81,7 @@ pub(crate) type Imports = VecDeque<Import>;
 
 impl Core {
     /// Starts the import of an inventory.
-    pub(crate) fn take_in(
+    pub(crate) fn begin_import(
         &mut self,
         id: RequestId,
         mut inventory: inventory::Inventory,

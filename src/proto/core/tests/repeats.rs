@@ -192,7 +192,7 @@ impl Other {
     fn rename(&mut self, old: &str, new: &str) -> [NewChange; 2] {
         let [from, to] = [old, new].map(|name| Entity::Node(NodeName::new(name).expect("a name")));
         let formerly = note_of_renaming(&self.documents.ahead(), &from, &to).value;
-        let stored = self.documents.ahead().entity(&from).into_iter().flatten();
+        let stored = self.documents.entity(&from).into_iter().flatten();
         let moved = stored.filter(|(attribute, _)| !attribute.starts_with('!'));
         let moved: Vec<_> = moved.map(|(attribute, value)| (attribute.to_owned(), value.to_owned())).collect();
         let mut lines = vec![(old, "!present", None), (old, RENAMED_TO, Some(new))];

@@ -1,0 +1,122 @@
+//! Turns: what waits together is done together.
+//!
+//! Events that only concern values share a turn of the core, and with it one update, one save and one report to each author.
+//! A turn takes only what waits already, so a single write waits for nothing.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::Driver;
+use crate::daemon::handler::Asked;
+use crate::proto::event::{Event, Ticket};
+use crate::proto::time::Now;
+
+/// How long one turn may take before the log mentions it. The fastest profile renews leases every 167 ms.
+const BUSY: Duration = Duration::from_millis(150);
+/// For how long, and how often, the loop takes in more before the turn ends. Leases may wait meanwhile.
+const TAKING_FOR: Duration = Duration::from_millis(5);
+const TAKINGS_MAX: usize = 256;
+/// How many groups of writes may be on their way to the disk. Further writes could not be saved earlier, so they wait and
+/// form the next group.
+const GROUPS_AHEAD: usize = 2;
+/// How long they wait at most. A disk may hang, and a write must not begin long after its client has given up.
+const HELD_FOR: Duration = Duration::from_millis(20);
+
+/// The turn that is open, and the writes that wait for a later one.
+#[derive(Debug, Default)]
+pub(super) struct Turns {
+    /// The first event of the open turn, and its time.
+    open: Option<(&'static str, Now)>,
+    writes: VecDeque<Asked>,
+    /// When they begin, whatever the disk does; none if no write waits.
+    pub(super) writes_due: Option<Instant>,
+    /// The last save of each of the latest groups.
+    groups: Vec<Ticket>,
+}
+
+impl Turns {
+    /// Puts a write off until the reads that wait are answered, and the disk is ready for another group.
+    pub(super) fn hold(&mut self, write: Asked) {
+        self.writes.push_back(write);
+        self.writes_due.get_or_insert_with(|| Instant::now() + HELD_FOR);
+    }
+}
+
+impl Driver {
+    /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_turn`] if it may share a turn.
+    pub(super) fn handle(&mut self, event: Event) {
+        let is_alone = !self.core.may_share_turn(&event);
+        if is_alone {
+            self.end_turn();
+        }
+        let now = self.machine.now();
+        self.turns.open.get_or_insert((event.what(), now));
+        self.machine.before(&event);
+        self.core.take_in(event, now);
+        if is_alone {
+            self.end_turn();
+        }
+    }
+
+    /// Returns whether writes wait that may begin now.
+    pub(super) fn may_write(&self) -> bool {
+        let ahead = || self.turns.groups.iter().filter(|ticket| self.unsaved.contains_key(ticket)).count();
+        self.turns.writes_due.is_some_and(|due| ahead() < GROUPS_AHEAD || due <= Instant::now())
+    }
+
+    /// Adds what waits already to the open turn, and ends it. No turn stays open while other tasks run.
+    pub(super) fn complete_turn(&mut self, requests: &mut mpsc::Receiver<Asked>) {
+        let may_write = self.may_write();
+        if self.turns.open.is_none() && !may_write {
+            return;
+        }
+        let began = self.turns.open.map_or_else(|| self.machine.now(), |(_, began)| began).boot;
+        let is_late = self.turns.writes_due.is_some_and(|due| due <= Instant::now());
+        let mut has_written = false;
+        for _ in 0..TAKINGS_MAX {
+            let (event, asked) = (self.net_events.try_recv().ok(), requests.try_recv().ok());
+            // Leases and reads come first.
+            let has_time = event.is_none() && asked.is_none();
+            event.into_iter().for_each(|event| self.on_net(event));
+            asked.into_iter().for_each(|asked| self.on_asked(asked));
+            let write = (may_write && (has_time || is_late)).then(|| self.turns.writes.pop_front()).flatten();
+            let is_done = has_time && write.is_none() && self.bulk.is_empty();
+            has_written |= write.is_some();
+            write.into_iter().for_each(|write| self.on_request(write));
+            if has_time {
+                self.on_bulk();
+            }
+            if is_done || self.is_ending() || self.machine.now().boot.since(began) >= TAKING_FOR {
+                break;
+            }
+        }
+        self.end_turn();
+        self.turns.writes_due.take_if(|_| self.turns.writes.is_empty());
+        if has_written {
+            self.turns.groups.retain(|ticket| self.unsaved.contains_key(ticket));
+            self.turns.groups.extend(self.unsaved.keys().next_back());
+        }
+    }
+
+    fn is_ending(&self) -> bool {
+        self.halted || self.fatal.is_some() || self.restart_reason.is_some()
+    }
+
+    /// Lets the core derive what follows from the events of the open turn, and performs it.
+    fn end_turn(&mut self) {
+        let Some((what, began)) = self.turns.open.take() else { return };
+        self.core.others_wait(!self.net_events.is_empty() || !self.loop_events.is_empty());
+        let now = self.machine.now();
+        let effects = self.core.end_turn(now);
+        self.machine.after(&self.core, &effects, now);
+        self.perform(effects);
+        let took = self.machine.now().boot.since(began.boot);
+        self.worked += took;
+        if took >= BUSY {
+            tracing::warn!(what, ms = took.as_millis(), "one event kept this member busy; leases waited for it");
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! A turn: the core takes in one event, or several that only concern values, and then derives what follows from them.
+
+use crate::proto::core::Core;
+use crate::proto::event::{Effect, Event};
+use crate::proto::message::Message;
+use crate::proto::protocols::sync::SyncMessage;
+use crate::proto::request::{Request, Standing};
+use crate::proto::time::Now;
+
+/// What the events of the present turn require.
+#[derive(Debug, Default)]
+pub(super) struct Turn {
+    needs_update: bool,
+    is_woken: bool,
+}
+
+impl Core {
+    /// Handles one event in a turn of its own, and returns the effects to perform, in order.
+    ///
+    /// `now` is read from both clocks just before the call. It never goes back on the boot clock.
+    pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
+        self.take_in(event, now);
+        self.end_turn(now)
+    }
+
+    /// Returns whether an event may share a turn with others of which that is true. It only writes or receives values, or
+    /// tells how far they have spread, so the next event depends on nothing that is derived from it.
+    pub fn may_share_turn(&self, event: &Event) -> bool {
+        let is_of_values = match event {
+            Event::Request { request, .. } => matches!(request, Request::SetAttributes { .. }),
+            Event::Received { message: Message::Sync(message), .. } => {
+                matches!(message, SyncMessage::Changes(_) | SyncMessage::Durable { .. })
+            }
+            Event::Saved { tickets } => tickets.iter().all(|ticket| self.cx.out.is_of_changes(*ticket)),
+            _ => false,
+        };
+        // The standing of any other member may depend on these values.
+        is_of_values && self.leases.standing == Standing::Seated && self.leases.changing_over.is_none()
+    }
+
+    /// Changes the state by an event. Call [`Self::end_turn`] before and after it, unless it [may share a
+    /// turn](Self::may_share_turn).
+    pub fn take_in(&mut self, event: Event, now: Now) {
+        self.cx.now = now;
+        let event = self.spoil_event(event);
+        // A wake-up may come slightly early; due work is checked anyway.
+        self.turn.is_woken |= matches!(event, Event::Wake);
+        self.turn.needs_update |= self.halted || self.receive(event);
+    }
+
+    /// Derives what follows from the events that were taken in, and returns the effects to perform, in order.
+    pub fn end_turn(&mut self, now: Now) -> Vec<Effect> {
+        // I5: no write is confirmed by the quorum of an earlier moment.
+        self.cx.now = now;
+        let Turn { needs_update, is_woken } = std::mem::take(&mut self.turn);
+        if needs_update || is_woken || self.is_due() { self.finish(needs_update) } else { self.cx.out.take() }
+    }
+
+    /// Returns whether something is due, even without an event.
+    fn is_due(&self) -> bool {
+        let now = self.cx.now.boot;
+        self.wake.is_none_or(|wake| wake <= now) || self.leases.holder.next_due(&self.cx.roster) <= now
+    }
+
+    /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.
+    pub(super) fn finish(&mut self, mut needs_update: bool) -> Vec<Effect> {
+        loop {
+            while let Some(message) = self.cx.out.to_self.pop_front() {
+                needs_update |= self.on_message(self.cx.me, message);
+            }
+            if self.halted {
+                break;
+            }
+            if std::mem::take(&mut needs_update) || !self.is_idle() {
+                self.update();
+            } else {
+                self.renew_leases();
+            }
+            self.spoil_effects();
+            // While nodes wait for their review, each turn makes new claims, which go to this member's own voter, too. The
+            // core wakes at once for the next turn, and nothing else waits for all of them.
+            if self.cx.out.to_self.is_empty() || (self.may_manage() && self.ownership.is_behind()) {
+                break;
+            }
+        }
+        self.cx.out.take()
+    }
+}
