@@ -4,14 +4,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::attributes::{self, GROUPS, Owner, listed};
+use crate::nodes::attributes::{self, GROUPS, Owner};
 use crate::proto::api::lookups::{owner_of, place};
 use crate::proto::api::plans::places;
 use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::core::Core;
 use crate::proto::data::asked::{Asked, Wish};
 use crate::proto::data::writes::{NewWrite, OnConfirmed, Outdated};
-use crate::proto::document::{Put, RENAMED_TO, ShardId};
+use crate::proto::document::{Put, RENAMED_FROM, RENAMED_TO, ShardId, are_same_groups};
 use crate::proto::event::RequestId;
 use crate::proto::request::{ErrorCode, Refusal, Response, Wait};
 use crate::proto::time::Instant;
@@ -91,6 +91,12 @@ impl Core {
                 let there = present(owners);
                 (attributes::plan_remove(&ahead, &there), there)
             }
+            Wish::Rename(from, to) if ahead.get(to, RENAMED_FROM).is_some_and(|other| other != from.name()) => {
+                let message =
+                    format!("written, but another one got the name {} at this moment (indeterminate)", to.name());
+                let hint = format!("{from} gets its name back; choose another one then");
+                return Err(Refusal::new(ErrorCode::Indeterminate, message, hint));
+            }
             Wish::Rename(from, to) => {
                 // Of two new names one stays (`data/second_names.rs`). This one is stored until then, and stays if
                 // somebody builds on it.
@@ -108,11 +114,12 @@ impl Core {
         };
         // An added group that is there already stays at its place. Each new list would meet those of others again.
         let has_same = |put: &Put| {
-            let groups = |list: Option<&str>| listed(list.unwrap_or_default()).into_iter().collect::<BTreeSet<_>>();
-            &*put.attribute == GROUPS && groups(put.value.as_deref()) == groups(ahead.get(&put.entity, GROUPS))
+            let stored = || ahead.get(&put.entity, GROUPS).unwrap_or_default();
+            &*put.attribute == GROUPS && are_same_groups(put.value.as_deref().unwrap_or_default(), stored())
         };
-        let (mut puts, _) =
-            self.parts().puts_of(changes.map_err(|error| refuse_attribute(&error))?).map_err(|it| unsure(&it))?;
+        let changes = changes.map_err(|error| refuse_attribute(&error));
+        let changes = changes.map_err(|refusal| if owners.is_empty() { refusal } else { unsure(&refusal) })?;
+        let (mut puts, _) = self.parts().puts_of(changes).map_err(|it| unsure(&it))?;
         puts.retain(|put| !has_same(put));
         self.data.seal(self.cx.me, &mut puts).map_err(|refusal| unsure(&refusal))?;
         Ok((puts, owners))

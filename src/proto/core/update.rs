@@ -38,7 +38,7 @@ impl Core {
             }
             if self.may_manage() {
                 let is_leader = self.membership.leader == self.cx.name;
-                self.data.merge_lists(&mut self.cx, is_leader);
+                self.data.merge_lists(&mut self.cx);
                 self.data.end_second_names(&mut self.cx, is_leader);
             }
             if self.data.has_stale_edits() && self.may_manage() {

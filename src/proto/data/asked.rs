@@ -1,5 +1,7 @@
 //! What a request asked for, kept until it is answered. It is looked at again if other members knew more than this one.
 
+use std::collections::BTreeMap;
+
 use crate::nodes::attributes::{Assignment, GROUPS, NODES, Owner};
 use crate::nodes::inventory::Inventory;
 use crate::nodes::name::NodeName;
@@ -36,21 +38,17 @@ impl Asked {
         Self { what, is_again: false }
     }
 
-    /// Returns whether lists of groups that others change meanwhile are left to the next look at the request. Those of a renamed
-    /// group are updated by `repeats.rs`.
-    pub(crate) fn leaves_changed_lists(&self) -> bool {
-        !matches!(self.what, Wish::Rename(..) | Wish::Settings(_))
-    }
-
-    /// Returns whether the request may change the list of groups of a node.
-    pub(crate) fn is_about_groups_of(&self, node: &NodeName) -> bool {
+    /// Returns whether the request may change the list of groups of one of these nodes.
+    pub(crate) fn is_about_groups_of<T>(&self, nodes: &BTreeMap<Entity, T>) -> bool {
+        let is_one = |node: &NodeName| nodes.contains_key(&Entity::Node(node.clone()));
         match &self.what {
+            _ if nodes.is_empty() => false,
             Wish::Set(owners, assignments) | Wish::Define(owners, assignments) => {
                 let sets = |name| assignments.iter().any(|assignment| assignment.is_about(name));
-                sets(NODES) || (sets(GROUPS) && owners.contains(&Owner::Node(node.clone())))
+                sets(NODES) || (sets(GROUPS) && owners.iter().any(|it| matches!(it, Owner::Node(node) if is_one(node))))
             }
             Wish::Remove(owners) => owners.iter().any(|owner| matches!(owner, Owner::Group(_))),
-            Wish::Import(inventory) => inventory.nodes.contains_key(node),
+            Wish::Import(inventory) => inventory.nodes.keys().any(is_one),
             Wish::Rename(..) | Wish::Settings(_) => false,
         }
     }

@@ -1,16 +1,15 @@
-//! Merges lists of groups that several members changed at the same moment.
+//! Edits lists of groups, and merges those that several members changed at the same moment (`document/lists.rs`).
 //!
-//! Each list then has what every author added and removed. If all authors merged a list at once, their lists would meet again.
-//! So the author of the lowest version merges it at once, and the others a moment later if it is still needed. If all of
-//! them died, the leader does it.
+//! One merge is enough. So the author of the lowest version merges at once, and the other authors a moment later if it is
+//! still needed. If all of them died, any other member does it after a lease.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::nodes::attributes::GROUPS;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::data::asked::Asked;
-use crate::proto::document::{Documents, Entity, Merged, PRESENT, Put, Touched};
+use crate::proto::document::{Batch, DocumentError, Documents, EDITS, Entity, PRESENT, Put, RENAMED_FROM, Touched};
 use crate::proto::time::Instant;
 
 /// The maximum number of lists that are merged in one turn.
@@ -22,93 +21,111 @@ pub(crate) struct Lists {
     noted: BTreeMap<Entity, Noted>,
     /// When another member last merged one. While it goes on, this one waits.
     merged_at: Instant,
-    is_leader: bool,
 }
 
-/// When a list was noticed, and when this member merges it.
-#[derive(Clone, Copy, Debug)]
+/// When a list was noticed, and when this member looks at it again.
+#[derive(Clone, Copy, Debug, Default)]
 struct Noted {
     at: Instant,
     due: Instant,
-    /// Whether only the leader merges it.
-    is_left: bool,
 }
+
+/// The lists from which a write made new ones, by their nodes.
+pub(super) type ListsBefore = BTreeMap<Entity, String>;
 
 impl Lists {
     /// Finds the lists that were left when this member stopped.
     pub(crate) fn of(documents: &Documents) -> Self {
-        let noted = Noted { at: Instant::ZERO, due: Instant::ZERO, is_left: false };
-        let left = documents.values().contested(GROUPS).map(|node| (Entity::Node(node.clone()), noted));
-        Self { noted: left.collect(), merged_at: Instant::ZERO, is_leader: false }
+        let left = [GROUPS, EDITS].into_iter().flat_map(|attribute| documents.values().contested(attribute));
+        let noted = left.map(|node| (Entity::Node(node.clone()), Noted::default())).collect();
+        Self { noted, merged_at: Instant::ZERO }
     }
 
     /// Returns whether a request is about lists that are not merged yet.
     pub(super) fn concern(&self, asked: &Asked) -> bool {
-        let is_about = |entity: &Entity| matches!(entity, Entity::Node(node) if asked.is_about_groups_of(node));
-        self.noted.keys().any(is_about)
-    }
-
-    /// Returns whether a list is not merged yet. Its versions may not tell: an edit that cleared it has left none.
-    pub(super) fn is_unmerged(&self, node: &Entity) -> bool {
-        self.noted.contains_key(node)
-    }
-
-    fn is_due(&self, noted: &Noted, now: Instant) -> bool {
-        noted.due <= now && (self.is_leader || !noted.is_left)
+        asked.is_about_groups_of(&self.noted)
     }
 }
 
 impl Data {
-    /// Notes lists that must be merged after these attributes changed.
-    pub(super) fn note_lists(&mut self, now: Instant, touched: &[Touched]) {
-        let lists = touched.iter().filter(|touched| touched.attribute == GROUPS);
-        let mut edited = BTreeSet::new();
-        for Touched { entity, is_contested, is_beside, .. } in lists {
-            if !*is_contested && !*is_beside {
-                edited.extend(self.lists.is_unmerged(entity).then(|| entity.clone()));
-            } else if self.documents.get(entity, PRESENT).is_some() {
-                let noted = self.lists.noted.entry(entity.clone());
-                let noted = noted.or_insert(Noted { at: now, due: now, is_left: false });
-                (noted.due, noted.is_left) = (now, false);
-            }
+    /// Returns the present lists that puts replace. A node that gets its name by them begins anew.
+    pub(super) fn lists_before(&self, puts: &[Put]) -> ListsBefore {
+        let mut lists = puts.iter().filter(|put| &*put.attribute == GROUPS).peekable();
+        if lists.peek().is_none() {
+            return ListsBefore::new();
         }
-        // An edit that leaves one version need not have merged the list: its author may not know that another one cleared it.
-        let unmerged = self.documents.merged_lists(&edited, GROUPS);
-        for merged in edited.iter().filter(|node| !unmerged.contains_key(node)) {
-            self.lists.noted.remove(merged);
-            self.lists.merged_at = now;
+        let named = puts.iter().filter(|put| [PRESENT, RENAMED_FROM].contains(&&*put.attribute));
+        let named: BTreeSet<_> = named.map(|put| &put.entity).collect();
+        let stored = self.documents.ahead();
+        let lists = lists.filter(|put| !named.contains(&put.entity) && stored.get(&put.entity, PRESENT).is_some());
+        lists.map(|put| (put.entity.clone(), stored.get(&put.entity, GROUPS).unwrap_or_default().to_owned())).collect()
+    }
+
+    /// Makes edits of the lists of a batch, which keep what others changed since `before`. Also returns whether they changed
+    /// any. The edits take room, so there may be several batches then.
+    pub(super) fn edit_lists(
+        &self,
+        before: &ListsBefore,
+        batch: &Batch,
+    ) -> Result<(VecDeque<Batch>, bool), DocumentError> {
+        let stored = self.documents.ahead();
+        let mut has_news = false;
+        let batches = self.documents.rewrite(batch, |put| match before.get(&put.entity) {
+            Some(before) if &*put.attribute == GROUPS => {
+                let list = stored.list(&put.entity);
+                has_news |= list.text() != *before;
+                list.edit(&put.entity, before, put.value.as_deref().unwrap_or_default())
+            }
+            _ => vec![put.clone()],
+        })?;
+        Ok((batches, has_news))
+    }
+
+    /// Notes which lists must be merged after these attributes changed.
+    pub(super) fn note_lists(&mut self, now: Instant, touched: &[Touched]) {
+        let lists = touched.iter().filter(|touched| [GROUPS, EDITS].contains(&touched.attribute.as_str()));
+        let lists = lists.filter(|touched| touched.is_contested || self.lists.noted.contains_key(&touched.entity));
+        let nodes: BTreeSet<_> = lists.map(|touched| &touched.entity).collect();
+        if nodes.is_empty() {
+            return;
+        }
+        let stored = self.documents.ahead();
+        for node in nodes {
+            if !stored.list(node).authors.is_empty() {
+                self.lists.noted.entry(node.clone()).or_insert(Noted { at: now, due: now }).due = now;
+            } else if self.lists.noted.remove(node).is_some() {
+                self.lists.merged_at = now;
+            }
         }
     }
 
     /// Merges the lists that are due, up to a number of them.
-    pub(crate) fn merge_lists(&mut self, cx: &mut Context, is_leader: bool) {
-        self.lists.is_leader = is_leader;
-        let now = cx.now.boot;
-        let due = self.lists.noted.iter().filter(|(_, noted)| self.lists.is_due(noted, now));
-        let due: BTreeSet<Entity> = due.map(|(node, _)| node.clone()).take(TURN_MAX).collect();
+    pub(crate) fn merge_lists(&mut self, cx: &mut Context) {
+        let (now, timing) = (cx.now.boot, cx.roster.timing);
+        let due = self.lists.noted.iter().filter(|(_, noted)| noted.due <= now);
+        let due: Vec<_> = due.map(|(node, noted)| (node.clone(), noted.at)).take(TURN_MAX).collect();
         if due.is_empty() {
             return;
         }
+        let stored = self.documents.ahead();
         let mut puts = Vec::new();
-        let mut merged = self.documents.merged_lists(&due, GROUPS);
-        for node in due {
-            let Some(Merged { list, authors }) = merged.remove(&node) else {
-                self.lists.noted.remove(&node);
+        for (node, at) in due {
+            let list = stored.list(&node);
+            self.lists.noted.remove(&node);
+            if list.authors.is_empty() || stored.get(&node, PRESENT).is_none() {
                 continue;
+            }
+            let since = at.max(self.lists.merged_at);
+            let due = match list.authors.iter().position(|author| *author == self.actor).map(u32::try_from) {
+                _ if self.is_shared_name(cx, &node) => now + timing.renewal(),
+                Some(Ok(0)) => at,
+                Some(Ok(place)) => since + timing.renewal() * place,
+                _ => since + timing.lease(),
             };
-            let Some(noted) = self.lists.noted.get_mut(&node) else { continue };
-            let (pause, place) =
-                (cx.roster.timing.renewal() / 4, authors.iter().position(|author| *author == self.actor));
-            let since = noted.at.max(self.lists.merged_at);
-            noted.is_left = place.is_none();
-            noted.due = match place.map(u32::try_from) {
-                Some(Ok(0)) => noted.at,
-                Some(Ok(place)) => since + pause * place,
-                _ => since + cx.roster.timing.lease(),
-            };
-            if self.lists.noted.get(&node).is_some_and(|noted| self.lists.is_due(noted, now)) {
-                self.lists.noted.remove(&node);
-                puts.push(Put { entity: node, attribute: GROUPS.into(), value: list });
+            if due > now {
+                self.lists.noted.insert(node, Noted { at, due });
+            } else {
+                puts.push(Put { entity: node, attribute: GROUPS.into(), value: Some(list.text()) });
             }
         }
         if !puts.is_empty() {
@@ -116,9 +133,8 @@ impl Data {
         }
     }
 
-    /// Returns when this member merges the next list.
+    /// Returns when this member looks at the next list.
     pub(super) fn lists_due(&self) -> Option<Instant> {
-        let own = self.lists.noted.values().filter(|noted| self.lists.is_leader || !noted.is_left);
-        own.map(|noted| noted.due).min()
+        self.lists.noted.values().map(|noted| noted.due).min()
     }
 }

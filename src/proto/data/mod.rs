@@ -41,7 +41,7 @@ use crate::proto::time::Instant;
 /// The maximum number of values that an event names; the others are only counted.
 const NAMED_MAX: usize = 5;
 
-/// For how many leases changes stay in the log at least. It takes much less to merge what was written at the same moment.
+/// For how many leases changes stay in the log at least. A member that lags for a moment then gets them, not a whole document.
 const LOGGED_FOR: u32 = 4;
 
 /// The documents, and how far they and their pending writes have spread to other members.
@@ -219,7 +219,6 @@ impl Data {
             self.stored_whole.remove(&shard);
             self.documents.forget_stored(shard);
         }
-        // Lists that members change at the same moment are merged with what the log has (`document/forks.rs`).
         let is_due = |shard: &ShardId| !self.stored_whole.contains_key(shard) || self.documents.is_log_full(*shard);
         let Some(shard) = self.written.iter().copied().find(is_due) else { return };
         let merges = |id: MemberId| peers.known.get(&id).is_some_and(|record| record.merges_snapshots);

@@ -127,8 +127,10 @@ impl Renamed {
         let mut second: BTreeMap<_, _> = left.iter().flat_map(|new| ended(new)).collect();
         left.retain(|new| !second.contains_key(new));
         // A member of the previous release passes the note on as it is. The end of the older name is still to come then.
-        let rivals = rivals(values, left).into_iter();
-        let rivals = rivals.filter(|(gone, stays)| values.get(gone, RENAMED_FROM) != Some(stays.name()));
+        let is_later = |gone: &Entity, stays: &Entity| {
+            values.get(gone, RENAMED_FROM) == Some(stays.name()) && former(values, gone).eq(former(values, stays))
+        };
+        let rivals = rivals(values, left).into_iter().filter(|(gone, stays)| !is_later(gone, stays));
         second.extend(rivals.map(|(gone, stays)| (gone.clone(), stays.clone())));
         let ending: BTreeSet<_> = second.keys().cloned().collect();
         second.retain(|_, stays| !ending.contains(stays));

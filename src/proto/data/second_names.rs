@@ -14,7 +14,7 @@ use crate::proto::data::renamed::not_ended;
 use crate::proto::data::repeats::TURN_MAX;
 use crate::proto::data::{Data, NAMED_MAX};
 use crate::proto::document::{Actor, Ahead, Entity, FORMERLY, PRESENT, Put, RENAMED_FROM, RENAMED_TO};
-use crate::proto::request::EventKind;
+use crate::proto::request::{ErrorCode, EventKind, Refusal};
 use crate::proto::time::Instant;
 
 /// For how many leases the leader leaves a name to the member that gave it.
@@ -149,6 +149,25 @@ impl Data {
         (time(gone, attribute) > time(stays, attribute)).then(|| value.to_owned())
     }
 
+    /// Returns whether two nodes or groups have this name, and one is about to get its old one back. Its values must not be
+    /// replaced or merged until then.
+    pub(super) fn is_shared_name(&self, cx: &Context, name: &Entity) -> bool {
+        let is_new = |since: &Instant| cx.now.boot.since(*since) < cx.roster.timing.lease() * LEFT_FOR * 2;
+        self.second_names.shared.get(name).is_some_and(is_new) && self.hidden_renaming(name, None).is_some()
+    }
+
+    /// Refuses writes to such a name.
+    pub(super) fn check_not_shared(&self, cx: &Context, puts: &[Put]) -> Result<(), Refusal> {
+        let Some(put) = puts.iter().find(|put| self.is_shared_name(cx, &put.entity)) else { return Ok(()) };
+        let message =
+            format!("two members gave the name {} at the same moment, each to another one", put.entity.name());
+        Err(Refusal::new(
+            ErrorCode::TryAgain,
+            message,
+            "one of them gets its old name back in some seconds; try again then",
+        ))
+    }
+
     /// Returns the old name of a node or group whose new name another one got, too, and who renamed it: `by` if that is given.
     pub(super) fn hidden_renaming(&self, name: &Entity, by: Option<Actor>) -> Option<(Entity, Actor)> {
         let names = self.documents.values().conflicts(name, RENAMED_FROM);
@@ -181,6 +200,9 @@ impl Data {
             let others = versions.iter().find(|version| version.actor != actor);
             puts.push(put(name, attribute, others.map(|version| version.value.clone())));
         }
+        if let (Entity::Group(old), Entity::Group(name), Some(other)) = (old, name, values.get(name, RENAMED_FROM)) {
+            puts.extend(lists_with_old_name(stored, name, old, other));
+        }
         puts
     }
 }
@@ -195,6 +217,20 @@ fn lists_with_one_name(stored: &Ahead<'_>, gone: &GroupName, stays: &GroupName) 
         let list = Some(listed(stored.node_attribute(node, GROUPS)?)).filter(|list| list.contains(gone))?;
         let list = list.into_iter().map(|group| if group == *gone { stays.clone() } else { group });
         Some(put(&Entity::Node(node.clone()), GROUPS, list_text(&without_repeats(list))))
+    });
+    moved.collect()
+}
+
+/// Returns the writes that take the nodes of a group back to its old name. Those that were in the group `other`, too, which
+/// keeps the new name, are in both then.
+fn lists_with_old_name(stored: &Ahead<'_>, name: &GroupName, old: &GroupName, other: &str) -> Vec<Put> {
+    let moved = stored.nodes().filter_map(|node| {
+        let groups = Some(listed(stored.node_attribute(node, GROUPS)?)).filter(|groups| groups.contains(name))?;
+        let node = Entity::Node(node.clone());
+        let list = Some(stored.list(&node)).filter(|list| list.has_moved(old.as_str(), name.as_str()))?;
+        let instead = [Some(old), list.has_moved(other, name.as_str()).then_some(name)];
+        let groups = groups.iter().flat_map(|group| if group == name { instead } else { [Some(group), None] });
+        Some(put(&node, GROUPS, list_text(&without_repeats(groups.flatten().cloned()))))
     });
     moved.collect()
 }

@@ -15,14 +15,14 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::nodes::attributes::GROUPS;
 use crate::nodes::name::NodeName;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::data::asked::Asked;
+use crate::proto::data::lists::ListsBefore;
 use crate::proto::data::records::record_ahead;
 use crate::proto::document::{
-    Actor, Batch, ChangeId, DocumentError, Documents, Entity, Generation, NewChange, PRESENT, Put, Replaces, ShardId,
+    Actor, Batch, ChangeId, DocumentError, Documents, Generation, NewChange, Put, Replaces, ShardId,
 };
 use crate::proto::election::{self, FencingToken};
 use crate::proto::event::RequestId;
@@ -108,10 +108,9 @@ pub(crate) struct PendingWrite {
     asked: Option<Asked>,
     /// Whether others may have written the same without knowing it.
     is_beside_others: bool,
-    /// The lists of groups from which new ones were made; none for those that must be merged first.
-    lists: BTreeMap<Entity, Option<String>>,
-    /// Whether the request is about lists that others changed meanwhile.
-    has_left_lists: bool,
+    lists: ListsBefore,
+    /// Whether the request was planned from lists that were not merged yet.
+    has_unmerged_lists: bool,
     /// What must be found out about values that seem to be set already.
     unchanged: Option<Unchanged>,
     wait: Wait,
@@ -178,7 +177,7 @@ impl PendingWrite {
     /// Returns whether the request must be looked at again. Once is enough: by then all is known that was acknowledged before
     /// the request came.
     fn is_outdated(&self) -> bool {
-        let is_due = |asked: &Asked| self.has_left_lists || (self.is_beside_others && !asked.is_again);
+        let is_due = |asked: &Asked| self.has_unmerged_lists || (self.is_beside_others && !asked.is_again);
         self.wait != Wait::Local && self.asked.as_ref().is_some_and(is_due)
     }
 
@@ -284,14 +283,18 @@ impl Data {
         if let Err(error) = self.documents.check(&puts) {
             return Err(Box::new((refuse_write(&error), then)));
         }
+        if asked.is_some()
+            && let Err(refusal) = self.check_not_shared(cx, &puts)
+        {
+            return Err(Box::new((refusal, then)));
+        }
         self.remember_edits(cx, &puts);
-        let leaves_lists = asked.as_ref().is_some_and(Asked::leaves_changed_lists);
-        let lists = if leaves_lists { self.lists_before(&puts) } else { BTreeMap::new() };
+        let lists = self.lists_before(&puts);
         let is_compared = asked.as_ref().is_none_or(|asked| asked.is_again) || wait == Wait::Local;
         let compared =
             Unchanged { shards: unchanged.clone(), after: self.comparisons.round, arrived: self.arrivals.count() };
         // What is visible of a list may change once it is merged.
-        let has_left_lists = asked.as_ref().is_some_and(|asked| self.lists.concern(asked));
+        let has_unmerged_lists = asked.as_ref().is_some_and(|asked| self.lists.concern(asked));
         let count = puts.len();
         let mut later = puts.into_iter();
         let rest = match self.documents.cut(later.by_ref().take(CUT_PUTS).collect()) {
@@ -308,7 +311,7 @@ impl Data {
             asked,
             is_beside_others: false,
             lists,
-            has_left_lists,
+            has_unmerged_lists,
             unchanged: Some(compared).filter(|unchanged| !is_compared && !unchanged.shards.is_empty()),
             wait,
             until: cx.now.boot + within,
@@ -347,14 +350,19 @@ impl Data {
                 // Nobody knows whether the other write came before this one or at the same moment, so people shall see both.
                 batch.replace(Replaces::OwnIfHidden);
             }
-            write.has_left_lists |= self.leave_changed_lists(&write.lists, batch);
+            let edited = (!write.lists.is_empty()).then(|| self.edit_lists(&write.lists, batch)).transpose()?;
+            write.is_beside_others |= edited.as_ref().is_some_and(|(_, has_news)| *has_news);
+            let batches: Vec<_> =
+                edited.as_ref().map_or_else(|| vec![&*batch], |(batches, _)| batches.iter().collect());
             let requester = write.then.request().and_then(|id| cx.requesters.get(&id));
-            let written = self.documents.write_batch(batch, self.actor, cx.now.wall, requester)?;
-            if written.changes.is_empty() {
-                latest.extend_from_slice(&written.awaits);
+            for batch in batches {
+                let written = self.documents.write_batch(batch, self.actor, cx.now.wall, requester)?;
+                if written.changes.is_empty() {
+                    latest.extend_from_slice(&written.awaits);
+                }
+                changes.extend(written.changes);
+                awaits.extend(written.awaits);
             }
-            changes.extend(written.changes);
-            awaits.extend(written.awaits);
             write.rest.pop_front();
         }
         write.await_also(&awaits);
@@ -363,36 +371,6 @@ impl Data {
             Self::save_and_send(cx, changes);
         }
         Ok(())
-    }
-
-    /// Returns the present lists of groups that puts replace; none for those that must be merged first.
-    fn lists_before(&self, puts: &[Put]) -> BTreeMap<Entity, Option<String>> {
-        let mut by_shard: BTreeMap<ShardId, Vec<&Entity>> = BTreeMap::new();
-        let is_list = |put: &&Put| &*put.attribute == GROUPS && self.documents.get(&put.entity, PRESENT).is_some();
-        for put in puts.iter().filter(is_list) {
-            by_shard.entry(put.entity.shard()).or_default().push(&put.entity);
-        }
-        let mut lists = BTreeMap::new();
-        for (shard, entities) in by_shard {
-            let before = self.documents.lists_ahead(shard, &entities, GROUPS);
-            lists.extend(entities.into_iter().cloned().zip(before));
-        }
-        lists
-    }
-
-    /// Leaves out lists of groups that others changed since the new ones were made. Returns whether there was any.
-    fn leave_changed_lists(&self, before: &BTreeMap<Entity, Option<String>>, batch: &mut Batch) -> bool {
-        let entities = batch.entities_with(GROUPS);
-        if before.is_empty() || entities.is_empty() {
-            return false;
-        }
-        let now = self.documents.lists_ahead(batch.shard(), &entities, GROUPS);
-        let is_changed = |(entity, now): &(&Entity, Option<String>)| {
-            before.get(*entity).is_some_and(|before| now.is_none() || before != now || self.lists.is_unmerged(entity))
-        };
-        let changed: BTreeSet<_> = entities.into_iter().zip(now).filter(is_changed).map(|(it, _)| it.clone()).collect();
-        batch.retain(|put| &*put.attribute != GROUPS || !changed.contains(&put.entity));
-        !changed.is_empty()
     }
 
     /// Asks the voters which of these changes they hold. Others may have made the changes, and voters report unasked

@@ -128,6 +128,14 @@ impl<'a> Ahead<'a> {
         names
     }
 
+    /// Returns every concurrent value of an attribute, the visible one last, even for an absent entity.
+    pub(super) fn versions(&self, entity: &Entity, attribute: &str) -> Vec<(OpId, &'a str)> {
+        match self.written_with(entity).and_then(|written| written.get(&(entity, attribute))) {
+            Some(versions) => versions.clone(),
+            None => self.documents.read.versions(entity, attribute).map(|stored| (stored.op, stored.value)).collect(),
+        }
+    }
+
     fn written_in(&self, shard: ShardId) -> Option<&Written<'a>> {
         Some(self.written.as_ref()?[shard.index()].get_or_init(|| self.documents.written_ahead(shard)))
     }

@@ -43,11 +43,6 @@ impl Batch {
         self.shard
     }
 
-    /// Returns the nodes and groups of which it writes an attribute.
-    pub fn entities_with(&self, attribute: &str) -> Vec<&Entity> {
-        self.puts.iter().filter(|put| &*put.attribute == attribute).map(|put| &put.entity).collect()
-    }
-
     /// Removes the puts that are no longer wanted.
     pub fn retain(&mut self, is_wanted: impl FnMut(&Put) -> bool) {
         self.puts.retain(is_wanted);
@@ -103,6 +98,18 @@ impl Documents {
                 }
             }
         }
+        Ok(batches)
+    }
+
+    /// Replaces each put of a batch by others of the same document, and cuts them again.
+    ///
+    /// # Errors
+    /// As [`Self::cut`].
+    pub fn rewrite(&self, batch: &Batch, each: impl FnMut(&Put) -> Vec<Put>) -> Result<VecDeque<Batch>, DocumentError> {
+        let mut batches = self.cut(batch.puts.iter().flat_map(each).collect())?;
+        batches.iter_mut().for_each(|new| new.replaces = batch.replaces);
+        // Whoever writes an empty batch waits for what is there.
+        batches.extend(batches.is_empty().then(|| Batch { puts: Vec::new(), ..*batch }));
         Ok(batches)
     }
 

@@ -32,6 +32,8 @@ pub const RENAMED_FROM: &str = "!renamed-from";
 pub const RENAMED_TO: &str = "!renamed-to";
 /// Records under the new name of a node or group its last names, each with the definition that a renaming ended.
 pub const FORMERLY: &str = "!formerly";
+/// Records which groups a node joined and left last, so that lists of the same moment can be merged.
+pub const EDITS: &str = "!edits";
 /// Counts how often nodes joined or left a group. It outlives the group.
 pub const MOVED: &str = "!moved";
 

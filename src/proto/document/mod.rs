@@ -14,10 +14,10 @@ mod batch;
 mod chronicle;
 mod chunk;
 mod columns;
-mod forks;
 mod genesis;
 mod handing_on;
 mod key;
+mod lists;
 mod log;
 mod past;
 mod read;
@@ -38,12 +38,12 @@ use automerge::ChangeHash;
 pub use ahead::Ahead;
 pub use batch::{Batch, Replaces};
 pub use chronicle::{Chronicle, Summary};
-pub use forks::Merged;
 pub use handing_on::{pack, unpack};
 pub use key::{
-    Actor, ChangeId, Entity, FORMERLY, Generation, MOVED, PRESENT, RENAMED_FROM, RENAMED_TO, SHARDS, ShardId,
+    Actor, ChangeId, EDITS, Entity, FORMERLY, Generation, MOVED, PRESENT, RENAMED_FROM, RENAMED_TO, SHARDS, ShardId,
     VALUE_BYTES_MAX, actor_prefix,
 };
+pub use lists::{List, are_same_groups};
 pub use log::PastChange;
 pub use past::{Past, PastPart, ReadPast, Saved, Writing};
 pub use vet::CHANGE_BYTES_MAX;

@@ -243,13 +243,15 @@ impl Shard {
             match versions[..] {
                 [] if value.is_none() => continue,
                 [(_, same)] if value.as_deref() == Some(same) => continue,
+                // Lists of groups are merged. Ending some of their versions would look like clearing them.
+                _ if &*put.attribute == GROUPS => {}
                 // The visible one of several values stays as it is, and only the others end.
                 [.., (_, same)] if value.as_deref() == Some(same) => {
                     versions.pop();
                     value = None;
                 }
-                // Lists of groups are merged, and internal values have rules of their own.
-                _ if put.attribute.starts_with('!') || &*put.attribute == GROUPS => {}
+                // Internal values have rules of their own.
+                _ if put.attribute.starts_with('!') => {}
                 _ => {
                     let is_own = |(id, same): &&(OpId, &str)| Some(id.actor) == own && value.as_deref() == Some(same);
                     if let Some(hidden) = versions.iter().find(is_own) {
@@ -433,11 +435,6 @@ impl Shard {
     pub(super) fn durable_tips(&self) -> Vec<ChangeId> {
         let tips = self.heads.values().filter(|tip| tip.actor != GENESIS);
         tips.map(|tip| self.change_id(tip.actor, tip.seq)).collect()
-    }
-
-    /// Returns the latest changes, durable or not. Each one comes after those it depends on.
-    pub(super) fn logged(&self) -> impl Iterator<Item = &PastChange> {
-        self.log.iter().map(|change| &change.past)
     }
 
     /// Returns what `theirs` lacks: changes, durable or not, of which each one comes after those it depends on; or else the

@@ -158,19 +158,19 @@ impl Clients {
         missed.and(written)
     }
 
-    /// Lets two clients put the same `nodes` into racks, or take them out, at the same moment, again and again.
+    /// Lets three clients put the same `nodes` into racks, or take them out, at the same moment, again and again.
     pub(super) async fn crowd(&self, nodes: u64, mix: Mix, window: Duration) {
         let end = Instant::now() + window;
         for turn in 0.. {
             let draw = |index, low, high| mix.fork(Purpose::Workload, turn).range(Purpose::Job, index, low, high);
             let members = self.members.count() as u64;
-            let (one, rack) = (draw(0, 0, members - 1), draw(1, 0, 3));
-            let other = (one + draw(2, 1, members - 1)) % members;
-            let (first, second) = (Ask::rack(nodes, rack, true), Ask::rack(nodes, rack + 1, draw(3, 0, 2) > 0));
-            tokio::join!(
-                self.write(one as usize, first, CROWD_WITHIN),
-                self.write(other as usize, second, CROWD_WITHIN),
-            );
+            let (member, rack) = (draw(0, 0, members - 1), draw(1, 0, 3));
+            // With two, the first merge of their lists would be the last.
+            let write = |client: u64| {
+                let ask = Ask::rack(nodes, rack + client, client == 0 || draw(5 + client, 0, 2) > 0);
+                self.write(((member + client) % members) as usize, ask, CROWD_WITHIN)
+            };
+            tokio::join!(write(0), write(1), write(2));
             sleep(Duration::from_millis(draw(4, 1_000, 6_000))).await;
             if Instant::now() >= end {
                 return;

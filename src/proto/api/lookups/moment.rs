@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::nodes::attributes::{self, NODES, Origin, Owner, Source};
+use crate::nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
 use crate::nodes::inventory::Inventory;
 use crate::nodes::name::{AttributeName, MemberName, NodeName};
 use crate::nodes::secrets::{self, Keyring};
@@ -19,7 +19,7 @@ use crate::proto::api::lookups::{fold, nodes_of, owner_name, owners, place, unse
 use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::context::unknown_member;
 use crate::proto::data::records::record_of;
-use crate::proto::document::{self, Actor, Entity, PRESENT, Past, ReadPast, Values};
+use crate::proto::document::{self, Actor, Entity, PRESENT, Past, ReadPast, Values, are_same_groups};
 use crate::proto::election::{ElectionResult, Expressions, Ranked, Reason};
 use crate::proto::identity::MemberId;
 use crate::proto::ownership::candidates::ElectionSnapshot;
@@ -323,7 +323,8 @@ impl Moment {
             for attribute in names.filter(|name| !schema::is_internal(name)) {
                 let versions = self.values.conflicts(&entity, attribute);
                 // Two members may have written the same.
-                if versions.windows(2).all(|two| two[0].value == two[1].value) {
+                let is_same = |one: &str, other| one == other || (attribute == GROUPS && are_same_groups(one, other));
+                if versions.windows(2).all(|two| is_same(&two[0].value, &two[1].value)) {
                     continue;
                 }
                 let value = |version: document::Version| AttributeValue {

@@ -14,7 +14,7 @@ use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::data::asked::{Asked, Wish};
 use crate::proto::data::records::{put_record, record_ahead};
 use crate::proto::data::renamed::note_of_renaming;
-use crate::proto::document::{Ahead, Entity, FORMERLY, Put, RENAMED_FROM, RENAMED_TO};
+use crate::proto::document::{Ahead, EDITS, Entity, FORMERLY, Put, RENAMED_FROM, RENAMED_TO};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal, Target};
 
@@ -135,7 +135,12 @@ fn moved(source: &Ahead<'_>, old: &Entity, new: &Entity) -> Vec<Put> {
             continue;
         }
         puts.push(put(old, attribute, None));
-        puts.push(put(new, attribute, Some(value.to_owned())));
+        match attribute {
+            EDITS => {}
+            // What others added at the same moment may not be merged yet.
+            GROUPS => puts.push(put(new, attribute, Some(source.list(old).text()).filter(|list| !list.is_empty()))),
+            _ => puts.push(put(new, attribute, Some(value.to_owned()))),
+        }
     }
     puts.push(put(new, RENAMED_FROM, Some(old.name().to_owned())));
     puts.push(put(old, RENAMED_TO, Some(new.name().to_owned())));

@@ -4,7 +4,7 @@ use super::*;
 use crate::nodes::name::GroupName;
 use crate::proto::data::records::record_of;
 use crate::proto::data::renamed::note_of_renaming;
-use crate::proto::document::{FORMERLY, Generation, MOVED, NewChange, RENAMED_FROM, RENAMED_TO, ShardId};
+use crate::proto::document::{EDITS, FORMERLY, Generation, MOVED, NewChange, RENAMED_FROM, RENAMED_TO, ShardId};
 use crate::proto::election::ManagerRecord;
 
 /// Another member, which has everything that this one has.
@@ -37,7 +37,20 @@ impl Other {
             attribute: (*attribute).into(),
             value: value.map(str::to_owned),
         };
-        let puts: Vec<_> = lines.iter().map(put).collect();
+        let stored = self.documents.ahead();
+        let is_named = |name: &str| lines.iter().any(|line| line.0 == name && line.1 == "!present");
+        let edit = |line: &(&str, &str, Option<&str>)| match put(line) {
+            Put { entity, value, .. } if line.1 == "groups" && !is_named(line.0) => {
+                let list = stored.list(&entity);
+                list.clone().edit(&entity, &list.text(), &value.unwrap_or_default())
+            }
+            put if line.1 == "!present" && line.2.is_none() => {
+                vec![Put { attribute: EDITS.into(), ..put.clone() }, put]
+            }
+            put => vec![put],
+        };
+        let puts: Vec<_> = lines.iter().flat_map(edit).collect();
+        drop(stored);
         self.documents.write(&puts, self.actor, WallTime(1_000_000)).expect("writable").changes
     }
 }
@@ -416,6 +429,40 @@ fn a_group_keeps_one_of_two_new_names_and_its_nodes() {
 }
 
 #[test]
+fn a_second_name_ends_although_the_node_got_its_first_one_back() {
+    let mut lone = prepared();
+    let mut loser = Other::of(&mut lone, false);
+    lone.rename("n1", "web1");
+    lone.rename("web1", "n1");
+    lone.receive(&loser.rename("n1", "db1"));
+    assert_eq!(lone.nodes_in_the_end(), ["n1"]);
+}
+
+#[test]
+fn a_group_that_gets_its_old_name_back_gets_its_nodes_back() {
+    let mut lone = prepared();
+    lone.define("n[2-3]");
+    lone.finish_saves();
+    for (node, assignment) in [("n1", "groups=a"), ("n2", "groups=b"), ("n3", "groups=a,b")] {
+        lone.set(node, assignment);
+        lone.finish_saves();
+    }
+    let (mut winner, mut loser) = (Other::of(&mut lone, true), Other::of(&mut lone, false));
+    for (other, old, node, both) in [(&mut winner, "@a", "n1", "x,b"), (&mut loser, "@b", "n2", "a,x")] {
+        lone.receive(&other.write(&[
+            (old, "!present", None),
+            (old, RENAMED_TO, Some("x")),
+            ("@x", "!present", Some("1")),
+            ("@x", RENAMED_FROM, Some(&old[1..])),
+            (node, "groups", Some("x")),
+            ("n3", "groups", Some(both)),
+        ]));
+    }
+    lone.nodes_in_the_end();
+    assert_eq!(["n1", "n2", "n3"].map(|node| merged_groups(&mut lone, node).join(",")), ["x", "b", "b,x"]);
+}
+
+#[test]
 fn a_node_follows_a_group_that_is_renamed_or_removed_at_the_same_moment() {
     let renamed = [("@a", "!present", None), ("@a", RENAMED_TO, Some("z")), ("@z", "!present", Some("1"))];
     let removed = [("@a", "!present", None), ("@a", MOVED, Some("9"))];
@@ -468,13 +515,19 @@ fn two_nodes_get_one_name(has_stopped: bool) {
         ("n2", RENAMED_TO, Some("web")),
         ("web", "!present", Some("1")),
         ("web", "location.room", Some("b")),
+        ("web", "groups", Some("b")),
         ("web", RENAMED_FROM, Some("n2")),
         ("web", FORMERLY, Some("")),
     ]));
     assert_eq!(lone.value("n1", "!present").is_none(), has_stopped, "its own member does it at once");
+    if has_stopped {
+        lone.set("web", "groups,=a");
+        let is_refused = |refused: &crate::proto::request::Refused| refused.error.code == ErrorCode::TryAgain;
+        assert!(matches!(lone.replies.last(), Some(Response::Error(refused)) if is_refused(refused)));
+    }
     assert_eq!(lone.nodes_in_the_end(), ["n1", "web"]);
     let values = |name| ["location.room", "custom.only", "groups"].map(|attribute| lone.value(name, attribute));
-    assert_eq!(values("web"), [Some("b"), None, None]);
+    assert_eq!(values("web"), [Some("b"), None, Some("b")]);
     assert_eq!(values("n1"), [Some("a"), Some("1"), Some("old")]);
     assert!(lone.stored("n1", RENAMED_TO).is_empty(), "what is written to it from now on is for itself");
 }

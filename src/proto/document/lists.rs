@@ -1,0 +1,147 @@
+//! Lists of groups that members changed at the same moment: what each of them added and removed counts.
+//!
+//! A list is one value, so of two edits at the same moment only one is visible. So each edit also writes [`EDITS`], which has
+//! a number for the edit and, for the groups that the node joined or left lately, the number of the last edit that did it:
+//!
+//! ```text
+//!   gpu ─┬─> rack1,gpu    1,1 +rack1
+//!        └─> (cleared)    1,1 -gpu        together: rack1    2,1 -gpu,1 +rack1
+//! ```
+//! Together, the node is in the groups of all versions of the list, except those that it left last. That depends only on the
+//! versions, so members that merge at the same moment write the same, and nothing is left to merge then.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::ahead::Ahead;
+use super::key::{Actor, EDITS, Entity};
+use super::{Put, VALUE_BYTES_MAX};
+use crate::nodes::attributes::GROUPS;
+
+/// For how many groups the last edit is kept, and for how many edits all their groups are.
+const GROUPS_KEPT: usize = 32;
+const EDITS_KEPT: u64 = 8;
+
+/// The number of the last edit of a group, and whether the node joined it then. Of two with one number, joining counts.
+type Edit = (u64, bool);
+
+/// The groups of a node, with all edits that are here.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct List {
+    groups: Vec<String>,
+    edits: BTreeMap<String, Edit>,
+    /// The number of the last edit.
+    last: u64,
+    /// The authors of versions that differ, that of the lowest version first; empty if there is nothing to merge.
+    pub authors: Vec<Actor>,
+}
+
+impl Ahead<'_> {
+    /// Returns the groups of a node.
+    pub fn list(&self, node: &Entity) -> List {
+        let (lists, notes) = (self.versions(node, GROUPS), self.versions(node, EDITS));
+        let edits: Vec<_> = notes.iter().map(|(_, text)| edits_in(text)).collect();
+        let mut list = List::default();
+        for (group, edit) in edits.iter().flat_map(|(_, edits)| edits) {
+            let known = list.edits.entry((*group).to_owned()).or_default();
+            *known = (*known).max(*edit);
+        }
+        list.last = edits.iter().map(|(last, _)| *last).max().unwrap_or_default();
+        lists.iter().rev().for_each(|(_, text)| add(&mut list.groups, items(text)));
+        // Without a second version the list counts, even against the edits: members of the previous release write none.
+        if !lists.windows(2).all(|two| are_same_groups(two[0].1, two[1].1))
+            || !edits.windows(2).all(|two| two[0].1 == two[1].1)
+        {
+            list.groups.retain(|group| list.edits.get(group).is_none_or(|(_, has_joined)| *has_joined));
+            for (id, _) in notes.iter().chain(&lists) {
+                if !list.authors.contains(&id.actor) {
+                    list.authors.push(id.actor);
+                }
+            }
+        }
+        list
+    }
+}
+
+impl List {
+    /// Returns it as it is stored.
+    pub fn text(&self) -> String {
+        self.groups.join(",")
+    }
+
+    /// Returns whether one of the last edits took the node out of one group and put it into another, where it still is.
+    pub fn has_moved(&self, from: &str, to: &str) -> bool {
+        matches!((self.edits.get(from), self.edits.get(to)), (Some((left, false)), Some((joined, true))) if left >= joined)
+    }
+
+    /// Returns the writes for an edit that made `after` out of `before`. What others changed since `before` stays.
+    pub fn edit(mut self, node: &Entity, before: &str, after: &str) -> Vec<Put> {
+        let was_there = |group: &str| items(before).any(|other| other == group);
+        let is_there = |group: &str| self.groups.iter().any(|other| other == group);
+        let mut groups = Vec::new();
+        add(&mut groups, items(after).filter(|group| is_there(group) || !was_there(group)));
+        add(&mut groups, self.groups.iter().map(String::as_str).filter(|group| !was_there(group)));
+        if groups == self.groups && self.authors.is_empty() {
+            return Vec::new();
+        }
+        let number = self.last.saturating_add(1);
+        let known: Vec<_> = self.edits.keys().chain(&self.groups).chain(&groups).cloned().collect();
+        for group in known {
+            let (is_in, noted) = (groups.contains(&group), self.edits.get(&group).map(|(_, has_joined)| *has_joined));
+            if is_in != self.groups.contains(&group) || noted == Some(!is_in) {
+                self.edits.insert(group, (number, is_in));
+            }
+        }
+        let put = |attribute: &str, value| Put { entity: node.clone(), attribute: attribute.into(), value };
+        let list = Some(groups.join(",")).filter(|list| !list.is_empty());
+        vec![put(GROUPS, list), put(EDITS, Some(text_of(number, &self.edits)))]
+    }
+}
+
+/// Returns whether two lists have the same groups, in any order.
+pub fn are_same_groups(one: &str, other: &str) -> bool {
+    items(one).collect::<BTreeSet<_>>() == items(other).collect()
+}
+
+/// Reads a value of [`EDITS`]: the number of the last edit, and the edits by their groups.
+fn edits_in(text: &str) -> (u64, BTreeMap<&str, Edit>) {
+    let mut parts = text.split(',');
+    let last = parts.next().and_then(|last| last.parse().ok()).unwrap_or_default();
+    let edits = parts.filter_map(|part| {
+        let (number, what) = part.split_once(' ')?;
+        let (sign, group) = what.split_at_checked(1)?;
+        Some((group, (number.parse().ok()?, sign == "+")))
+    });
+    (last, edits.collect())
+}
+
+/// Writes a value of [`EDITS`], the latest edits first.
+fn text_of(last: u64, edits: &BTreeMap<String, Edit>) -> String {
+    let mut edits: Vec<_> = edits.iter().collect();
+    edits.sort_by_key(|(_, (number, _))| Reverse(*number));
+    // Merges do not count: members that merge more often than others must keep the same.
+    let newest = edits.first().map_or(0, |(_, (number, _))| *number);
+    let mut text = last.to_string();
+    for (place, (group, (number, has_joined))) in edits.into_iter().enumerate() {
+        if (place >= GROUPS_KEPT && newest - number >= EDITS_KEPT) || text.len() > VALUE_BYTES_MAX / 2 {
+            break;
+        }
+        text.push_str(&format!(",{number} {}{group}", if *has_joined { '+' } else { '-' }));
+    }
+    text
+}
+
+fn add<'a>(list: &mut Vec<String>, items: impl Iterator<Item = &'a str>) {
+    for item in items {
+        if !list.iter().any(|other| other == item) {
+            list.push(item.to_owned());
+        }
+    }
+}
+
+fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+#[cfg(test)]
+mod tests;
