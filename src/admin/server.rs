@@ -408,10 +408,7 @@ impl Api {
         let by = caller.asker(&request).await;
         let handler = Arc::clone(&self.handler);
         let is_run = matches!(request, Request::Run { .. });
-        // How long actions take depends on the machines.
-        let is_write = request.needs() == Needs::Seat
-            && !request.is_read_only()
-            && !matches!(request, Request::Run { .. } | Request::HandOver { .. } | Request::PlanUndo { .. });
+        let is_write = request.is_write();
         let began = Instant::now();
         // A separate task, so that a disconnected client does not interrupt a change halfway.
         let work = tokio::spawn(async move {

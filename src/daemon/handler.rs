@@ -46,14 +46,37 @@ pub(super) fn channel() -> (Arc<dyn Handler>, mpsc::Sender<Asked>, mpsc::Receive
 impl Handler for ToLoop {
     async fn request(&self, request: Request, by: RequestOrigin, deadline: Duration) -> Answer {
         let (answer, answered) = oneshot::channel();
+        let unanswered = if request.is_write() { ended_during_write } else { ending };
         let asked = Asked { request, by, within: deadline, answer };
         if self.0.send(asked).await.is_err() {
             return ending().into();
         }
-        answered.await.unwrap_or_else(|_| ending().into())
+        answered.await.unwrap_or_else(|_| unanswered().into())
     }
 }
 
 fn ending() -> Refusal {
     Refusal::new(ErrorCode::Unreachable, "the daemon is about to end", "systemctl status collectived")
+}
+
+/// Returns the answer to a write that may be stored and sent already.
+fn ended_during_write() -> Refusal {
+    let message = "the daemon ended before the change was confirmed (indeterminate)";
+    Refusal::new(ErrorCode::Indeterminate, message, "it may still take effect; read the value on another member")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_write_that_the_loop_drops_is_not_called_refused() {
+        let write = Request::DefineNodes { nodes: "n1".to_owned(), assignments: Vec::new() };
+        for (request, code) in [(write, ErrorCode::Indeterminate), (Request::Status, ErrorCode::Unreachable)] {
+            let (handler, _, mut requests) = channel();
+            let asking = handler.request(request, RequestOrigin::default(), Duration::from_secs(1));
+            let (answer, ()) = tokio::join!(asking, async { drop(requests.recv().await) });
+            assert!(matches!(answer.whole(), Response::Error(refused) if refused.error.code == code), "{code:?}");
+        }
+    }
 }

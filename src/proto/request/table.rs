@@ -167,6 +167,13 @@ impl Request {
         }
     }
 
+    /// Returns whether the request changes what is stored. Actions do not count.
+    pub fn is_write(&self) -> bool {
+        self.needs() == Needs::Seat
+            && !self.is_read_only()
+            && !matches!(self, Self::Run { .. } | Self::HandOver { .. } | Self::PlanUndo { .. })
+    }
+
     /// Returns whether the status socket answers this request, which every user may open.
     pub fn is_read_only(&self) -> bool {
         match self {
