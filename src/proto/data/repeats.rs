@@ -24,12 +24,18 @@ pub(super) const CHAIN_MAX: usize = 100;
 /// Maximum number of nodes and groups whose edits are repeated in one turn.
 pub(super) const TURN_MAX: usize = 250;
 
+/// For how many leases a removed group is left in lists. Its remover's own changes may be on their way, and undoing the removal
+/// brings back only the nodes that those took out.
+const REMOVED_FOR: u32 = 2;
+
 /// Own edits of lists of groups, and those that must be repeated.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     recent: BTreeMap<NodeName, Edit>,
     /// Nodes that may list a group that is gone.
     stale: BTreeSet<NodeName>,
+    /// Those that list a removed one, and when they are taken out of it.
+    leaving: BTreeMap<NodeName, Instant>,
     /// Old names of nodes and groups, with own values that the renaming did not see.
     renamed: BTreeSet<Entity>,
     /// Names that this member gave to nodes and groups that another member renamed, too.
@@ -142,8 +148,8 @@ impl Data {
 
     /// Returns whether an edit may have to be repeated.
     pub(crate) fn has_stale_edits(&self) -> bool {
-        let Repeats { stale, renamed, superseded, doubled, .. } = &self.repeats;
-        !(stale.is_empty() && [renamed, superseded, doubled].iter().all(|names| names.is_empty()))
+        let Repeats { stale, leaving, renamed, superseded, doubled, .. } = &self.repeats;
+        !(stale.is_empty() && leaving.is_empty() && [renamed, superseded, doubled].iter().all(|names| names.is_empty()))
     }
 
     /// Repeats edits that were left behind, up to a number of them. Call this only with quorum.
@@ -153,17 +159,23 @@ impl Data {
         }
         let (stale, renamed) = (take(&mut self.repeats.stale), take(&mut self.repeats.renamed));
         let (superseded, doubled) = (take(&mut self.repeats.superseded), take(&mut self.repeats.doubled));
+        let now = cx.now.boot;
+        let due = self.repeats.leaving.iter().filter(|(_, due)| **due <= now).take(TURN_MAX);
+        let leaving: BTreeSet<_> = due.map(|(node, _)| node.clone()).collect();
+        self.repeats.leaving.retain(|node, _| !leaving.contains(node));
         let stored = self.documents.ahead();
         let mut puts = Vec::new();
-        for node in stale {
-            let entity = Entity::Node(node);
-            if stored.get(&entity, PRESENT).is_none() {
-                continue;
+        for node in leaving.iter().chain(stale.iter().filter(|node| !leaving.contains(*node))) {
+            let entity = Entity::Node(node.clone());
+            let Some(old) = stored.get(&entity, GROUPS) else { continue };
+            let mut groups = self.present_names(&stored, &entity, listed(old));
+            if leaving.contains(node) {
+                groups.retain(|group| !self.is_removed(&stored, group));
+            } else if groups.iter().any(|group| self.is_removed(&stored, group)) {
+                self.repeats.leaving.entry(node.clone()).or_insert(now + cx.roster.timing.lease() * REMOVED_FOR);
             }
-            let old = stored.get(&entity, GROUPS).unwrap_or_default();
-            let value = self.edited_list(&stored, None, old);
-            if value.as_deref().unwrap_or_default() != old {
-                puts.push(Put { entity, attribute: GROUPS.into(), value });
+            if groups != listed(old) {
+                puts.push(Put { entity, attribute: GROUPS.into(), value: list_text(&groups) });
             }
         }
         for old in renamed {
@@ -181,27 +193,33 @@ impl Data {
         }
     }
 
-    /// Returns a list of groups after an edit, with the present names of the groups; none if it is empty.
-    fn edited_list(&self, stored: &Ahead<'_>, edit: Option<&Edit>, list: &str) -> Option<String> {
-        let mut groups = listed(list);
-        if let Some(edit) = edit {
-            groups.retain(|group| !edit.joined.contains(group) && !edit.left.contains(group));
-            groups.splice(0..0, edit.joined.iter().cloned());
-        }
-        list_text(&without_repeats(groups.into_iter().filter_map(|group| self.present_name(stored, group))))
+    /// Returns the list of a node after an edit, with the present names of the groups; none if it is empty.
+    fn edited_list(&self, stored: &Ahead<'_>, node: &Entity, edit: &Edit) -> Option<String> {
+        let mut groups = listed(stored.get(node, GROUPS).unwrap_or_default());
+        groups.retain(|group| !edit.joined.contains(group) && !edit.left.contains(group));
+        groups.splice(0..0, edit.joined.iter().filter(|group| !self.is_removed(stored, group)).cloned());
+        list_text(&self.present_names(stored, node, groups))
     }
 
-    /// Returns the name that a group has now; none if it was removed. Its definition may still be on its way.
-    fn present_name(&self, stored: &Ahead<'_>, group: GroupName) -> Option<GroupName> {
-        let entity = Entity::Group(group.clone());
-        if stored.get(&entity, PRESENT).is_some() {
-            return Some(group);
-        }
+    /// Returns the names that the groups of a node have now.
+    fn present_names(&self, stored: &Ahead<'_>, node: &Entity, groups: Vec<GroupName>) -> Vec<GroupName> {
         let values = self.documents.values();
-        match values.all(&entity, RENAMED_TO).first() {
-            Some(name) => GroupName::new(name).ok(),
-            None => values.all(&entity, MOVED).is_empty().then_some(group),
-        }
+        let new_name = |group: &GroupName| {
+            let old = Some(Entity::Group(group.clone())).filter(|old| stored.get(old, PRESENT).is_none())?;
+            let new = GroupName::new(values.all(&old, RENAMED_TO).first()?).ok()?;
+            // The group gets its old name back, and the list may tell of that before the groups do.
+            let is_taken = values.get(&Entity::Group(new.clone()), RENAMED_FROM).is_some_and(|from| from != old.name());
+            (!is_taken && !stored.list(node).has_moved(new.as_str(), group.as_str())).then_some(new)
+        };
+        without_repeats(groups.into_iter().map(|group| new_name(&group).unwrap_or(group)))
+    }
+
+    /// Returns whether a group was removed. The definition of any other one may still be on its way.
+    fn is_removed(&self, stored: &Ahead<'_>, group: &GroupName) -> bool {
+        let (group, values) = (Entity::Group(group.clone()), self.documents.values());
+        stored.get(&group, PRESENT).is_none()
+            && values.all(&group, RENAMED_TO).is_empty()
+            && !values.all(&group, MOVED).is_empty()
     }
 
     /// Returns the name that a node or group has after all its renamings; none if it is gone.
@@ -233,7 +251,7 @@ impl Data {
         if let Entity::Node(node) = old
             && let Some(edit) = self.repeats.recent.get(node).filter(|_| self.is_own(old, GROUPS))
         {
-            let list = self.edited_list(stored, Some(edit), stored.get(&new, GROUPS).unwrap_or_default());
+            let list = self.edited_list(stored, &new, edit);
             puts.push(put(&new, GROUPS, list));
             puts.push(put(old, GROUPS, None));
         }

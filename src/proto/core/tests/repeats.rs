@@ -463,15 +463,31 @@ fn a_group_that_gets_its_old_name_back_gets_its_nodes_back() {
 }
 
 #[test]
+fn a_node_does_not_follow_its_group_to_a_name_that_another_one_keeps() {
+    let mut lone = prepared();
+    lone.set("n1", "groups,=a");
+    lone.finish_saves();
+    let (mut winner, mut loser) = (Other::of(&mut lone, true), Other::of(&mut lone, false));
+    for (other, old) in [(&mut winner, "@b"), (&mut loser, "@a")] {
+        let ends = [(old, "!present", None), (old, RENAMED_TO, Some("x"))];
+        let begins = [("@x", "!present", Some("1")), ("@x", RENAMED_FROM, Some(&old[1..]))];
+        lone.receive(&other.write(&[ends, begins].concat()));
+    }
+    assert_eq!(lone.value("n1", "groups"), Some("a,old"));
+}
+
+#[test]
 fn a_node_follows_a_group_that_is_renamed_or_removed_at_the_same_moment() {
     let renamed = [("@a", "!present", None), ("@a", RENAMED_TO, Some("z")), ("@z", "!present", Some("1"))];
     let removed = [("@a", "!present", None), ("@a", MOVED, Some("9"))];
-    for (lines, groups) in [(&renamed[..], "z,old"), (&removed, "old")] {
+    for (lines, at_once, groups) in [(&renamed[..], "z,old", "z,old"), (&removed, "a,old", "old")] {
         let mut lone = prepared();
         let mut other = Other::of(&mut lone, true);
         lone.set("n1", "groups,=a");
         lone.finish_saves();
         lone.receive(&other.write(lines));
+        assert_eq!(lone.value("n1", "groups"), Some(at_once), "whoever removes a group takes its nodes out first");
+        lone.nodes_in_the_end();
         assert_eq!(lone.value("n1", "groups"), Some(groups));
     }
 }
