@@ -46,6 +46,8 @@ async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_tol
         client.send(b"here").await.expect("sent");
         streams.push(member.join().await);
         clients.push(client);
+        // On a busy machine the first ones would time out and make room.
+        streams.iter().for_each(|stream| stream.allow_decision());
     }
     // The refusal may arrive while the stream is opened, or later.
     let error = match joiner.net.join(&places, key, &joiner.identity).await {
