@@ -9,8 +9,9 @@ use quinn::{ClientConfig, ConnectError, Connection, ConnectionError};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::endpoint::{Agreed, Inner, canonical};
+use super::frames::FrameError;
 use super::limits::{ADDRESS_STAGGER, ADDRESSES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, LOOK_FIRST, LOOK_MAX};
-use super::link::{Ending, FrameError, OTHER_KEY, send_hello};
+use super::link::{Ending, OTHER_KEY, send_hello};
 use super::slot::Slot;
 use super::tls::{Protocol, SERVER_NAME, peer_of};
 use super::{CloseCode, DialError, NetEvent, RefusedPeer, look_up};

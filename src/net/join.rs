@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::dial::{call_address, resolve};
 use super::endpoint::{Inner, canonical};
+use super::frames::{FrameError, read_frame, write_frame};
 use super::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DECISION_TIMEOUT, JOIN_FRAME_BYTES_MAX, JOIN_TIMEOUT};
-use super::link::{Ending, FrameError, OTHER_KEY, TOO_BUSY, read_frame, write_frame};
+use super::link::{Ending, OTHER_KEY, TOO_BUSY};
 use super::tls::{ALPN_JOIN, Identity};
 use super::{CloseCode, NetEvent};
 use crate::proto::identity::Fingerprint;

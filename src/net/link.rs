@@ -2,9 +2,8 @@
 //!
 //! The dialler opens the first bidirectional stream, the control stream, and sends its hello there. The acceptor
 //! answers on the same stream. After that, each side opens one bidirectional stream per channel when it first has
-//! something to send on it, and uses only its own half: a tag byte, then frames, each preceded by its length as a
-//! big-endian `u32`. A datagram is a tag byte and one frame. One that is too large gets a unidirectional stream of its
-//! own instead.
+//! something to send on it, and uses only its own half: a tag byte, then frames (`frames.rs`). A datagram is a tag byte
+//! and one frame. One that is too large gets a unidirectional stream of its own instead.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,10 +16,11 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use minicbor::{Decode, Encode};
-use quinn::{Connection, ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};
+use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep_until};
 
+use super::frames::{FrameError, FrameReader, TOGETHER_BYTES_MAX, read_frame, write_frame, write_frames};
 use super::limits::{
     BULK_BYTES_IN_FLIGHT_MAX, CLOSE_MESSAGE_BYTES_MAX, DATAGRAM_FRAME_BYTES_MAX, FALLBACK_QUEUE_BYTES_MAX,
     FRAME_BYTES_MAX, HELLO_BYTES_MAX, QUEUE_BYTES_MAX, SYNC_FRAME_BYTES_MAX,
@@ -54,75 +54,6 @@ impl Hello {
 
 /// Both halves of a control stream. They are kept as long as the link, because dropping them would end the stream.
 pub(crate) type Control = (SendStream, RecvStream);
-
-/// Why a frame could not be read or written.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum FrameError {
-    #[error("the stream ended in the middle of a frame")]
-    Cut,
-    #[error("a frame of {0} bytes is too long")]
-    TooLong(usize),
-    #[error("the hello cannot be read")]
-    Malformed,
-    #[error("the connection was lost: {0}")]
-    Lost(#[from] ConnectionError),
-    #[error("the stream was stopped by the peer")]
-    Stopped,
-}
-
-impl From<ReadError> for FrameError {
-    fn from(error: ReadError) -> Self {
-        match error {
-            ReadError::ConnectionLost(error) => Self::Lost(error),
-            _ => Self::Cut,
-        }
-    }
-}
-
-impl From<ReadExactError> for FrameError {
-    fn from(error: ReadExactError) -> Self {
-        match error {
-            ReadExactError::FinishedEarly(_) => Self::Cut,
-            ReadExactError::ReadError(error) => error.into(),
-        }
-    }
-}
-
-impl From<WriteError> for FrameError {
-    fn from(error: WriteError) -> Self {
-        match error {
-            WriteError::ConnectionLost(error) => Self::Lost(error),
-            _ => Self::Stopped,
-        }
-    }
-}
-
-/// Writes one frame, preceded by its length.
-pub(crate) async fn write_frame(stream: &mut SendStream, frame: Bytes) -> Result<(), FrameError> {
-    let length = u32::try_from(frame.len()).map_err(|_| FrameError::TooLong(frame.len()))?;
-    let head = Bytes::copy_from_slice(&length.to_be_bytes());
-    Ok(stream.write_all_chunks(&mut [head, frame]).await?)
-}
-
-/// Reads the length of the next frame; returns `None` if the stream ended before it.
-async fn read_length(stream: &mut RecvStream, bytes_max: usize) -> Result<Option<usize>, FrameError> {
-    let mut head = [0; 4];
-    match stream.read_exact(&mut head).await {
-        Ok(()) => {}
-        Err(ReadExactError::FinishedEarly(0)) => return Ok(None),
-        Err(error) => return Err(error.into()),
-    }
-    let length = usize::try_from(u32::from_be_bytes(head)).unwrap_or(usize::MAX);
-    if length > bytes_max { Err(FrameError::TooLong(length)) } else { Ok(Some(length)) }
-}
-
-/// Reads one frame of at most `bytes_max`; returns `None` if the stream ended before it.
-pub(crate) async fn read_frame(stream: &mut RecvStream, bytes_max: usize) -> Result<Option<Vec<u8>>, FrameError> {
-    let Some(length) = read_length(stream, bytes_max).await? else { return Ok(None) };
-    let mut frame = vec![0; length];
-    stream.read_exact(&mut frame).await?;
-    Ok(Some(frame))
-}
 
 /// Sends a hello as the dialler and waits for the answer, which shows that the peer accepted us.
 pub(crate) async fn send_hello(connection: &Connection, hello: &Hello) -> Result<(Hello, Control), FrameError> {
@@ -407,13 +338,19 @@ async fn write_channel(
         if let Some(until) = stall.and_then(|stall| stall(link.address, channel)) {
             sleep_until(until).await;
         }
-        let length = frame.len();
+        let (mut length, mut frames) = (frame.len(), vec![frame]);
+        while length < TOGETHER_BYTES_MAX
+            && let Ok(frame) = outlet.try_recv()
+        {
+            length += frame.len();
+            frames.push(frame);
+        }
         let result = async {
             let open = match stream.as_mut() {
                 Some(open) => open,
                 None => stream.insert(open_channel(&link.connection, channel).await?),
             };
-            write_frame(open, frame).await
+            write_frames(open, &frames).await
         };
         match result.await {
             Ok(()) => link.lanes[channel as usize].written(length),
@@ -548,8 +485,9 @@ impl Inlet<'_> {
     }
 
     async fn read_channel(&self, channel: Channel, mut stream: RecvStream) -> Result<(), Violation> {
+        let mut frames = FrameReader::new(&mut stream);
         loop {
-            match self.read_channel_frame(channel, &mut stream).await {
+            match self.read_channel_frame(channel, &mut frames).await {
                 Ok(Some(frame)) => self.deliver(channel, frame).await,
                 Ok(None) | Err(FrameError::Lost(_) | FrameError::Stopped) => return Ok(()),
                 Err(error) => return Err(Violation(format!("{error} on {channel:?}"))),
@@ -557,12 +495,14 @@ impl Inlet<'_> {
         }
     }
 
-    async fn read_channel_frame(&self, channel: Channel, stream: &mut RecvStream) -> Result<Option<Bytes>, FrameError> {
-        let Some(length) = read_length(stream, channel.frame_bytes_max()).await? else { return Ok(None) };
+    async fn read_channel_frame(
+        &self,
+        channel: Channel,
+        frames: &mut FrameReader<'_>,
+    ) -> Result<Option<Bytes>, FrameError> {
+        let Some(length) = frames.length(channel.frame_bytes_max()).await? else { return Ok(None) };
         let permit = self.permit(channel, length).await;
-        let mut frame = vec![0; length];
-        stream.read_exact(&mut frame).await?;
-        Ok(Some(owned(frame, permit)))
+        Ok(Some(owned(frames.frame(length).await?, permit)))
     }
 
     /// Waits until a bulk frame of that length may be delivered.

@@ -18,7 +18,8 @@
 
 mod dial;
 pub mod endpoint;
-pub mod join;
+pub mod frames;
+mod join;
 pub mod limits;
 mod link;
 mod slot;
