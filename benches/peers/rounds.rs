@@ -51,15 +51,14 @@ pub(crate) fn medians(rounds: &[Vec<Figure>]) -> Vec<Figure> {
 
 /// Returns the processor time that was used so far, in all and by the stages of a write. Each has a thread; etcd has none of
 /// these.
-fn stages(side: &impl Side, author: usize) -> [(&'static str, Duration); 6] {
+fn stages(side: &impl Side, author: usize) -> [(&'static str, Duration); 5] {
     let others = [(author + 1) % 3, (author + 2) % 3];
     let of = |members: &[usize], thread| {
         members.iter().map(|member| fleet::cpu_of_threads(side.process(*member), thread)).sum()
     };
     [
         (COST, of(&[0, 1, 2], "")),
-        ("    the author: HTTP and JSON", of(&[author], "admin")),
-        ("    the author: planning, changes, network", of(&[author], "collectived")),
+        ("    the author: requests, planning, changes, network", of(&[author], "admin") + of(&[author], "collectived")),
         ("    the author: journal", of(&[author], "store")),
         ("    both others: network, checks, changes", of(&others, "collectived")),
         ("    both others: journal", of(&others, "store")),

@@ -1,17 +1,17 @@
 //! The sender of a request: what the system knows of the client process, and what that process says about itself.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use nix::unistd::{Uid, User};
 use tokio::sync::OnceCell;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::{COMMAND_HEADER, DEADLINE_HEADER};
 use crate::proto::document::Requester;
-use crate::proto::request::Request;
+use crate::proto::request::{Needs, Request};
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -19,6 +19,8 @@ const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 /// How long the lookup of a user's name may take. The system may have to ask a directory server, which may be gone.
 const NAME_WITHIN: Duration = Duration::from_secs(1);
+/// How often the log tells that one client sets attributes. The history has each change.
+const LOGGED_EVERY: Duration = Duration::from_secs(1);
 /// How many characters of a user's name and of a command are kept.
 const NAME_CHARS_MAX: usize = 64;
 
@@ -42,28 +44,85 @@ pub struct RequestOrigin {
     pub requester: Option<Requester>,
 }
 
-/// The name of the user at the other end of a connection, once it was looked up. Thousands of requests may follow on one
-/// connection, and each lookup reads files or asks a server.
-pub(super) type Username = Arc<OnceCell<String>>;
+/// The process at the other end of a connection. Thousands of requests may follow on one.
+#[derive(Debug, Default)]
+pub(super) struct Process {
+    pub(super) peer: PeerCredentials,
+    /// The name of its user, once it was looked up. Each lookup reads files or asks a server.
+    user: OnceCell<String>,
+    /// When the log last told that it sets attributes, and how often it did so since.
+    logged: Mutex<(Option<Instant>, u64)>,
+}
+
+impl Process {
+    pub(super) fn new(peer: PeerCredentials) -> Self {
+        Self { peer, user: OnceCell::new(), logged: Mutex::default() }
+    }
+
+    /// Counts a request that sets attributes. Returns how many the log must tell of now.
+    fn count_write(&self, now: Instant) -> Option<u64> {
+        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        logged.1 += 1;
+        let is_due = logged.0.is_none_or(|last| now.duration_since(last) >= LOGGED_EVERY);
+        is_due.then(|| std::mem::replace(&mut *logged, (Some(now), 0)).1)
+    }
+
+    fn log_writes(&self, times: u64) {
+        let (PeerCredentials { uid, pid, .. }, times) = (self.peer, Some(times).filter(|times| *times > 1));
+        tracing::info!(uid, pid, request = "set-attributes", times, "change requested");
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        let (_, untold) = *self.logged.get_mut().unwrap_or_else(PoisonError::into_inner);
+        if untold > 0 {
+            self.log_writes(untold);
+        }
+    }
+}
 
 /// The sender of an HTTP request, and how long it waits.
 #[derive(Clone, Debug)]
 pub(super) struct Caller {
-    pub(super) peer: PeerCredentials,
+    process: Arc<Process>,
     pub(super) deadline: Duration,
-    user: Username,
     /// The command, as the client names it.
     command: Option<String>,
 }
 
 impl Caller {
+    /// Reads what the headers of a request say about its sender.
+    pub(super) fn new<'a>(process: Arc<Process>, header: impl Fn(&str) -> Option<&'a str>) -> Self {
+        let deadline = header(DEADLINE_HEADER).and_then(|value| value.parse().ok());
+        Self {
+            process,
+            deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
+            command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
+        }
+    }
+
+    /// Logs a request.
+    pub(super) fn log(&self, request: &Request) {
+        let PeerCredentials { uid, pid, .. } = self.process.peer;
+        if request.is_read_only() || request.follows_action() {
+            tracing::debug!(uid, pid, request = request.kind(), "asked");
+        } else if matches!(request, Request::SetAttributes { .. }) {
+            self.process.count_write(Instant::now()).into_iter().for_each(|times| self.process.log_writes(times));
+        } else if request.needs() == Needs::Seat && !matches!(request, Request::PlanUndo { .. }) {
+            tracing::info!(uid, pid, request = request.kind(), "change requested");
+        } else {
+            tracing::info!(uid, pid, request = request.kind(), "asked");
+        }
+    }
+
     /// Returns the sender to record for a request: the user's ID if the system does not return the name in time.
     pub(super) async fn asker(&self, request: &Request) -> RequestOrigin {
-        let peer = self.peer;
+        let peer = self.process.peer;
         let Some(uid) = peer.uid.filter(|_| !request.is_read_only()) else {
             return RequestOrigin { peer, requester: None };
         };
-        let user = self.user.get_or_init(|| name_of(uid)).await.clone();
+        let user = self.process.user.get_or_init(|| name_of(uid)).await.clone();
         let command = self.command.clone().unwrap_or_else(|| request.kind().to_owned());
         RequestOrigin { peer, requester: Some(Requester { user, command, request: None }) }
     }
@@ -73,14 +132,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
     type Rejection = std::convert::Infallible;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
-        let header = |name| parts.headers.get(name).and_then(|value| value.to_str().ok());
-        let deadline = header(DEADLINE_HEADER).and_then(|value| value.parse().ok());
-        Ok(Self {
-            peer: parts.extensions.get().copied().unwrap_or_default(),
-            user: parts.extensions.get::<Username>().cloned().unwrap_or_default(),
-            deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
-            command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
-        })
+        let process = parts.extensions.get().cloned().unwrap_or_default();
+        Ok(Self::new(process, |name| parts.headers.get(name).and_then(|value| value.to_str().ok())))
     }
 }
 
@@ -94,4 +147,16 @@ async fn name_of(uid: u32) -> String {
 /// Truncates a name to the length that is kept, without control characters.
 fn plain(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(NAME_CHARS_MAX).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_tells_of_the_first_write_at_once_and_then_counts_them_for_a_second() {
+        let (process, start) = (Process::default(), Instant::now());
+        let told = [0, 1, 999, 1_000, 1_001, 5_000].map(|ms| process.count_write(start + Duration::from_millis(ms)));
+        assert_eq!(told, [Some(1), None, None, Some(3), None, Some(2)]);
+    }
 }

@@ -4,24 +4,33 @@
 //! [`Request`](crate::proto::request::Request) and returns a [`Response`](crate::proto::request::Response). A few GET
 //! routes offer the same to curl.
 
+mod api;
 mod caller;
 pub mod client;
 mod metrics;
 mod page;
 mod pieces;
+mod plain;
 pub mod server;
+mod sockets;
 mod thread;
 
 #[cfg(test)]
 mod tests;
 
+pub use api::{Access, Handler};
 pub use caller::{PeerCredentials, RequestOrigin};
 pub use client::{Client, ClientError};
 pub use metrics::Counts;
-pub use server::{Access, AdminSockets, BindError, Handler, router, serve};
+pub use server::{router, serve};
+pub use sockets::{AdminSockets, BindError};
 pub use thread::ServerThread;
 
-use crate::proto::request::ErrorCode;
+use std::time::Duration;
+
+use axum::http::StatusCode;
+
+use crate::proto::request::{ErrorCode, Response};
 
 /// The file name of the socket that accepts every request.
 pub const ADMIN_SOCKET: &str = "admin.sock";
@@ -34,8 +43,20 @@ const DEADLINE_HEADER: &str = "collective-deadline-ms";
 const COMMAND_HEADER: &str = "collective-command";
 /// The beginning of the `server` header in every answer; the version follows.
 const SERVER_PREFIX: &str = "collective/";
+/// The `server` header.
+const SERVER: &str = concat!("collective/", env!("CARGO_PKG_VERSION"));
+/// How long a client may take to send the head of a request, and then each further 64 KiB of its body.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a client may leave its answer unread, which stays in memory meanwhile.
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes in the longest path of a unix socket.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
+
+/// Returns the HTTP status of an answer.
+fn status_of(response: &Response) -> StatusCode {
+    let Response::Error(refused) = response else { return StatusCode::OK };
+    StatusCode::from_u16(http_status(refused.error.code)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
 
 /// Returns the HTTP status for a kind of refusal.
 pub const fn http_status(code: ErrorCode) -> u16 {

@@ -14,8 +14,9 @@ use axum::response::{Html, IntoResponse, Response as HttpResponse};
 use futures_util::future::join_all;
 use serde::Deserialize;
 
+use super::api::Api;
 use super::caller::Caller;
-use super::server::{Api, answer};
+use super::server::answer;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::request::{EventKind, LoggedEvent, ManagerStatus, Managers, Request, Response, Status, View};
 

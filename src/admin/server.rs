@@ -1,14 +1,9 @@
-//! The server of the local API: two sockets, limits for clients, and the trait through which the daemon answers.
+//! The web server of the local API: its routes, and the limits for clients.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener as TcpStdListener};
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-use std::os::unix::net::{UnixListener as StdListener, UnixStream as StdStream};
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::rejection::QueryRejection;
@@ -23,217 +18,96 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use serde::Deserialize;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener};
+use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 use tokio_io_timeout::TimeoutStream;
 
-use super::caller::{Caller, PeerCredentials, RequestOrigin, Username};
+use super::api::{Access, Api, Handler, STREAMS_MAX};
+use super::caller::{Caller, PeerCredentials, Process};
 use super::pieces::{Pieces, json};
-use super::{ADMIN_SOCKET, Counts, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, http_status, metrics, page};
+use super::sockets::AdminSockets;
+use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, metrics, page, plain, status_of};
 use crate::proto::core::Answer;
-use crate::proto::request::{ErrorCode, EventKind, Needs, Refusal, Refused, Request, Response, Standing, Status};
+use crate::proto::request::{ErrorCode, EventKind, Refusal, Refused, Request, Response, Standing, Status};
 
 /// How many clients one socket serves at once. The next one waits in the kernel's queue.
 const CLIENTS_MAX: usize = 64;
-/// How many event streams one socket serves at once: fewer than clients, so that streams never block requests.
-const STREAMS_MAX: usize = 32;
-/// How long a client may take to send the head of a request, and then each further 64 KiB of its body.
-const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a client may leave its answer unread, which stays in memory meanwhile.
-const UNREAD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Bytes in the largest request on the status socket, and on the admin socket for all but an import.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
 /// Bytes in the largest import, which only the admin socket accepts.
 const IMPORT_BYTES_MAX: usize = 64 << 20;
 /// Bytes in the largest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
-/// How much longer than its client's limit a request may run, since a late answer is more useful than none.
-const GRACE: Duration = Duration::from_millis(100);
 /// How often a stream checks for new events.
 const STREAM_INTERVAL: Duration = Duration::from_millis(250);
 /// How often an idle stream sends a comment, so that a disconnected client is noticed.
 const STREAM_KEEP_ALIVE: Duration = Duration::from_secs(15);
-/// The group whose members may use the admin socket, if the system has it.
-const ADMIN_GROUP: &str = "collective";
-
-/// The daemon, as the local API sees it.
-#[async_trait]
-pub trait Handler: Send + Sync + 'static {
-    /// Answers one request.
-    ///
-    /// Except for actions, the request runs to its end even if the client disconnects. It should be answered within
-    /// `deadline`, and is dropped a moment later.
-    async fn request(&self, request: Request, by: RequestOrigin, deadline: Duration) -> Answer;
-}
-
-/// What the clients of a socket may request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// Everything.
-    Full,
-    /// Only requests that [`Request::is_read_only`] allows.
-    ReadOnly,
-}
-
-/// Why the sockets could not be created. Nothing was changed.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum BindError {
-    /// Another process answers there already.
-    #[error("another daemon answers on {0}; stop it or use another --runtime-dir")]
-    InUse(PathBuf),
-    /// Something other than a socket is there. It is not ours to remove.
-    #[error("{0} is in the way: it is not a socket; remove it or use another --runtime-dir")]
-    NotASocket(PathBuf),
-    /// The path is longer than the system allows for sockets.
-    #[error("the path {0} is longer than {SOCKET_PATH_BYTES_MAX} bytes; use a shorter --runtime-dir")]
-    TooLong(PathBuf),
-    /// The system reported an error.
-    #[error("cannot make {path}: {source}")]
-    Io {
-        /// What was to be created.
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
-}
-
-/// The two sockets, bound and listening.
-#[derive(Debug)]
-pub struct AdminSockets {
-    admin: StdListener,
-    status: StdListener,
-    /// For people and programs that watch over the member, if the configuration has an address for them.
-    http: Option<TcpStdListener>,
-    counts: Arc<Counts>,
-}
-
-impl AdminSockets {
-    /// Creates both sockets with their modes, and their directory if it is missing.
-    ///
-    /// Removes a socket that a daemon left behind, but not one on which a process listens.
-    ///
-    /// # Errors
-    /// [`BindError`], which says what to do about it.
-    pub fn bind(runtime_dir: &Path) -> Result<Self, BindError> {
-        let error = |source| BindError::Io { path: runtime_dir.to_owned(), source };
-        if !runtime_dir.is_dir() {
-            std::fs::create_dir_all(runtime_dir).map_err(error)?;
-            // Everybody may enter, to reach the status socket. The admin socket has its own permissions.
-            std::fs::set_permissions(runtime_dir, PermissionsExt::from_mode(0o755)).map_err(error)?;
-        }
-        let admin = listen(&runtime_dir.join(ADMIN_SOCKET), 0o660)?;
-        let status = listen(&runtime_dir.join(STATUS_SOCKET), 0o666)?;
-        Ok(Self { admin, status, http: None, counts: Arc::default() })
-    }
-
-    /// Shows these counts among the metrics, and counts requests in them.
-    #[must_use]
-    pub fn with_counts(mut self, counts: Arc<Counts>) -> Self {
-        self.counts = counts;
-        self
-    }
-
-    /// Also serves metrics at this address.
-    ///
-    /// # Errors
-    /// When another program has the port, or this machine does not have the address.
-    pub fn with_http(mut self, address: SocketAddr) -> io::Result<Self> {
-        let listener = TcpStdListener::bind(address)?;
-        listener.set_nonblocking(true)?;
-        self.http = Some(listener);
-        Ok(self)
-    }
-}
-
-/// Listens on a path.
-fn listen(path: &Path, mode: u32) -> Result<StdListener, BindError> {
-    let error = |source| BindError::Io { path: path.to_owned(), source };
-    if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX {
-        return Err(BindError::TooLong(path.to_owned()));
-    }
-    match std::fs::symlink_metadata(path) {
-        Ok(found) if !found.file_type().is_socket() => return Err(BindError::NotASocket(path.to_owned())),
-        Ok(_) => match StdStream::connect(path) {
-            Err(refused) if refused.kind() == io::ErrorKind::ConnectionRefused => {
-                std::fs::remove_file(path).map_err(error)?;
-            }
-            // Any result but a refusal means that the socket is in use, maybe by a busy or a foreign process.
-            _ => return Err(BindError::InUse(path.to_owned())),
-        },
-        Err(missing) if missing.kind() == io::ErrorKind::NotFound => {}
-        Err(source) => return Err(error(source)),
-    }
-    // Bound under another name, and renamed once its mode is right, so that nobody can connect before.
-    let fresh = path.with_extension("new");
-    let _ = std::fs::remove_file(&fresh);
-    let listener = StdListener::bind(&fresh).map_err(error)?;
-    if let Some(group) = admin_group() {
-        // Only root may choose any group. Otherwise the file's own group gets access.
-        let _ = std::os::unix::fs::chown(&fresh, None, Some(group));
-    }
-    std::fs::set_permissions(&fresh, PermissionsExt::from_mode(mode)).map_err(error)?;
-    std::fs::rename(&fresh, path).map_err(error)?;
-    listener.set_nonblocking(true).map_err(error)?;
-    Ok(listener)
-}
-
-/// Returns the ID of the administrators' group.
-fn admin_group() -> Option<u32> {
-    let groups = std::fs::read_to_string("/etc/group").ok()?;
-    let line = groups.lines().find(|line| line.split(':').next() == Some(ADMIN_GROUP))?;
-    line.split(':').nth(2)?.parse().ok()
-}
 
 /// Serves both sockets until this future is dropped. No client can end it.
 pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
     let api = |access| Api::new(Arc::clone(&handler), access, Arc::clone(&sockets.counts));
-    let admin = serve_socket(UnixListener::from_std(sockets.admin), routes(api(Access::Full)));
-    let status = serve_socket(UnixListener::from_std(sockets.status), routes(api(Access::ReadOnly)));
+    let (full, read_only) = (api(Access::Full), api(Access::ReadOnly));
+    let plain = Some((full.clone(), sockets.plain.unwrap_or_else(Handle::current)));
+    let admin = UnixListener::from_std(sockets.admin).map(|listener| Door::Local(listener, plain));
+    let status = UnixListener::from_std(sockets.status).map(|listener| Door::Local(listener, None));
     let http = async {
         if let Some(listener) = sockets.http {
-            serve_socket(TcpListener::from_std(listener), watching().with_state(api(Access::ReadOnly))).await;
+            let router = watching().with_state(api(Access::ReadOnly));
+            serve_socket(TcpListener::from_std(listener).map(Door::Network), router).await;
         }
     };
-    tokio::join!(admin, status, http);
+    tokio::join!(serve_socket(admin, routes(full)), serve_socket(status, routes(read_only)), http);
 }
 
 /// A socket that accepts clients.
-trait Door {
-    type Stream: AsyncRead + AsyncWrite + Send + 'static;
-
-    /// Waits for the next client, and returns who it is.
-    async fn next(&self) -> io::Result<(Self::Stream, PeerCredentials)>;
+enum Door {
+    /// With what answers plain requests, and where.
+    Local(UnixListener, Option<(Api, Handle)>),
+    Network(TcpListener),
 }
 
-impl Door for UnixListener {
-    type Stream = UnixStream;
+/// The connection to a client. One type for all, so that the web server is compiled once.
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-    async fn next(&self) -> io::Result<(UnixStream, PeerCredentials)> {
-        let (stream, _) = self.accept().await?;
-        let peer = stream.peer_cred().map_or_else(
-            |_| PeerCredentials::default(),
-            |found| PeerCredentials { uid: Some(found.uid()), gid: Some(found.gid()), pid: found.pid() },
-        );
-        Ok((stream, peer))
-    }
-}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-impl Door for TcpListener {
-    type Stream = TcpStream;
-
-    async fn next(&self) -> io::Result<(TcpStream, PeerCredentials)> {
-        let (stream, _) = self.accept().await?;
-        Ok((stream, PeerCredentials::default()))
+impl Door {
+    /// Waits for the next client, and serves it in a task that keeps its place.
+    async fn admit(&self, router: Router, place: OwnedSemaphorePermit, tasks: &mut JoinSet<()>) -> io::Result<()> {
+        match self {
+            Self::Network(listener) => {
+                let (stream, _) = listener.accept().await?;
+                tasks.spawn(serve_client(Box::new(stream), Arc::default(), router, place));
+            }
+            Self::Local(listener, plain) => {
+                let (stream, _) = listener.accept().await?;
+                let peer = stream.peer_cred().map_or_else(
+                    |_| PeerCredentials::default(),
+                    |found| PeerCredentials { uid: Some(found.uid()), gid: Some(found.gid()), pid: found.pid() },
+                );
+                let (process, plain) = (Arc::new(Process::new(peer)), plain.clone());
+                tasks.spawn(async move {
+                    let rest = match plain {
+                        Some((api, runtime)) => plain::serve(stream, api, Arc::clone(&process), &runtime).await,
+                        None => Some(Box::new(stream) as _),
+                    };
+                    if let Some(rest) = rest {
+                        serve_client(rest, process, router, place).await;
+                    }
+                });
+            }
+        }
+        Ok(())
     }
 }
 
 /// Accepts clients on one socket forever.
-async fn serve_socket(listener: io::Result<impl Door>, router: Router) {
-    let listener = match listener {
-        Ok(listener) => listener,
+async fn serve_socket(door: io::Result<Door>, router: Router) {
+    let door = match door {
+        Ok(door) => door,
         Err(error) => {
             tracing::error!(%error, "the local API cannot be served");
             return;
@@ -243,11 +117,10 @@ async fn serve_socket(listener: io::Result<impl Door>, router: Router) {
     let mut connections = JoinSet::new();
     let mut pause = Duration::from_millis(10);
     loop {
-        let Ok(permit) = Arc::clone(&clients).acquire_owned().await else { return };
-        match listener.next().await {
-            Ok((stream, peer)) => {
+        let Ok(place) = Arc::clone(&clients).acquire_owned().await else { return };
+        match door.admit(router.clone(), place, &mut connections).await {
+            Ok(()) => {
                 pause = Duration::from_millis(10);
-                connections.spawn(serve_client(stream, peer, router.clone(), permit));
                 while connections.try_join_next().is_some() {}
             }
             Err(error) => {
@@ -262,16 +135,14 @@ async fn serve_socket(listener: io::Result<impl Door>, router: Router) {
 
 /// Serves one client until it is done, fails, idles or stops reading.
 pub(super) async fn serve_client(
-    stream: impl AsyncRead + AsyncWrite + Send,
-    peer: PeerCredentials,
+    stream: Box<dyn Stream>,
+    process: Arc<Process>,
     router: Router,
-    _permit: OwnedSemaphorePermit,
+    _place: OwnedSemaphorePermit,
 ) {
-    let inner = TowerToHyperService::new(router);
-    let user = Username::default();
+    let (inner, peer) = (TowerToHyperService::new(router), process.peer);
     let service = service_fn(move |mut request: hyper::Request<hyper::body::Incoming>| {
-        request.extensions_mut().insert(peer);
-        request.extensions_mut().insert(user.clone());
+        request.extensions_mut().insert(Arc::clone(&process));
         inner.call(request)
     });
     let mut stream = TimeoutStream::new(stream);
@@ -373,78 +244,6 @@ fn read_filter(filter: Result<Query<Filter>, QueryRejection>) -> Result<Filter, 
     filter.map(|Query(filter)| filter).map_err(|error| Refusal::new(ErrorCode::Usage, error.body_text(), ""))
 }
 
-/// The state that all routes share.
-#[derive(Clone)]
-pub(super) struct Api {
-    handler: Arc<dyn Handler>,
-    access: Access,
-    streams: Arc<Semaphore>,
-    counts: Arc<Counts>,
-}
-
-impl Api {
-    fn new(handler: Arc<dyn Handler>, access: Access, counts: Arc<Counts>) -> Self {
-        Self { handler, access, streams: Arc::new(Semaphore::new(STREAMS_MAX)), counts }
-    }
-
-    /// Checks a request against the access of its socket, logs it, and returns an answer in time.
-    pub(super) async fn ask(&self, request: Request, caller: &Caller) -> Answer {
-        if self.access == Access::ReadOnly && !request.is_read_only() {
-            return Refusal::new(
-                ErrorCode::Permission,
-                format!("the status socket does not answer `{}`: it only reads", request.kind()),
-                "use admin.sock, as root or as a member of the group `collective`",
-            )
-            .into();
-        }
-        let (peer, deadline) = (caller.peer, caller.deadline);
-        if request.is_read_only() || request.follows_action() {
-            tracing::debug!(uid = peer.uid, pid = peer.pid, request = request.kind(), "asked");
-        } else if request.needs() == Needs::Seat && !matches!(request, Request::PlanUndo { .. }) {
-            tracing::info!(uid = peer.uid, pid = peer.pid, request = request.kind(), "change requested");
-        } else {
-            tracing::info!(uid = peer.uid, pid = peer.pid, request = request.kind(), "asked");
-        }
-        let by = caller.asker(&request).await;
-        let handler = Arc::clone(&self.handler);
-        let is_run = matches!(request, Request::Run { .. });
-        let is_write = request.is_write();
-        let began = Instant::now();
-        // A separate task, so that a disconnected client does not interrupt a change halfway.
-        let work = tokio::spawn(async move {
-            timeout(deadline + GRACE, handler.request(request, by, deadline)).await.unwrap_or_else(|_| {
-                let message = format!("no answer within {}", humantime::format_duration(deadline));
-                Refusal::new(ErrorCode::TimedOut, message, "collective status; or allow more time with --timeout")
-                    .into()
-            })
-        });
-        // Actions take long, so they end when their client disconnects.
-        let _ends_with_client = is_run.then(|| AbortOnDrop(work.abort_handle()));
-        let answer = work.await.unwrap_or_else(|error| {
-            tracing::error!(%error, "answering a request failed");
-            let hint = "see the daemon's log and report it";
-            Refusal::new(ErrorCode::Internal, "the daemon failed while answering", hint).into()
-        });
-        if is_write {
-            let refused = match &answer {
-                Answer::Whole(Response::Error(refused)) => Some(refused.error.code),
-                _ => None,
-            };
-            self.counts.wrote(refused, began.elapsed());
-        }
-        answer
-    }
-}
-
-/// Aborts a task when it is dropped.
-struct AbortOnDrop(tokio::task::AbortHandle);
-
-impl Drop for AbortOnDrop {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 /// `POST /v1/requests`: handles any request.
 async fn requests(State(api): State<Api>, caller: Caller, body: Body) -> HttpResponse {
     match read_request(api.access, body).await {
@@ -514,17 +313,10 @@ pub(super) fn answer(answer: impl Into<Answer>) -> HttpResponse {
             return (headers, Body::from_stream(pieces)).into_response();
         }
     };
-    let status = match &response {
-        Response::Error(Refused { error }) => StatusCode::from_u16(http_status(error.code)),
-        _ => Ok(StatusCode::OK),
-    };
     let mut body = json(&response);
     body.push(b'\n');
-    (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), headers, body).into_response()
+    (status_of(&response), headers, body).into_response()
 }
-
-/// The `server` header.
-const SERVER: &str = concat!("collective/", env!("CARGO_PKG_VERSION"));
 
 /// Answers a request for an unknown route, and lists the known ones.
 async fn unknown_route(uri: Uri) -> HttpResponse {

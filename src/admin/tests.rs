@@ -299,7 +299,7 @@ async fn a_client_that_reads_no_more_is_cut_off() {
     client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").expect("room for a line");
     let router = Router::new().route("/", get(|| async { "x".repeat(ANSWER_BYTES) }));
     let permit = Arc::new(Semaphore::new(1)).acquire_owned().await.expect("a place");
-    server::serve_client(server, PeerCredentials::default(), router, permit).await;
+    server::serve_client(Box::new(server), Arc::default(), router, permit).await;
     let mut answer = Vec::new();
     client.set_nonblocking(false).expect("a socket");
     client.read_to_end(&mut answer).expect("the server hung up");
@@ -369,4 +369,71 @@ fn what_the_daemon_says_when_the_time_is_up_arrives() {
         matches!(&answer, Ok(Response::Error(refused)) if refused.error.code == ErrorCode::Indeterminate),
         "{answer:?}"
     );
+}
+
+/// Returns a request on a connection that is kept.
+fn kept(body: &str, more_headers: &str) -> String {
+    format!("POST /v1/requests HTTP/1.1\r\nhost: x\r\n{more_headers}Content-Length: {}\r\n\r\n{body}", body.len())
+}
+
+const SET: &str = r#"{"request":"set-attributes","target":{"nodes":"n1"},"assignments":["custom.a=1"]}"#;
+const LAST: &str = "GET /livez HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
+
+/// Returns the answers in a text, without their dates.
+fn answers_in(text: &str) -> Vec<String> {
+    let undated = |answer: &str| answer.split("\r\n").filter(|line| !line.starts_with("date: ")).collect();
+    text.split("HTTP/1.1 ").skip(1).map(undated).collect()
+}
+
+#[test]
+fn plain_requests_get_the_answers_of_the_web_server_in_their_order() {
+    let server = Server::start();
+    let (set, show) = (kept(SET, ""), kept(r#"{"request":"show"}"#, ""));
+    // The web server takes the connection over with the third one.
+    let answers = answers_in(&server.exchange(ADMIN_SOCKET, [&set, &set, &show, &set, LAST].concat().as_bytes()));
+    assert!(
+        answers.len() == 5 && answers[0].starts_with("200 ") && answers[0].contains("collective.done/1"),
+        "{answers:?}"
+    );
+    assert_eq!([&answers[1], &answers[3]], [&answers[0]; 2]);
+    assert!(answers[2].contains("collective.show/1") && answers[4].ends_with("ok\n"), "{answers:?}");
+}
+
+#[test]
+fn plain_requests_are_answered_on_the_thread_that_is_named_for_them_however_they_are_cut() {
+    struct Thread;
+    #[async_trait]
+    impl Handler for Thread {
+        async fn request(&self, _: Request, _: RequestOrigin, _: Duration) -> Answer {
+            Response::done(format!("on {}.", std::thread::current().name().unwrap_or_default())).into()
+        }
+    }
+    let dir = tempfile::tempdir().expect("writable");
+    let runtime =
+        tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("loop").enable_all().build();
+    let runtime = runtime.expect("threads");
+    let sockets = AdminSockets::bind(dir.path()).expect("free").with_plain_on(runtime.handle().clone());
+    let _thread = ServerThread::start(sockets, Arc::new(Thread)).expect("a thread");
+    let server = Server { dir, runtime };
+
+    let padded = format!("{SET}{}", " ".repeat(9_000));
+    let chunked = format!("{:x}\r\n{SET}\r\n0\r\n\r\n", SET.len());
+    for (request, thread) in [
+        (kept(SET, ""), "loop"),
+        (kept(SET, "Connection: keep-alive\r\n"), "loop"),
+        (kept(SET, "Expect: 100-continue\r\n"), "admin"),
+        (kept(&chunked, "Transfer-Encoding: chunked\r\n"), "admin"),
+        (kept(&padded, ""), "admin"),
+        (kept(&SET.replace("]}", r#"],"dry_run":true}"#), ""), "admin"),
+    ] {
+        let answer = server.exchange(ADMIN_SOCKET, [&request, LAST].concat().as_bytes());
+        assert!(answer.contains(&format!("on {thread}.")), "{request}: {answer}");
+    }
+    let mut stream = server.dial(ADMIN_SOCKET);
+    for byte in [&kept(SET, ""), &kept(SET, ""), LAST].concat().bytes() {
+        stream.write_all(&[byte]).expect("listening");
+    }
+    let mut answers = String::new();
+    stream.read_to_string(&mut answers).expect("an end");
+    assert_eq!(answers.matches("collective.done/1").count(), 2, "{answers}");
 }

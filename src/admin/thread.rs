@@ -6,7 +6,7 @@ use std::thread::{Builder, JoinHandle};
 
 use tokio::sync::oneshot;
 
-use super::server::{AdminSockets, Handler, serve};
+use super::{AdminSockets, Handler, serve};
 
 /// A thread that serves both sockets. Dropping it closes all connections and waits for the thread.
 #[derive(Debug)]

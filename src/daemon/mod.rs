@@ -37,6 +37,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
@@ -102,7 +103,7 @@ async fn serve(
     }
     let state = State::open(config, machine.as_ref())?;
     tell_name(config, &state);
-    let mut sockets = AdminSockets::bind(&config.runtime_dir)?.with_counts(counts);
+    let mut sockets = AdminSockets::bind(&config.runtime_dir)?.with_counts(counts).with_plain_on(Handle::current());
     if let Some(address) = config.http {
         sockets = sockets.with_http(address).with_context(|| format!("http = \"{address}\""))?;
     }
@@ -123,6 +124,8 @@ async fn serve(
         }
     };
     let result = run_sessions(config, (machine, joining), state, requests, Box::pin(stop), ready).await;
+    // Clients that wait on this thread are told what became of their writes.
+    tokio::task::yield_now().await;
     drop(admin);
     remove_sockets(&config.runtime_dir);
     result

@@ -1,0 +1,105 @@
+//! What every request passes, on whichever way it came: the check of its socket's access, the log, and its time limit.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use tokio::sync::Semaphore;
+use tokio::task::AbortHandle;
+use tokio::time::{Instant, timeout};
+
+use super::Counts;
+use super::caller::{Caller, RequestOrigin};
+use crate::proto::core::Answer;
+use crate::proto::request::{ErrorCode, Refusal, Request, Response};
+
+/// How many event streams one socket serves at once: fewer than clients, so that streams never block requests.
+pub(super) const STREAMS_MAX: usize = 32;
+/// How much longer than its client's limit a request may run, since a late answer is more useful than none.
+const GRACE: Duration = Duration::from_millis(100);
+
+/// The daemon, as the local API sees it.
+#[async_trait]
+pub trait Handler: Send + Sync + 'static {
+    /// Answers one request.
+    ///
+    /// Except for actions, the request runs to its end even if the client disconnects. It should be answered within
+    /// `deadline`, and is dropped a moment later.
+    async fn request(&self, request: Request, by: RequestOrigin, deadline: Duration) -> Answer;
+}
+
+/// What the clients of a socket may request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Everything.
+    Full,
+    /// Only requests that [`Request::is_read_only`] allows.
+    ReadOnly,
+}
+
+/// The state that all clients of a socket share.
+#[derive(Clone)]
+pub(super) struct Api {
+    handler: Arc<dyn Handler>,
+    pub(super) access: Access,
+    pub(super) streams: Arc<Semaphore>,
+    pub(super) counts: Arc<Counts>,
+}
+
+impl Api {
+    pub(super) fn new(handler: Arc<dyn Handler>, access: Access, counts: Arc<Counts>) -> Self {
+        Self { handler, access, streams: Arc::new(Semaphore::new(STREAMS_MAX)), counts }
+    }
+
+    /// Answers a request in a task of its own, so that a client that disconnects does not interrupt a change halfway.
+    pub(super) async fn ask(&self, request: Request, caller: &Caller) -> Answer {
+        let is_run = matches!(request, Request::Run { .. });
+        let (api, caller) = (self.clone(), caller.clone());
+        let work = tokio::spawn(async move { api.ask_in_place(request, &caller).await });
+        // Actions take long, so they end when their client disconnects.
+        let _ends_with_client = is_run.then(|| AbortOnDrop(work.abort_handle()));
+        work.await.unwrap_or_else(|error| {
+            tracing::error!(%error, "answering a request failed");
+            let hint = "see the daemon's log and report it";
+            Refusal::new(ErrorCode::Internal, "the daemon failed while answering", hint).into()
+        })
+    }
+
+    /// Checks a request against the access of its socket, logs it, and returns an answer in time.
+    pub(super) async fn ask_in_place(&self, request: Request, caller: &Caller) -> Answer {
+        if self.access == Access::ReadOnly && !request.is_read_only() {
+            return Refusal::new(
+                ErrorCode::Permission,
+                format!("the status socket does not answer `{}`: it only reads", request.kind()),
+                "use admin.sock, as root or as a member of the group `collective`",
+            )
+            .into();
+        }
+        caller.log(&request);
+        let (by, deadline) = (caller.asker(&request).await, caller.deadline);
+        let (is_write, began) = (request.is_write(), Instant::now());
+        let answer =
+            timeout(deadline + GRACE, self.handler.request(request, by, deadline)).await.unwrap_or_else(|_| {
+                let message = format!("no answer within {}", humantime::format_duration(deadline));
+                Refusal::new(ErrorCode::TimedOut, message, "collective status; or allow more time with --timeout")
+                    .into()
+            });
+        if is_write {
+            let refused = match &answer {
+                Answer::Whole(Response::Error(refused)) => Some(refused.error.code),
+                _ => None,
+            };
+            self.counts.wrote(refused, began.elapsed());
+        }
+        answer
+    }
+}
+
+/// Aborts a task when it is dropped.
+pub(super) struct AbortOnDrop(pub(super) AbortHandle);
+
+impl Drop for AbortOnDrop {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}

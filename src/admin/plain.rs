@@ -1,0 +1,154 @@
+//! Plain requests, which set attributes or read those of one node, are served without the web server and on the thread that
+//! answers them. Its routes, tasks and a hand-over between threads would cost more than the write itself.
+//!
+//! Whatever is not quite usual goes to the web server as it came, and the connection stays there. So all limits and all
+//! errors of HTTP are in one place.
+
+use std::io::{Cursor, Write as _};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use bytes::{Buf, BytesMut};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::runtime::Handle;
+use tokio::time::timeout;
+
+use super::api::{AbortOnDrop, Api};
+use super::caller::{Caller, Process};
+use super::pieces::json;
+use super::server::Stream;
+use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, status_of};
+use crate::nodes::name::NodeName;
+use crate::proto::core::Answer;
+use crate::proto::request::{Request, Response, Target};
+
+/// Bytes in the largest plain request, with its head.
+const REQUEST_BYTES_MAX: usize = 8 << 10;
+/// The largest number of its headers.
+const HEADERS_MAX: usize = 16;
+/// How long each further piece of it may take to come.
+const PIECE_WITHIN: Duration = Duration::from_millis(50);
+/// Headers that change how a request or its connection must be treated.
+const UNUSUAL: [&str; 3] = ["transfer-encoding", "expect", "upgrade"];
+
+/// What a client has sent and is not answered yet.
+struct Unanswered {
+    bytes: BytesMut,
+    process: Arc<Process>,
+}
+
+/// What these bytes begin with.
+enum Next {
+    /// A plain request, and its length.
+    Plain(Box<Request>, Caller, usize),
+    /// A part of what may become one.
+    Part,
+    Other,
+}
+
+/// Serves the plain requests of a client on the thread of `runtime`. Returns the connection once another request comes, with
+/// that one still to be read; none if it has ended.
+pub(super) async fn serve(
+    mut stream: UnixStream,
+    api: Api,
+    process: Arc<Process>,
+    runtime: &Handle,
+) -> Option<Box<dyn Stream>> {
+    let mut unanswered = Unanswered { bytes: BytesMut::new(), process };
+    if let first @ Next::Plain(..) = unanswered.next(&mut stream).await? {
+        // A socket wakes the thread that it was made on.
+        let socket = stream.into_std().ok()?;
+        let work = runtime.spawn(async move {
+            let mut stream = UnixStream::from_std(socket).ok()?;
+            unanswered.answer_plain(&mut stream, &api, first).await?;
+            Some((stream.into_std().ok()?, unanswered))
+        });
+        let _ends_with_server = AbortOnDrop(work.abort_handle());
+        let (socket, rest) = work.await.ok()??;
+        (stream, unanswered) = (UnixStream::from_std(socket).ok()?, rest);
+    }
+    let (reader, writer) = stream.into_split();
+    Some(Box::new(tokio::io::join(AsyncReadExt::chain(Cursor::new(unanswered.bytes), reader), writer)))
+}
+
+impl Unanswered {
+    /// Answers requests as long as they are plain. Returns none if the connection has ended.
+    async fn answer_plain(&mut self, stream: &mut UnixStream, api: &Api, mut next: Next) -> Option<()> {
+        while let Next::Plain(request, caller, length) = next {
+            let response = match api.ask_in_place(*request, &caller).await {
+                // The name was that of a group. Nothing was changed, so the web server may ask again.
+                Answer::Parts(_) => break,
+                Answer::Whole(Response::Attributes(found)) if found.nodes.len() > 1 => break,
+                Answer::Whole(response) => response,
+            };
+            self.bytes.advance(length);
+            timeout(UNREAD_TIMEOUT, stream.write_all(&as_http(&response))).await.ok()?.ok()?;
+            next = self.next(stream).await?;
+        }
+        Some(())
+    }
+
+    /// Reads until it is known what comes next. Returns none if the client has gone, or idles.
+    async fn next(&mut self, stream: &mut UnixStream) -> Option<Next> {
+        loop {
+            match self.parse().unwrap_or(Next::Other) {
+                Next::Part if self.bytes.len() < REQUEST_BYTES_MAX => {}
+                Next::Part => return Some(Next::Other),
+                known => return Some(known),
+            }
+            let has_begun = !self.bytes.is_empty();
+            self.bytes.reserve(1 << 10);
+            let within = if has_begun { PIECE_WITHIN } else { FIRST_BYTE_TIMEOUT };
+            if !matches!(timeout(within, stream.read_buf(&mut self.bytes)).await, Ok(Ok(1..))) {
+                return has_begun.then_some(Next::Other);
+            }
+        }
+    }
+
+    /// Returns none for anything unusual.
+    fn parse(&self) -> Option<Next> {
+        let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+        let mut head = httparse::Request::new(&mut headers);
+        let httparse::Status::Complete(start) = head.parse(&self.bytes).ok()? else { return Some(Next::Part) };
+        let all = |name: &str| {
+            let named = head.headers.iter().filter(|header| header.name.eq_ignore_ascii_case(name));
+            named.map(|header| header.value).fold((0, None), |(count, first), value| (count + 1, first.or(Some(value))))
+        };
+        let header = |name: &str| all(name).1.filter(|value| value.is_ascii()).and_then(|it| str::from_utf8(it).ok());
+        let is_kept = matches!(all("connection"), (0, _) | (1, Some(b"keep-alive")));
+        let is_usual = is_kept && all("content-length").0 == 1 && UNUSUAL.iter().all(|name| all(name).0 == 0);
+        if !is_usual || (head.method, head.path, head.version) != (Some("POST"), Some("/v1/requests"), Some(1)) {
+            return None;
+        }
+        let length = header("content-length").filter(|digits| digits.bytes().all(|digit| digit.is_ascii_digit()))?;
+        let end = start.checked_add(length.parse().ok()?).filter(|end| *end <= REQUEST_BYTES_MAX)?;
+        let Some(body) = self.bytes.get(start..end) else { return Some(Next::Part) };
+        let request = serde_json::from_slice(body).ok().filter(is_plain)?;
+        Some(Next::Plain(Box::new(request), Caller::new(Arc::clone(&self.process), header), end))
+    }
+}
+
+/// Returns whether the answer to a request is small, and its client need not be watched meanwhile.
+fn is_plain(request: &Request) -> bool {
+    match request {
+        Request::SetAttributes { dry_run, .. } => !dry_run,
+        Request::Attributes { target: Target::Nodes(nodes), .. } => NodeName::new(nodes).is_ok(),
+        _ => false,
+    }
+}
+
+/// Returns an answer as the web server would write it.
+fn as_http(response: &Response) -> Vec<u8> {
+    let (status, body) = (status_of(response), json(response));
+    let (length, date) = (body.len() + 1, httpdate::HttpDate::from(SystemTime::now()));
+    let mut bytes = Vec::with_capacity(160 + length);
+    // Writing to memory cannot fail.
+    let _ = write!(
+        bytes,
+        "HTTP/1.1 {status}\r\ncontent-type: application/json\r\nserver: {SERVER}\r\ncontent-length: {length}\r\ndate: {date}\r\n\r\n"
+    );
+    bytes.extend_from_slice(&body);
+    bytes.push(b'\n');
+    bytes
+}
