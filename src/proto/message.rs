@@ -198,7 +198,7 @@ impl Message {
     /// Encodes the message as one frame.
     pub fn encode(&self) -> Vec<u8> {
         // The capacity fits most frames, which avoids reallocations.
-        let mut bytes = Vec::with_capacity(160);
+        let mut bytes = Vec::with_capacity(320);
         self.encode_to(&mut bytes);
         bytes
     }

@@ -27,6 +27,8 @@ const GAVE_WAY: &str = ".gave-way";
 const FILE_BYTES: u64 = 1 << 20;
 /// Length and checksum of a block.
 const HEAD_BYTES: usize = 4 + 4;
+/// How well blocks are deflated. Higher levels take much longer, and a third of a change is hashes anyway.
+const LEVEL: Compression = Compression::new(2);
 /// Maximum size of an unpacked block in bytes.
 const BLOCK_BYTES_MAX: u64 = 1 << 30;
 
@@ -54,6 +56,8 @@ pub struct History {
     written: BTreeMap<u8, u64>,
     /// How often each document has lost changes, as far as this run knows.
     losses: BTreeMap<u8, u64>,
+    /// Kept, because its memory takes longer to get than a block to deflate.
+    encoder: Option<DeflateEncoder<Vec<u8>>>,
 }
 
 /// One file of the history.
@@ -67,7 +71,13 @@ struct HistoryFile {
 impl History {
     /// Names the directory of a member's history. It is created with the first block.
     pub fn in_state_dir(state_dir: &Path, limits: HistoryLimits) -> Self {
-        Self { dir: state_dir.join(DIRECTORY), limits, written: BTreeMap::new(), losses: BTreeMap::new() }
+        Self {
+            dir: state_dir.join(DIRECTORY),
+            limits,
+            written: BTreeMap::new(),
+            losses: BTreeMap::new(),
+            encoder: None,
+        }
     }
 
     /// Appends a block for a document, and returns once it is on disk.
@@ -75,9 +85,9 @@ impl History {
     /// # Errors
     /// When the disk is full or fails. The block may have been written in part, and is ignored then.
     pub fn append(&mut self, shard: u8, block: &[u8]) -> io::Result<()> {
-        let mut encoder = DeflateEncoder::new(vec![0; HEAD_BYTES], Compression::default());
+        let encoder = self.encoder.get_or_insert_with(|| DeflateEncoder::new(vec![0; HEAD_BYTES], LEVEL));
         encoder.write_all(block)?;
-        let mut frame = encoder.finish()?;
+        let mut frame = encoder.reset(vec![0; HEAD_BYTES])?;
         let length = u32::try_from(frame.len() - HEAD_BYTES).map_err(io::Error::other)?;
         let sum = crc32c::crc32c(&frame[HEAD_BYTES..]);
         frame[..4].copy_from_slice(&length.to_be_bytes());

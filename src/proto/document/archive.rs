@@ -13,18 +13,15 @@ use std::ops::Range;
 
 use automerge::ChangeHash;
 
-use super::chunk::{CHANGE, DOCUMENT, chunk, hash};
+use super::chunk::{CHANGE, DELETE, DOCUMENT, PUT, STRING, chunk, hash};
 use super::columns::{Columns, Differences, Runs, put_bytes, put_signed, put_unsigned};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, BUCKETS};
 use super::vet::{self, GENESIS, OpId, Raw, RawOps};
 
-/// What operations do.
+/// The operation that creates a bucket.
 const MAKE_MAP: u64 = 0;
-const PUT: u64 = 1;
-const DELETE: u64 = 3;
-/// The kinds of values, in the lowest four bits of what is stored about each. Its length is above.
-const TEXT: u64 = 6;
+/// The kind of a value that is no text, in the lowest four bits of what is stored about it. Its length is above.
 const BYTES: u64 = 7;
 
 /// A document in Automerge's format, and its last change.
@@ -167,7 +164,7 @@ impl<'a> Written<'a> {
         self.object.push(op.bucket);
         self.key.push(op.key);
         self.action.push(if op.value.is_some() { PUT } else { DELETE });
-        self.about.push(op.value.map_or(0, |value| (value.len() as u64) << 4 | TEXT));
+        self.about.push(op.value.map_or(0, |value| (value.len() as u64) << 4 | STRING));
         self.value.extend_from_slice(op.value.unwrap_or_default().as_bytes());
     }
 }

@@ -1,9 +1,9 @@
 //! Cuts a write into batches, each of which becomes one change of one document.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::key::{Actor, Entity, FORMERLY, RENAMED_TO, SHARDS, ShardId};
+use super::key::{Actor, Entity, FORMERLY, RENAMED_TO, ShardId};
 use super::requester::Requester;
 use super::{DocumentError, Documents, PUT_BYTES_MAX, PUTS_MAX, Put, Written, check};
 use crate::proto::time::WallTime;
@@ -56,7 +56,7 @@ impl Documents {
     /// # Errors
     /// [`DocumentError`] for the first put that cannot be written.
     pub fn cut(&self, puts: Vec<Put>) -> Result<VecDeque<Batch>, DocumentError> {
-        let mut by_shard: Vec<Vec<Put>> = vec![Vec::new(); SHARDS];
+        let mut by_shard: BTreeMap<ShardId, Vec<Put>> = BTreeMap::new();
         let mut last: Option<(Entity, ShardId)> = None;
         for put in puts {
             check(&put)?;
@@ -66,14 +66,14 @@ impl Documents {
                 _ => put.entity.shard(),
             };
             last = Some((put.entity.clone(), shard));
-            by_shard[shard.index()].push(put);
+            by_shard.entry(shard).or_default().push(put);
         }
-        for (shard, puts) in ShardId::all().zip(&by_shard).filter(|(_, puts)| !puts.is_empty()) {
+        for (shard, puts) in &by_shard {
             self.shards[shard.index()].check_writable(puts.len())?;
         }
         // Old names end last. Whoever gets only the first part of a renaming must not lose the node.
         let ends_name = |put: &Put| &*put.attribute == RENAMED_TO && matches!(put.entity, Entity::Node(_));
-        let mut by_shard: Vec<_> = ShardId::all().zip(by_shard).filter(|(_, puts)| !puts.is_empty()).collect();
+        let mut by_shard: Vec<_> = by_shard.into_iter().collect();
         by_shard.sort_by_cached_key(|(_, puts)| puts.iter().any(|put| ends_name(put) && put.value.is_some()));
         let mut batches = VecDeque::new();
         for (shard, mut puts) in by_shard {

@@ -238,7 +238,7 @@ impl Chronicle {
             for op in changes().flat_map(|change| &change.ops) {
                 for id in &op.preds {
                     if let Some(Replaced { value, time, .. }) = replaced.get(&key_of(*id)) {
-                        let op = Op { value: Some(value.clone()), preds: Vec::new(), ..op.clone() };
+                        let op = Op { value: Some(value.clone()), preds: Default::default(), ..op.clone() };
                         older.insert(key_of(*id), WrittenValue { op, id: *id, time: (*time).into() });
                     }
                 }

@@ -3,13 +3,16 @@
 //! Every member writes every change once, to make it or to check it. Automerge's own encoder copies each value and author
 //! several times on the way. The format is at <https://automerge.org/automerge-binary-format-spec/>.
 
-use std::collections::BTreeSet;
+use std::iter::repeat_n;
+use std::mem::replace;
 
+use automerge::ChangeHash;
 use ring::digest;
+use smallvec::SmallVec;
 
-use super::columns::{Columns, Differences, Runs, put_bytes, put_signed, put_unsigned};
-use super::key::Actor;
-use super::vet::{GENESIS, Parsed, bucket_counter};
+use super::columns::{Cell, Columns, put_bytes, put_signed, put_unsigned};
+use super::key::{Actor, Entity};
+use super::vet::{GENESIS, Op, OpId, Parsed, bucket_counter};
 
 /// The first bytes of every chunk.
 pub(super) const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
@@ -17,21 +20,42 @@ pub(super) const MAGIC: [u8; 4] = [0x85, 0x6f, 0x4a, 0x83];
 pub(super) const DOCUMENT: u8 = 0;
 pub(super) const CHANGE: u8 = 1;
 /// What operations do.
-const PUT: u64 = 1;
-const DELETE: u64 = 3;
+pub(super) const PUT: u64 = 1;
+pub(super) const DELETE: u64 = 3;
 /// The kind of a value, which is stored in four bits below its length.
-const STRING: u64 = 6;
+pub(super) const STRING: u64 = 6;
+
+/// The key of an attribute.
+impl Cell for (&Entity, &str) {
+    fn put(self, out: &mut Vec<u8>) {
+        let (entity, attribute) = self;
+        put_unsigned(out, entity.key_bytes(attribute) as u64);
+        entity.key_parts(attribute).iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
+    }
+}
 
 impl Parsed {
     /// Returns the bytes of the change.
     pub(super) fn bytes(&self) -> Vec<u8> {
-        let named = self.ops.iter().flat_map(|op| op.preds.iter().map(|pred| pred.actor).chain([GENESIS]));
-        let mut others = BTreeSet::new();
-        others.extend(named.filter(|actor| *actor != self.actor));
-        let columns =
-            self.columns(|actor| if actor == self.actor { 0 } else { others.range(..actor).count() as u64 + 1 });
+        self.hash_and_bytes().1
+    }
 
-        let mut deps = self.deps.clone();
+    /// Returns them with their hash.
+    pub(super) fn hash_and_bytes(&self) -> (ChangeHash, Vec<u8>) {
+        let mut preds = SmallVec::<[OpId; 4]>::new();
+        for op in &self.ops {
+            let start = preds.len();
+            preds.extend_from_slice(&op.preds);
+            preds[start..].sort_unstable_by_key(|pred| (pred.counter, pred.actor));
+        }
+        let named = preds.iter().map(|pred| pred.actor).chain(self.ops.first().map(|_| GENESIS));
+        let mut others: SmallVec<[Actor; 4]> = named.filter(|actor| *actor != self.actor).collect();
+        others.sort_unstable();
+        others.dedup();
+        let index = |actor| if actor == self.actor { 0 } else { others.partition_point(|it| *it < actor) as u64 + 1 };
+        let columns = self.columns(&preds, index);
+
+        let mut deps = SmallVec::<[ChangeHash; 2]>::from_slice(&self.deps);
         deps.sort_unstable();
         let mut body = Vec::with_capacity(100 + 32 * deps.len() + 17 * others.len() + columns.data.len());
         put_unsigned(&mut body, deps.len() as u64);
@@ -46,88 +70,66 @@ impl Parsed {
         others.iter().for_each(|other| put_bytes(&mut body, &other.0));
         columns.put_numbers(&mut body);
         body.extend_from_slice(&columns.data);
-        chunk(CHANGE, &body)
+        let (hash, bytes) = hashed_chunk(CHANGE, &body);
+        (ChangeHash(hash), bytes)
     }
 
-    /// Returns the columns of the operations. `index` returns the place of an author in the change's list.
-    fn columns(&self, index: impl Fn(Actor) -> u64) -> Columns {
-        let keys: Vec<_> = self.ops.iter().map(|op| op.entity.key(&op.attribute)).collect();
-        let [mut bucket_actors, mut buckets, mut actions, mut lengths, mut pred_counts, mut pred_actors] =
-            <[Runs<u64>; 6]>::default();
-        let (mut key_runs, mut pred_counters) = (Runs::default(), Differences::default());
-        let (mut values, mut preds) = (Vec::new(), Vec::new());
-        keys.iter().for_each(|key| key_runs.push(key.as_str()));
+    /// Returns the columns of the operations, which replace `preds`. `index` returns the place of an author in the change's
+    /// list.
+    fn columns(&self, preds: &[OpId], index: impl Fn(Actor) -> u64) -> Columns {
+        let ops = || self.ops.iter();
         // The bucket of a node takes a hash to find.
-        for ops in self.ops.chunk_by(|one, next| one.entity == next.entity) {
-            let bucket = bucket_counter(ops[0].entity.bucket());
-            for op in ops {
-                bucket_actors.push(index(GENESIS));
-                buckets.push(bucket);
-                actions.push(if op.value.is_some() { PUT } else { DELETE });
-                lengths.push(op.value.as_ref().map_or(0, |value| (value.len() as u64) << 4 | STRING));
-                values.extend_from_slice(op.value.as_deref().unwrap_or_default().as_bytes());
-                pred_counts.push(op.preds.len() as u64);
-                preds.clone_from(&op.preds);
-                preds.sort_unstable_by_key(|pred| (pred.counter, pred.actor));
-                for pred in &preds {
-                    pred_actors.push(index(pred.actor));
-                    pred_counters.push(pred.counter.into());
-                }
-            }
-        }
-        // This column begins with the number of operations that insert into no list, which all are.
-        let mut inserts = Vec::new();
+        let of_entities = self.ops.chunk_by(|one, next| one.entity == next.entity);
+        let mut buckets = of_entities.flat_map(|ops| repeat_n(bucket_counter(ops[0].entity.bucket()), ops.len()));
+        let length = |op: &Op| op.value.as_ref().map_or(0, |value| (value.len() as u64) << 4 | STRING);
+        let difference =
+            |last: &mut i64, pred: &OpId| Some(i64::from(pred.counter) - replace(last, pred.counter.into()));
+
+        let mut columns = Columns::with_capacity(256);
+        columns.add_runs(0x01, &mut repeat_n(index(GENESIS), self.ops.len()));
+        columns.add_runs(0x02, &mut buckets);
+        columns.add_runs(0x15, &mut ops().map(|op| (&op.entity, op.attribute.as_str())));
         if !self.ops.is_empty() {
-            put_unsigned(&mut inserts, self.ops.len() as u64);
+            // This column begins with the number of operations that insert into no list, which all are.
+            columns.add_with(0x34, |out| put_unsigned(out, self.ops.len() as u64));
         }
-        let mut columns = Columns::default();
-        let numbered = [
-            (0x01, bucket_actors.finish()),
-            (0x02, buckets.finish()),
-            (0x15, key_runs.finish()),
-            (0x34, &inserts[..]),
-            (0x42, actions.finish()),
-            (0x56, lengths.finish()),
-            (0x57, &values[..]),
-            (0x70, pred_counts.finish()),
-            (0x71, pred_actors.finish()),
-            (0x73, pred_counters.finish()),
-        ];
-        columns.add(&numbered, false);
+        columns.add_runs(0x42, &mut ops().map(|op| if op.value.is_some() { PUT } else { DELETE }));
+        columns.add_runs(0x56, &mut ops().map(length));
+        columns
+            .add_with(0x57, |out| ops().flat_map(|op| &op.value).for_each(|it| out.extend_from_slice(it.as_bytes())));
+        columns.add_runs(0x70, &mut ops().map(|op| op.preds.len() as u64));
+        columns.add_runs(0x71, &mut preds.iter().map(|pred| index(pred.actor)));
+        columns.add_runs(0x73, &mut preds.iter().scan(0, difference));
         columns
     }
 }
 
 /// Returns a chunk: its body after the header with the checksum.
 pub(super) fn chunk(kind: u8, body: &[u8]) -> Vec<u8> {
+    hashed_chunk(kind, body).1
+}
+
+fn hashed_chunk(kind: u8, body: &[u8]) -> ([u8; 32], Vec<u8>) {
     let mut bytes = Vec::with_capacity(body.len() + 16);
     bytes.extend_from_slice(&MAGIC);
-    bytes.extend_from_slice(&hash(kind, body)[..4]);
-    bytes.push(kind);
+    bytes.extend_from_slice(&[0, 0, 0, 0, kind]);
     put_bytes(&mut bytes, body);
-    bytes
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest::digest(&digest::SHA256, &bytes[8..]).as_ref());
+    bytes[4..8].copy_from_slice(&hash[..4]);
+    (hash, bytes)
 }
 
 /// Returns the hash of a chunk.
 pub(super) fn hash(kind: u8, body: &[u8]) -> [u8; 32] {
-    let mut head = vec![kind];
-    put_unsigned(&mut head, body.len() as u64);
-    let mut context = digest::Context::new(&digest::SHA256);
-    context.update(&head);
-    context.update(body);
-    let (mut hash, found) = ([0; 32], context.finish());
-    hash.copy_from_slice(found.as_ref());
-    hash
+    hashed_chunk(kind, body).0
 }
 
 #[cfg(test)]
 mod tests {
-    use automerge::ChangeHash;
     use rand_chacha::ChaCha8Rng;
     use rand_core::{Rng, SeedableRng};
 
-    use super::super::Entity;
-    use super::super::vet::{Op, OpId};
     use super::*;
     use crate::nodes::name::{GroupName, NodeName};
 
@@ -149,7 +151,7 @@ mod tests {
                 OpId { counter: 1 + below(2 << digits) as u32, actor }
             });
             let preds = preds.collect();
-            Op { entity, attribute: format!("custom.a{}", below(spread)), value, preds }
+            Op { entity, attribute: format!("custom.a{}", below(spread)).into(), value, preds }
         };
         let ops = (0..count).map(&mut op).collect();
         let deps = (0..below(4)).map(|number| ChangeHash([(number * 100 % 256) as u8 ^ 0x80; 32])).collect();

@@ -62,14 +62,14 @@ impl Cell for &str {
 #[derive(Debug)]
 pub(super) struct Runs<T> {
     out: Vec<u8>,
-    /// Values that differ from their neighbours, and are not written yet.
-    singles: Vec<T>,
+    /// Where the last values begin that differ from their neighbours, and their number. One byte is left for that.
+    singles: Option<(usize, i64)>,
     last: Option<(T, i64)>,
 }
 
 impl<T> Default for Runs<T> {
     fn default() -> Self {
-        Self { out: Vec::new(), singles: Vec::new(), last: None }
+        Self { out: Vec::new(), singles: None, last: None }
     }
 }
 
@@ -93,7 +93,14 @@ impl<T: Cell> Runs<T> {
 
     fn end_run(&mut self) {
         match self.last.take() {
-            Some((value, 1)) => self.singles.push(value),
+            Some((value, 1)) => {
+                let (_, count) = self.singles.get_or_insert_with(|| {
+                    self.out.push(0);
+                    (self.out.len() - 1, 0)
+                });
+                *count += 1;
+                value.put(&mut self.out);
+            }
             Some((value, count)) => {
                 self.end_singles();
                 put_signed(&mut self.out, count);
@@ -104,9 +111,15 @@ impl<T: Cell> Runs<T> {
     }
 
     fn end_singles(&mut self) {
-        if !self.singles.is_empty() {
-            put_signed(&mut self.out, -(self.singles.len() as i64));
-            self.singles.drain(..).for_each(|value| value.put(&mut self.out));
+        let Some((start, count)) = self.singles.take() else { return };
+        let end = self.out.len();
+        put_signed(&mut self.out, -count);
+        if let [number] = self.out[end..] {
+            self.out[start] = number;
+            self.out.truncate(end);
+        } else {
+            let number = self.out.split_off(end);
+            self.out.splice(start..=start, number);
         }
     }
 
@@ -120,7 +133,7 @@ impl<T: Cell> Runs<T> {
     /// Begins another column in the same memory.
     pub(super) fn clear(&mut self) {
         self.last = None;
-        self.singles.clear();
+        self.singles = None;
         self.out.clear();
     }
 }
@@ -159,6 +172,37 @@ pub(super) struct Columns {
 }
 
 impl Columns {
+    /// Begins with room for that many bytes of columns.
+    pub(super) fn with_capacity(bytes: usize) -> Self {
+        Self { count: 0, numbers: Vec::with_capacity(32), data: Vec::with_capacity(bytes) }
+    }
+
+    /// Adds a column that `write` appends to the others.
+    pub(super) fn add_with(&mut self, number: u64, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.data.len();
+        write(&mut self.data);
+        self.note(number, start);
+    }
+
+    /// Adds a column of values.
+    pub(super) fn add_runs<T: Cell>(&mut self, number: u64, values: &mut dyn Iterator<Item = T>) {
+        self.add_with(number, |data| {
+            let mut runs = Runs { out: std::mem::take(data), ..Runs::default() };
+            values.for_each(|value| runs.push(value));
+            runs.finish();
+            *data = runs.out;
+        });
+    }
+
+    /// Notes the column that begins there, unless it is empty.
+    fn note(&mut self, number: u64, start: usize) {
+        if self.data.len() > start {
+            put_unsigned(&mut self.numbers, number);
+            put_unsigned(&mut self.numbers, (self.data.len() - start) as u64);
+            self.count += 1;
+        }
+    }
+
     /// Adds columns, which must be in the order of their numbers.
     pub(super) fn add(&mut self, columns: &[(u64, &[u8])], may_deflate: bool) {
         for (number, column) in columns.iter().filter(|(_, column)| !column.is_empty()) {
@@ -171,9 +215,7 @@ impl Columns {
             } else {
                 self.data.extend_from_slice(column);
             }
-            put_unsigned(&mut self.numbers, if is_deflated { number | IS_DEFLATED } else { *number });
-            put_unsigned(&mut self.numbers, (self.data.len() - start) as u64);
-            self.count += 1;
+            self.note(if is_deflated { number | IS_DEFLATED } else { *number }, start);
         }
     }
 

@@ -36,6 +36,8 @@ pub const FORMERLY: &str = "!formerly";
 pub const EDITS: &str = "!edits";
 /// Counts how often nodes joined or left a group. It outlives the group.
 pub const MOVED: &str = "!moved";
+/// Begins the setting with which a member asks for its turn to rename or remove; its id follows.
+pub const NAME_FLAG: &str = "!naming/";
 
 /// The number of a document in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -229,11 +231,22 @@ impl Entity {
     ///
     /// Names contain no slash, so the three forms are distinct.
     pub(super) fn key(&self, attribute: &str) -> String {
-        match self {
-            Self::Node(name) => format!("{name}\0{attribute}"),
-            Self::Group(name) => format!("g/{name}\0{attribute}"),
-            Self::Settings => format!("s/\0{attribute}"),
-        }
+        self.key_parts(attribute).concat()
+    }
+
+    /// Returns the same in parts.
+    pub(super) fn key_parts<'a>(&'a self, attribute: &'a str) -> [&'a str; 4] {
+        let kind = match self {
+            Self::Node(_) => "",
+            Self::Group(_) => "g/",
+            Self::Settings => "s/",
+        };
+        [kind, self.name(), "\0", attribute]
+    }
+
+    /// Returns the number of its bytes.
+    pub(super) fn key_bytes(&self, attribute: &str) -> usize {
+        self.key_parts(attribute).map(str::len).iter().sum()
     }
 
     /// Parses a key and checks the attribute.

@@ -34,14 +34,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use automerge::ChangeHash;
+use smol_str::SmolStr;
 
 pub use ahead::Ahead;
 pub use batch::{Batch, Replaces};
 pub use chronicle::{Chronicle, Summary};
 pub use handing_on::{pack, unpack};
 pub use key::{
-    Actor, ChangeId, EDITS, Entity, FORMERLY, Generation, MOVED, PRESENT, RENAMED_FROM, RENAMED_TO, SHARDS, ShardId,
-    VALUE_BYTES_MAX, actor_prefix,
+    Actor, ChangeId, EDITS, Entity, FORMERLY, Generation, MOVED, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO, SHARDS,
+    ShardId, VALUE_BYTES_MAX, actor_prefix,
 };
 pub use lists::{List, are_same_groups};
 pub use log::PastChange;
@@ -96,7 +97,7 @@ impl Put {
 
     /// Returns approximately how many bytes of a change it takes.
     fn size(&self) -> usize {
-        self.entity.key(&self.attribute).len() + self.value.as_ref().map_or(0, String::len)
+        self.entity.key_bytes(&self.attribute) + self.value.as_ref().map_or(0, String::len)
     }
 }
 
@@ -226,7 +227,7 @@ pub struct Touched {
     /// The entity.
     pub entity: Entity,
     /// The attribute.
-    pub attribute: String,
+    pub attribute: SmolStr,
     /// Whether the visible value changed.
     pub is_changed: bool,
     /// Whether it has concurrent values.

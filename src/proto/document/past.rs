@@ -216,7 +216,7 @@ pub(super) fn writings_in(
             }
             found.push(Writing {
                 entity: op.entity.clone(),
-                attribute: op.attribute.clone(),
+                attribute: op.attribute.to_string(),
                 is_in_force: value_of(&values, op) == op.value,
                 value: op.value.clone(),
                 before,

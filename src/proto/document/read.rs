@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::Version;
@@ -186,7 +187,7 @@ impl Values {
     /// Applies one durable operation, written at that time in seconds.
     pub(super) fn apply(&mut self, op: &Op, id: OpId, time: i64) -> AttributeChange {
         let actor = self.intern_actor(id.actor);
-        let preds: Vec<(u32, u32)> =
+        let preds: SmallVec<[(u32, u32); 2]> =
             op.preds.iter().map(|pred| (pred.counter, self.intern_actor(pred.actor))).collect();
         let cell = op.value.as_deref().map(|value| Cell {
             attribute: self.intern_attribute(&op.attribute),
@@ -245,8 +246,8 @@ impl Values {
         let mut written = Vec::new();
         for (entity, record) in entities {
             written.extend(record.0.iter().map(|cell| {
-                let (entity, attribute) = (entity.clone(), cell.attribute.to_string());
-                let op = Op { entity, attribute, value: Some(cell.value.to_string()), preds: Vec::new() };
+                let (entity, attribute) = (entity.clone(), cell.attribute.as_ref().into());
+                let op = Op { entity, attribute, value: Some(cell.value.to_string()), preds: SmallVec::new() };
                 let id = OpId { counter: cell.counter, actor: self.actors[cell.actor as usize] };
                 WrittenValue { op, id, time: cell.time.into() }
             }));

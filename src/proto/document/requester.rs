@@ -3,6 +3,8 @@
 //! Members reject changes with a message. So the requester is stored as the last value of a change, as an attribute of
 //! the first node or group that it writes. Members of every version store this attribute and show it to nobody.
 
+use std::fmt::Write;
+
 use super::Put;
 use super::key::Entity;
 use super::vet::{Op, Parsed};
@@ -25,8 +27,13 @@ pub struct Requester {
 impl Requester {
     /// Creates the put. `change` must differ for every change of a document, because existing values are not written.
     fn put(&self, entity: Entity, change: u64) -> Put {
-        let request = self.request.map(|request| format!(".{request}")).unwrap_or_default();
-        let value = format!("{change}{request}\t{}\t{}", self.user, self.command);
+        let Self { user, command, request } = self;
+        let mut value = String::with_capacity(24 + user.len() + command.len());
+        // Writing to a text cannot fail.
+        let _ = match request {
+            Some(request) => write!(value, "{change}.{request}\t{user}\t{command}"),
+            None => write!(value, "{change}\t{user}\t{command}"),
+        };
         Put { entity, attribute: REQUESTER.into(), value: Some(value) }
     }
 
@@ -51,15 +58,15 @@ impl Requester {
     }
 }
 
-/// Returns the puts of a change, followed by the one with the requester.
+/// Returns the puts of a change that are about attributes, and the one with the requester, which follows them.
 ///
 /// If `puts` copies or clears everything stored for a node, it contains the requester of earlier changes. That put is
 /// removed, because a change writes each attribute only once.
-pub(super) fn signed(puts: &[Put], requester: Option<&Requester>, number: u64) -> Vec<Put> {
-    let mut all: Vec<_> = puts.iter().filter(|put| &*put.attribute != REQUESTER).cloned().collect();
-    let signature = requester.zip(all.first()).map(|(requester, first)| requester.put(first.entity.clone(), number));
-    all.extend(signature);
-    all
+pub(super) fn signed<'a>(puts: &'a [Put], requester: Option<&Requester>, number: u64) -> (Vec<&'a Put>, Option<Put>) {
+    let mut kept = Vec::with_capacity(puts.len() + 1);
+    kept.extend(puts.iter().filter(|put| &*put.attribute != REQUESTER));
+    let signature = requester.zip(kept.first()).map(|(requester, first)| requester.put(first.entity.clone(), number));
+    (kept, signature)
 }
 
 /// Returns whether an operation only records the requester of the others.

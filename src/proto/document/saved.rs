@@ -132,7 +132,7 @@ fn time_of(times: &Times, op: OpId) -> i64 {
 /// Adds one value to the read map.
 fn fill_one(read: &mut Values, times: &Times, key: &str, value: Option<&str>, id: &ObjId) {
     let (Some((entity, attribute)), Some(value), Some(id)) = (Entity::from_key(key), value, op_id(id)) else { return };
-    let op = Op { entity, attribute: attribute.to_owned(), value: Some(value.to_owned()), preds: Vec::new() };
+    let op = Op { entity, attribute: attribute.into(), value: Some(value.to_owned()), preds: Default::default() };
     read.apply(&op, id, time_of(times, id));
 }
 

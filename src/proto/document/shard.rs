@@ -7,7 +7,7 @@
 //! Vectors, heads and operations for the read map cover durable changes only. Peers may also get the others: a later
 //! change, which they have, may depend on them.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use automerge::{Automerge, ChangeHash};
 
@@ -226,7 +226,9 @@ impl Shard {
         // Automerge's convention for the time of a change is whole seconds.
         let seconds = i64::try_from(wall.0 / 1000).unwrap_or(i64::MAX);
         let own = (replaces == Replaces::OwnIfHidden).then_some(actor);
-        let ops = self.ops_of(&signed(puts, requester, self.max_op()), own, read);
+        let (mut puts, signature) = signed(puts, requester, self.max_op());
+        puts.extend(&signature);
+        let ops = self.ops_of(&puts, own, read);
         if ops.iter().all(is_about_requester) {
             return Ok(None);
         }
@@ -234,7 +236,7 @@ impl Shard {
     }
 
     /// Returns the operations that Automerge would write for puts; see [`Replaces`] for `own`.
-    fn ops_of(&self, puts: &[Put], own: Option<Actor>, read: &Values) -> Vec<Op> {
+    fn ops_of(&self, puts: &[&Put], own: Option<Actor>, read: &Values) -> Vec<Op> {
         let mut ops = Vec::with_capacity(puts.len());
         let values: Vec<_> = puts.iter().map(|put| (&put.entity, &*put.attribute)).collect();
         for (put, mut versions) in puts.iter().zip(self.versions_of(&values, read)) {
@@ -259,7 +261,7 @@ impl Shard {
                     }
                 }
             }
-            let (entity, attribute) = (put.entity.clone(), put.attribute.to_string());
+            let (entity, attribute) = (put.entity.clone(), put.attribute.as_ref().into());
             ops.push(Op { entity, attribute, value, preds: versions.into_iter().map(|(id, _)| id).collect() });
         }
         ops
@@ -272,12 +274,18 @@ impl Shard {
         // Like Automerge: a change always depends on the last change of the same actor.
         deps.extend(self.log.hash_of(actor, last).filter(|hash| !self.tips.contains_key(hash)));
         deps.sort_unstable();
-        let made =
+        let mut made =
             Parsed { hash: ChangeHash([0; 32]), actor, seq: last + 1, start_op: self.max_op() + 1, time, deps, ops };
-        let bytes = made.bytes();
-        // A change that peers would reject must not be stored. It would separate this member from them for ever.
-        let parsed = vet::read(&bytes).map_err(|_| DocumentError::Invalid(self.id))?;
-        Ok(self.add(parsed, bytes))
+        let (hash, bytes) = made.hash_and_bytes();
+        made.hash = hash;
+        // A change that peers would reject must not be stored. It would separate this member from them for ever. Its keys and
+        // values are checked already, and a small one is far from all limits.
+        if made.is_small(&bytes) {
+            debug_assert_eq!(vet::read(&bytes).as_ref(), Ok(&made));
+        } else {
+            vet::read(&bytes).map_err(|_| DocumentError::Invalid(self.id))?;
+        }
+        Ok(self.add(made, bytes))
     }
 
     /// Returns every version of a value that no change here replaces, durable or not, in no particular order.
@@ -359,8 +367,9 @@ impl Shard {
                 return Err(Rejected::Malformed("deletes nothing"));
             }
         }
-        let values: BTreeSet<_> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
-        if values.len() < parsed.ops.len() {
+        let mut values: Vec<_> = parsed.ops.iter().map(|op| (&op.entity, &*op.attribute)).collect();
+        values.sort_unstable();
+        if values.windows(2).any(|two| two[0] == two[1]) {
             return Err(Rejected::Malformed("writes a value twice"));
         }
         if !parsed.is_written_as(bytes) {
@@ -567,14 +576,13 @@ impl Shard {
     }
 
     /// Records a new change.
-    fn add(&mut self, parsed: Parsed, bytes: Vec<u8>) -> NewChange {
+    fn add(&mut self, mut parsed: Parsed, bytes: Vec<u8>) -> NewChange {
         let id = self.change_id(parsed.actor, parsed.seq);
         self.count(&parsed, bytes.clone());
         let tip = Tip { actor: parsed.actor, seq: parsed.seq, max_op: parsed.max_op() };
-        let ids: Vec<_> = (0..parsed.ops.len()).map(|index| parsed.op_id(index)).collect();
-        let Parsed { hash, deps, time, ops, .. } = parsed;
-        let written = ops.into_iter().zip(ids).map(|(op, id)| WrittenValue { op, id, time }).collect();
-        self.pending.push_back(Pending { written, adds: Adds::Change { hash, deps, tip } });
+        let ops = std::mem::take(&mut parsed.ops).into_iter().enumerate();
+        let written = ops.map(|(index, op)| WrittenValue { op, id: parsed.op_id(index), time: parsed.time }).collect();
+        self.pending.push_back(Pending { written, adds: Adds::Change { hash: parsed.hash, deps: parsed.deps, tip } });
         NewChange { id, bytes }
     }
 

@@ -170,7 +170,7 @@ impl Snapshot {
         let preds = |replaced: Vec<&WrittenValue>| {
             let mut preds: Vec<_> = replaced.into_iter().map(|value| value.id).collect();
             preds.sort_by_key(|id| (id.counter, id.actor));
-            preds
+            preds.into()
         };
         let mut merged = Vec::new();
         for value in self.values.iter().filter(|value| !covers(reached, value.id)) {

@@ -14,8 +14,10 @@ use std::ops::Range;
 use automerge::legacy::{self, ObjectId, OpType};
 use automerge::{ActorId, Change, ChangeHash, ExpandedChange, ScalarValue};
 use ring::digest;
+use smallvec::SmallVec;
+use smol_str::SmolStr;
 
-use super::chunk::{CHANGE, MAGIC};
+use super::chunk::{CHANGE, DELETE, MAGIC, PUT, STRING};
 use super::key::{Actor, Entity, VALUE_BYTES_MAX};
 
 /// Maximum size of an uncompressed change in bytes. One change always fits into a frame.
@@ -30,6 +32,9 @@ const PREDS_MAX: usize = 16_000;
 /// The actor of the change that creates the buckets. No other change may use it.
 pub(super) const GENESIS: Actor = Actor(*b"collective.gen.0");
 
+/// A list that is short in most changes. Asking for memory takes longer than reading it.
+type Few<T> = SmallVec<[T; 4]>;
+
 /// The id of an operation: its counter and its author.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct OpId {
@@ -43,15 +48,18 @@ impl std::fmt::Display for OpId {
     }
 }
 
+/// The versions that an operation replaces: mostly one.
+pub(super) type Preds = SmallVec<[OpId; 1]>;
+
 /// A put of a string, or a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Op {
     pub(super) entity: Entity,
-    pub(super) attribute: String,
+    pub(super) attribute: SmolStr,
     /// `None` deletes.
     pub(super) value: Option<String>,
     /// The versions it replaces.
-    pub(super) preds: Vec<OpId>,
+    pub(super) preds: Preds,
 }
 
 /// A change that was parsed from its bytes.
@@ -79,6 +87,11 @@ impl Parsed {
     pub(super) fn op_id(&self, index: usize) -> OpId {
         // `read` refuses changes whose last counter does not fit into 32 bits.
         OpId { counter: u32::try_from(self.start_op + index as u64).unwrap_or(u32::MAX), actor: self.actor }
+    }
+
+    /// Returns whether this change, which has these bytes, is far from all limits.
+    pub(super) fn is_small(&self, bytes: &[u8]) -> bool {
+        bytes.len() <= 1 << 10 && self.ops.len() <= 16 && self.ops.iter().all(|op| op.preds.len() <= 16)
     }
 
     /// Returns whether Automerge writes this change as these bytes. It is asked itself before a change is refused.
@@ -180,9 +193,9 @@ pub(super) struct Raw<'a> {
 
 /// The operations of a change.
 pub(super) struct RawOps<'a> {
-    pub(super) ops: Vec<RawOp<'a>>,
+    pub(super) ops: Few<RawOp<'a>>,
     /// The versions that they replace.
-    pub(super) preds: Vec<OpId>,
+    pub(super) preds: Few<OpId>,
 }
 
 /// One of these operations.
@@ -218,14 +231,15 @@ pub(super) struct Opened<'a> {
     time: i64,
     pub(super) deps: Vec<ChangeHash>,
     /// All actors that the operations refer to, the author first.
-    actors: Vec<Actor>,
+    actors: Few<Actor>,
     columns: Columns<'a>,
 }
 
 impl<'a> Opened<'a> {
     fn read(body: &'a [u8]) -> Result<Self, Malformed> {
         let mut body = Reader(body);
-        let deps = body.list(DEPS_MAX, |r| r.array().map(ChangeHash)).ok_or("has a bad list of dependencies")?;
+        let deps =
+            body.list(DEPS_MAX, |r| r.array().map(ChangeHash)).ok_or("has a bad list of dependencies")?.into_vec();
         let actor = body.actor().ok_or("has a bad actor")?;
         let seq = body.unsigned().ok_or("has a bad sequence number")?;
         let start_op = body.unsigned().filter(|start| *start > 0).ok_or("has a bad first operation")?;
@@ -233,7 +247,7 @@ impl<'a> Opened<'a> {
         if body.unsigned() != Some(0) {
             return Err("carries a message");
         }
-        let mut actors = vec![actor];
+        let mut actors = Few::from_slice(&[actor]);
         actors.extend(body.list(DEPS_MAX, Reader::actor).ok_or("has a bad list of actors")?);
         let columns = Columns::open(&mut body).ok_or("has bad columns")?;
         if !body.0.is_empty() {
@@ -293,7 +307,9 @@ struct Columns<'a> {
 
 impl<'a> Columns<'a> {
     fn open(body: &mut Reader<'a>) -> Option<Self> {
-        let specs = body.list(16, |r| Some((r.unsigned()?, r.unsigned()?)))?;
+        let count = body.unsigned().filter(|count| *count <= 16)?;
+        let specs = (0..count).map(|_| Some((body.unsigned()?, body.unsigned()?)));
+        let specs: SmallVec<[_; 16]> = specs.collect::<Option<_>>()?;
         let mut columns = Self::default();
         for (spec, len) in specs {
             let data = body.take(usize::try_from(len).ok()?)?;
@@ -323,20 +339,17 @@ impl<'a> Columns<'a> {
             if object != (Some(GENESIS), bucket_counter(entity.bucket())) {
                 return Err("writes outside the bucket of its key");
             }
-            let preds = preds[own].to_vec();
+            let preds = Preds::from_slice(&preds[own]);
             if !preds.is_sorted_by(|a, b| (a.counter, a.actor) < (b.counter, b.actor)) {
                 return Err("has predecessors out of order");
             }
-            checked.push(Op { entity, attribute: attribute.to_owned(), value: value.map(str::to_owned), preds });
+            checked.push(Op { entity, attribute: attribute.into(), value: value.map(str::to_owned), preds });
         }
         Ok(checked)
     }
 
     fn raw_ops(&self, actors: &[Actor]) -> Result<RawOps<'a>, Malformed> {
-        const PUT: u64 = 1;
-        const DELETE: u64 = 3;
         const NULL: u64 = 0;
-        const STRING: u64 = 6;
         let actions = runs(self.action, OPS_MAX, Reader::unsigned).ok_or("has bad or too many operations")?;
         let count = actions.len();
         if count == 0 {
@@ -350,7 +363,7 @@ impl<'a> Columns<'a> {
         let keys = runs(self.key, count, Reader::text).filter(|keys| keys.len() == count).ok_or("has a bad key")?;
         let preds = self.preds(actors).ok_or("has bad predecessors")?;
         let (mut values, mut end) = (Reader(self.value), 0);
-        let mut ops = Vec::with_capacity(count);
+        let mut ops = Few::with_capacity(count);
         for (index, key) in keys.into_iter().enumerate() {
             let object_actor = usize::try_from(object_actors[index]).ok().and_then(|actor| actors.get(actor));
             let (kind, len) = (value_metas[index] & 0xf, value_metas[index] >> 4);
@@ -375,7 +388,7 @@ impl<'a> Columns<'a> {
         Ok(RawOps { ops, preds })
     }
 
-    fn preds(&self, actors: &[Actor]) -> Option<Vec<OpId>> {
+    fn preds(&self, actors: &[Actor]) -> Option<Few<OpId>> {
         let indices = runs(self.pred_actor, PREDS_MAX, Reader::unsigned)?;
         let deltas = runs(self.pred_counter, PREDS_MAX, Reader::signed)?;
         if indices.len() != deltas.len() {
@@ -398,9 +411,9 @@ impl<'a> Columns<'a> {
 ///
 /// A run starts with a signed count. If it is positive, one value follows, repeated that often. If it is negative, that
 /// many values follow.
-fn runs<'a, T: Copy>(data: &'a [u8], max: usize, read: impl Fn(&mut Reader<'a>) -> Option<T>) -> Option<Vec<T>> {
+fn runs<'a, T: Copy>(data: &'a [u8], max: usize, read: impl Fn(&mut Reader<'a>) -> Option<T>) -> Option<Few<T>> {
     let mut reader = Reader(data);
-    let mut values = Vec::new();
+    let mut values = Few::new();
     while !reader.0.is_empty() {
         let count = reader.signed()?;
         let len = usize::try_from(count.unsigned_abs()).ok().filter(|len| *len > 0 && *len <= max - values.len())?;
@@ -489,7 +502,7 @@ impl<'a> Reader<'a> {
         (self.unsigned()? == 16).then(|| self.array().map(Actor))?
     }
 
-    fn list<T>(&mut self, max: usize, mut read: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    fn list<T>(&mut self, max: usize, mut read: impl FnMut(&mut Self) -> Option<T>) -> Option<Few<T>> {
         let len = usize::try_from(self.unsigned()?).ok().filter(|len| *len <= max)?;
         (0..len).map(|_| read(self)).collect()
     }

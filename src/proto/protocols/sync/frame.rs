@@ -190,22 +190,21 @@ pub struct Changes {
 impl Changes {
     /// Packs the changes that a peer lacks into the answer to its pull.
     pub(super) fn of_pull(round: u64, shard: ShardId, generation: Generation, missing: Missing) -> Self {
-        let (encoding, body, packed) = pack(&missing.changes);
+        let (encoding, body, packed) = pack(&missing.changes.iter().map(Vec::as_slice).collect::<Vec<_>>());
         let more = missing.more || packed < missing.changes.len();
         Self { round, shard, generation, encoding, body, more }
     }
 
-    /// Returns the changes in the frame, which are not checked yet.
+    /// Returns the changes in the frame, which are not checked yet. `inflated` keeps them if they were deflated.
     ///
     /// # Errors
     /// [`SyncError`] when it inflates beyond bounds or is cut.
-    pub fn unpack(&self) -> Result<Vec<Vec<u8>>, SyncError> {
-        let inflated;
+    pub fn unpack<'a>(&'a self, inflated: &'a mut Vec<u8>) -> Result<Vec<&'a [u8]>, SyncError> {
         let mut rest = match self.encoding {
             Encoding::Raw => &self.body[..],
             Encoding::Deflate => {
-                inflated = inflate(&self.body)?;
-                &inflated
+                *inflated = inflate(&self.body)?;
+                inflated
             }
         };
         let mut changes = Vec::new();
@@ -213,7 +212,7 @@ impl Changes {
             let (len, behind) = rest.split_first_chunk().ok_or(SyncError::Cut)?;
             let len = usize::try_from(u32::from_be_bytes(*len)).map_err(|_| SyncError::Cut)?;
             let (change, behind) = behind.split_at_checked(len).ok_or(SyncError::Cut)?;
-            changes.push(change.to_vec());
+            changes.push(change);
             rest = behind;
         }
         Ok(changes)
@@ -234,7 +233,7 @@ pub fn push(changes: &[NewChange]) -> Vec<SyncMessage> {
     let mut messages = Vec::new();
     for changes in changes.chunk_by(|a, b| (a.id.shard, a.id.generation) == (b.id.shard, b.id.generation)) {
         let ChangeId { shard, generation, .. } = changes[0].id;
-        let changes: Vec<_> = changes.iter().map(|change| change.bytes.clone()).collect();
+        let changes: Vec<_> = changes.iter().map(|change| change.bytes.as_slice()).collect();
         let mut rest = &changes[..];
         while !rest.is_empty() {
             let (encoding, body, packed) = pack(rest);
@@ -246,9 +245,9 @@ pub fn push(changes: &[NewChange]) -> Vec<SyncMessage> {
 }
 
 /// Packs as many changes as fit into one frame, but at least one. Returns their number.
-fn pack(changes: &[Vec<u8>]) -> (Encoding, Vec<u8>, usize) {
+fn pack(changes: &[&[u8]]) -> (Encoding, Vec<u8>, usize) {
     let mut bytes = 0;
-    let fits = |change: &&Vec<u8>| {
+    let fits = |change: &&&[u8]| {
         bytes += change.len() + 4;
         bytes <= SENT_BYTES
     };
@@ -263,11 +262,11 @@ fn pack(changes: &[Vec<u8>]) -> (Encoding, Vec<u8>, usize) {
     (Encoding::Raw, body, count)
 }
 
-fn join(changes: &[Vec<u8>]) -> Vec<u8> {
-    let mut body = Vec::new();
+fn join(changes: &[&[u8]]) -> Vec<u8> {
+    let mut body = Vec::with_capacity(changes.iter().map(|change| 4 + change.len()).sum());
     for change in changes {
         body.extend(u32::try_from(change.len()).unwrap_or(u32::MAX).to_be_bytes());
-        body.extend(change);
+        body.extend_from_slice(change);
     }
     body
 }

@@ -143,7 +143,8 @@ impl Resync {
         known_actor: &dyn Fn(Actor) -> bool,
     ) -> Result<Step, SyncError> {
         let shard = frame.shard;
-        let changes = frame.unpack()?;
+        let mut inflated = Vec::new();
+        let changes = frame.unpack(&mut inflated)?;
         if changes.is_empty() && frame.more {
             return Err(SyncError::NoProgress);
         }

@@ -459,10 +459,10 @@ fn a_bomb_a_cut_frame_and_an_empty_promise_are_refused() {
         body: body.to_vec(),
         more,
     };
-    assert_eq!(frame(Encoding::Deflate, &bomb, false).unpack(), Err(SyncError::Inflate));
-    assert_eq!(frame(Encoding::Deflate, b"no deflate", false).unpack(), Err(SyncError::Inflate));
-    assert_eq!(frame(Encoding::Raw, &[0, 0, 0, 9, 1], false).unpack(), Err(SyncError::Cut));
-    assert_eq!(frame(Encoding::Raw, &[0, 0], false).unpack(), Err(SyncError::Cut));
+    assert_eq!(frame(Encoding::Deflate, &bomb, false).unpack(&mut Vec::new()), Err(SyncError::Inflate));
+    assert_eq!(frame(Encoding::Deflate, b"no deflate", false).unpack(&mut Vec::new()), Err(SyncError::Inflate));
+    assert_eq!(frame(Encoding::Raw, &[0, 0, 0, 9, 1], false).unpack(&mut Vec::new()), Err(SyncError::Cut));
+    assert_eq!(frame(Encoding::Raw, &[0, 0], false).unpack(&mut Vec::new()), Err(SyncError::Cut));
     let mut documents = Documents::new();
     let (mut resync, _) = Resync::start(1, &documents);
     let promised = resync.on_changes(&frame(Encoding::Raw, &[], true), &mut documents, &|_| true);
