@@ -87,7 +87,7 @@ const EXIT_CODES: &str = "\
 106  no quorum
 107  refused, because it could do damage; the hint names the flag that allows it
 108  it exists already
-109  stored here, but not confirmed by a majority
+109  written, but not known to stay: no majority confirmed it, or another change met it
 110  the invitation has expired or was used
 124  it took too long
 130  interrupted with Ctrl-C

@@ -50,7 +50,8 @@ use crate::proto::context::{Changed, Context, Outbox};
 use crate::proto::core::orders::Deferred;
 use crate::proto::core::orders::catching_up::CatchingUp;
 use crate::proto::core::orders::imports::Imports;
-use crate::proto::core::turn::Turn;
+use crate::proto::core::orders::name_lock::NameLock;
+use crate::proto::core::turn::{Stirred, Turn};
 use crate::proto::core::wake::Derived;
 use crate::proto::data::Data;
 use crate::proto::data::data_keys::Keys;
@@ -90,6 +91,8 @@ pub struct Core {
     pub(super) deferred: Vec<Deferred>,
     /// Orders that wait until this member has what a majority has.
     pub(super) catching_up: Vec<CatchingUp>,
+    /// Orders that wait until no other member renames or removes anything.
+    pub(super) name_lock: NameLock,
     /// Requests that set the first secrets and wait for a key to seal them with.
     pub(super) awaiting_key: Vec<Deferred>,
     pub(super) imports: Imports,
@@ -131,6 +134,7 @@ impl Core {
             questions: Questions::default(),
             deferred: Vec::new(),
             catching_up: Vec::new(),
+            name_lock: NameLock::new(me),
             awaiting_key: Vec::new(),
             imports: Imports::new(),
             machine: MachineTrouble::default(),
@@ -167,7 +171,7 @@ impl Core {
         let ids: Vec<_> = core.cx.roster.ids().collect();
         core.peers.swim.set_members(ids.into_iter(), now.boot);
         core.peers.update_links(&mut core.cx);
-        let effects = core.finish(true);
+        let effects = core.finish(Stirred::All);
         (core, effects)
     }
 
@@ -319,8 +323,10 @@ impl Core {
             Event::Received { peer, message } => {
                 // A frame may still arrive from a key that is no longer on the roster. It is ignored.
                 if let Some(from) = self.cx.roster.by_fingerprint(peer).map(|member| member.id) {
-                    let needs_update = self.peers.on_frame(&mut self.cx, from, &message);
-                    return self.on_message(from, message) || needs_update;
+                    if self.peers.on_frame(&mut self.cx, from, &message) {
+                        self.turn.stir_all();
+                    }
+                    return self.on_message(from, message);
                 }
             }
             Event::Gossip { peer, facts } => self.on_gossip(peer, facts),

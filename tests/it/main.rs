@@ -18,6 +18,7 @@ mod machines;
 mod manual;
 mod members;
 mod metrics;
+mod names;
 mod nodes;
 mod partitions;
 mod past;

@@ -2,6 +2,7 @@
 
 pub(crate) mod catching_up;
 pub(crate) mod imports;
+pub(crate) mod name_lock;
 mod questions;
 mod rename;
 mod secrets;
@@ -59,7 +60,7 @@ impl Core {
             self.cx.reply(id, response);
             return false;
         }
-        self.obey_in_order(Deferred { id, request, until: self.cx.now.boot + within, entropy });
+        self.obey_in_turn(Deferred { id, request, until: self.cx.now.boot + within, entropy });
         true
     }
 

@@ -10,8 +10,25 @@ use crate::proto::time::Now;
 /// What the events of the present turn require.
 #[derive(Debug, Default)]
 pub(super) struct Turn {
-    needs_update: bool,
+    stirred: Stirred,
     is_woken: bool,
+}
+
+/// How much of the derived state an event may have changed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stirred {
+    #[default]
+    Nothing,
+    /// Writes, comparisons, and the root that this member publishes.
+    Values,
+    All,
+}
+
+impl Turn {
+    /// Notes that everything must be derived anew, whatever the event itself is about.
+    pub(super) const fn stir_all(&mut self) {
+        self.stirred = Stirred::All;
+    }
 }
 
 impl Core {
@@ -45,15 +62,18 @@ impl Core {
         let event = self.spoil_event(event);
         // A wake-up may come slightly early; due work is checked anyway.
         self.turn.is_woken |= matches!(event, Event::Wake);
-        self.turn.needs_update |= self.halted || self.receive(event);
+        let reach = if self.may_share_turn(&event) { Stirred::Values } else { Stirred::All };
+        if self.halted || self.receive(event) {
+            self.turn.stirred = self.turn.stirred.max(reach);
+        }
     }
 
     /// Derives what follows from the events that were taken in, and returns the effects to perform, in order.
     pub fn end_turn(&mut self, now: Now) -> Vec<Effect> {
         // I5: no write is confirmed by the quorum of an earlier moment.
         self.cx.now = now;
-        let Turn { needs_update, is_woken } = std::mem::take(&mut self.turn);
-        if needs_update || is_woken || self.is_due() { self.finish(needs_update) } else { self.cx.out.take() }
+        let Turn { stirred, is_woken } = std::mem::take(&mut self.turn);
+        if stirred != Stirred::Nothing || is_woken || self.is_due() { self.finish(stirred) } else { self.cx.out.take() }
     }
 
     /// Returns whether something is due, even without an event.
@@ -63,18 +83,21 @@ impl Core {
     }
 
     /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.
-    pub(super) fn finish(&mut self, mut needs_update: bool) -> Vec<Effect> {
+    pub(super) fn finish(&mut self, mut stirred: Stirred) -> Vec<Effect> {
         loop {
             while let Some(message) = self.cx.out.to_self.pop_front() {
-                needs_update |= self.on_message(self.cx.me, message);
+                if self.on_message(self.cx.me, message) {
+                    stirred = Stirred::All;
+                }
             }
             if self.halted {
                 break;
             }
-            if std::mem::take(&mut needs_update) || !self.is_idle() {
-                self.update();
-            } else {
-                self.renew_leases();
+            match std::mem::take(&mut stirred) {
+                Stirred::All => self.update(),
+                _ if !self.is_settled() => self.update(),
+                Stirred::Nothing if !self.data.writes.are_waiting() => self.renew_leases(),
+                _ => self.update_values(),
             }
             self.spoil_effects();
             // While nodes wait for their review, each turn makes new claims, which go to this member's own voter, too. The

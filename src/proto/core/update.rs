@@ -38,7 +38,7 @@ impl Core {
             }
             if self.may_manage() {
                 let is_leader = self.membership.leader == self.cx.name;
-                self.data.merge_lists(&mut self.cx);
+                self.data.merge_lists(&mut self.cx, &self.peers);
                 self.data.end_second_names(&mut self.cx, is_leader);
             }
             if self.data.has_stale_edits() && self.may_manage() {
@@ -68,6 +68,16 @@ impl Core {
         self.questions.update(&mut self.cx);
         self.membership.forget_silent_joiners(&self.cx);
         self.update_stop();
+        self.schedule_wake();
+    }
+
+    /// Derives only what follows from values. That is enough while the member [is settled](Self::is_settled).
+    pub(crate) fn update_values(&mut self) {
+        let (may_manage, own) = (self.may_manage(), self.own());
+        self.leases.send_requests(&mut self.cx, may_manage);
+        self.peers.publish(&mut self.cx, own);
+        self.update_data();
+        self.data.keep_snapshots(&mut self.cx, &self.peers);
         self.schedule_wake();
     }
 
@@ -201,6 +211,7 @@ impl Core {
                 self.on_written(then, ended);
             }
         }
+        self.continue_name_lock();
         self.data.watch_roots(&mut self.cx, &self.peers);
     }
 
@@ -222,6 +233,7 @@ impl Core {
             }
             (OnConfirmed::Act(nodes), Err(_)) => self.ownership.on_not_recorded(&nodes),
             (OnConfirmed::Seal, outcome) => self.on_key(outcome),
+            (OnConfirmed::Flag, outcome) => self.on_flag(outcome.is_ok()),
             (OnConfirmed::Nothing, _) => {}
         }
     }

@@ -12,7 +12,7 @@ use crate::proto::time::Instant;
 pub(crate) struct Derived {
     /// When something other than leases and probes is due.
     due: Option<Instant>,
-    /// Until when the result stays valid if leases are only renewed.
+    /// Until when the result stays valid if only leases are renewed and values are written.
     holds_until: Instant,
 }
 
@@ -25,6 +25,7 @@ impl Core {
             self.membership.housekeeping_due(&self.cx, &self.leases),
             self.imports_due(),
             self.catching_up_due(),
+            self.name_lock.due(),
             self.data.next_due(&self.cx),
             self.may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
             self.actions.next_due(),
@@ -41,15 +42,16 @@ impl Core {
         self.ask_to_wake();
     }
 
-    /// Returns until when the derived state stays valid if leases are only renewed; `due` at the latest.
+    /// Returns until when the derived state stays valid if only leases are renewed and values are written; `due` at the latest.
     ///
-    /// Work in progress depends on the leases at every step, so nothing stays valid while there is any. Periodic checks
-    /// limit the time as well; they run with the first event after they are due.
+    /// Any other work depends on leases and documents at every step, so nothing stays valid while there is any. Periodic
+    /// checks limit the time as well; they run with the first event after they are due.
     fn holds_until(&self, due: Instant) -> Instant {
         let has_seat = self.leases.standing == Standing::Seated
             && self.leases.changing_over.is_none()
             && self.cx.stopping.is_none();
-        let is_waited_for = self.data.writes.are_waiting() || self.actions.are_under_way() || self.questions.are_open();
+        let has_orders = !self.catching_up.is_empty() || self.name_lock.due().is_some();
+        let is_waited_for = has_orders || self.actions.are_under_way() || self.questions.are_open();
         if !has_seat || self.membership.is_changing() || is_waited_for {
             return Instant::ZERO;
         }
@@ -58,13 +60,15 @@ impl Core {
         looks.into_iter().chain(as_leader).fold(due, Instant::min)
     }
 
-    /// Returns whether nothing but the next lease round can be due.
-    pub(crate) fn is_idle(&self) -> bool {
+    /// Returns whether nothing can be due but the next lease round and what follows from values. A part that depends on
+    /// documents must say so here while it has work.
+    pub(crate) fn is_settled(&self) -> bool {
         let now = self.cx.now.boot;
         self.derived.holds_until > now
             && self.peers.swim.next_due() > now
             && self.cx.changed.is_empty()
             && !self.ownership.is_behind()
+            && !self.data.has_repairs()
             && self.is_quorate(now)
     }
 

@@ -2,6 +2,9 @@
 //!
 //! One merge is enough. So the author of the lowest version merges at once, and the other authors a moment later if it is
 //! still needed. If all of them died, any other member does it after a lease.
+//!
+//! Members of earlier releases note no edits, so nobody can tell what they removed. The author of the other version makes its
+//! own edit again on their list, as they do with its list.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -9,11 +12,16 @@ use crate::nodes::attributes::GROUPS;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::data::asked::Asked;
-use crate::proto::document::{Batch, DocumentError, Documents, EDITS, Entity, PRESENT, Put, RENAMED_FROM, Touched};
+use crate::proto::document::{
+    Batch, DocumentError, Documents, EDITS, Entity, List, PRESENT, Put, RENAMED_FROM, Touched,
+};
+use crate::proto::peers::Peers;
 use crate::proto::time::Instant;
 
 /// The maximum number of lists that are merged in one turn.
 const TURN_MAX: usize = 250;
+/// The releases that note no edits.
+const WITHOUT_EDITS: [&str; 2] = ["0.1.", "0.2."];
 
 /// The lists that several members changed at the same moment, by their nodes.
 #[derive(Debug)]
@@ -48,13 +56,15 @@ impl Lists {
 }
 
 impl Data {
-    /// Returns the present lists that puts replace. A node that gets its name by them begins anew.
+    /// Returns the present lists that puts replace. A node that gets its name by them begins anew, and one whose edit is
+    /// noted already needs none.
     pub(super) fn lists_before(&self, puts: &[Put]) -> ListsBefore {
         let mut lists = puts.iter().filter(|put| &*put.attribute == GROUPS).peekable();
         if lists.peek().is_none() {
             return ListsBefore::new();
         }
-        let named = puts.iter().filter(|put| [PRESENT, RENAMED_FROM].contains(&&*put.attribute));
+        let is_noted = |put: &Put| &*put.attribute == EDITS && put.value.is_some();
+        let named = puts.iter().filter(|put| [PRESENT, RENAMED_FROM].contains(&&*put.attribute) || is_noted(put));
         let named: BTreeSet<_> = named.map(|put| &put.entity).collect();
         let stored = self.documents.ahead();
         let lists = lists.filter(|put| !named.contains(&put.entity) && stored.get(&put.entity, PRESENT).is_some());
@@ -100,7 +110,7 @@ impl Data {
     }
 
     /// Merges the lists that are due, up to a number of them.
-    pub(crate) fn merge_lists(&mut self, cx: &mut Context) {
+    pub(crate) fn merge_lists(&mut self, cx: &mut Context, peers: &Peers) {
         let (now, timing) = (cx.now.boot, cx.roster.timing);
         let due = self.lists.noted.iter().filter(|(_, noted)| noted.due <= now);
         let due: Vec<_> = due.map(|(node, noted)| (node.clone(), noted.at)).take(TURN_MAX).collect();
@@ -124,6 +134,9 @@ impl Data {
             };
             if due > now {
                 self.lists.noted.insert(node, Noted { at, due });
+            } else if let Some(edited) = self.on_earlier_release(cx, peers, &node, &list) {
+                let merged = list.text();
+                puts.extend(list.edit(&node, &merged, &edited));
             } else {
                 puts.push(Put { entity: node, attribute: GROUPS.into(), value: Some(list.text()) });
             }
@@ -131,6 +144,15 @@ impl Data {
         if !puts.is_empty() {
             self.write_in_background(cx, puts);
         }
+    }
+
+    /// Returns the list of a member of an earlier release with this member's edit, if the versions are those two.
+    fn on_earlier_release(&self, cx: &Context, peers: &Peers, node: &Entity, list: &List) -> Option<String> {
+        let ([(author, theirs)], Entity::Node(node)) = (&list.unnoted[..], node) else { return None };
+        let (facts, _) = peers.facts.get(&self.author_of(cx, *author)?)?;
+        let is_earlier = WITHOUT_EDITS.iter().any(|release| facts.software.starts_with(release));
+        let are_two = list.authors.len() == 2 && list.authors.contains(&self.actor);
+        (is_earlier && are_two).then(|| self.repeats.made_again(node, theirs))?
     }
 
     /// Returns when this member looks at the next list.

@@ -28,7 +28,9 @@ use crate::proto::data::renamed::Renamed;
 use crate::proto::data::repeats::Repeats;
 use crate::proto::data::second_names::SecondNames;
 use crate::proto::data::writes::Writes;
-use crate::proto::document::{Actor, ChangeId, Documents, Entity, NewChange, PRESENT, REQUESTER, ShardId, Touched};
+use crate::proto::document::{
+    Actor, ChangeId, Documents, Entity, NAME_FLAG, NewChange, PRESENT, REQUESTER, ShardId, Touched,
+};
 use crate::proto::election::ManagerRecord;
 use crate::proto::identity::MemberId;
 use crate::proto::message::Message;
@@ -100,6 +102,11 @@ impl Data {
     /// Returns whether this member holds everything that a linked member had when their documents were compared.
     pub(crate) fn is_compared(&self, with: MemberId) -> bool {
         self.comparisons.with.get(&with).is_some_and(|comparison| comparison.is_done)
+    }
+
+    /// Returns whether this member is being refilled, or must mend what edits at the same moment left behind.
+    pub(crate) fn has_repairs(&self) -> bool {
+        self.refill.is_some() || self.has_stale_edits() || self.second_names.are_found()
     }
 
     /// Saves this member's own new changes, and sends them to all linked members meanwhile: all disks sync side by side.
@@ -202,7 +209,7 @@ impl Data {
                         cx.changed.all = true;
                     }
                 }
-                Entity::Settings => cx.changed.all = true,
+                Entity::Settings => cx.changed.all |= !touched.attribute.starts_with(NAME_FLAG),
             }
         }
     }

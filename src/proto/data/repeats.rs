@@ -52,7 +52,22 @@ struct Edit {
     at: Instant,
 }
 
+impl Edit {
+    /// Returns another list after the same edit, without the groups that must not be joined.
+    fn made_on(&self, list: &str, may_join: impl Fn(&GroupName) -> bool) -> Vec<GroupName> {
+        let mut groups = listed(list);
+        groups.retain(|group| !self.joined.contains(group) && !self.left.contains(group));
+        groups.splice(0..0, self.joined.iter().filter(|group| may_join(group)).cloned());
+        groups
+    }
+}
+
 impl Repeats {
+    /// Returns another member's list of a node after this member's last edits; none if it made none lately.
+    pub(super) fn made_again(&self, node: &NodeName, list: &str) -> Option<String> {
+        Some(list_text(&self.recent.get(node)?.made_on(list, |_| true)).unwrap_or_default())
+    }
+
     /// Finds the nodes that joined a group lately, because the group changed its name or is gone.
     fn find_members(&mut self, group: &Entity) {
         let Entity::Group(group) = group else { return };
@@ -195,9 +210,8 @@ impl Data {
 
     /// Returns the list of a node after an edit, with the present names of the groups; none if it is empty.
     fn edited_list(&self, stored: &Ahead<'_>, node: &Entity, edit: &Edit) -> Option<String> {
-        let mut groups = listed(stored.get(node, GROUPS).unwrap_or_default());
-        groups.retain(|group| !edit.joined.contains(group) && !edit.left.contains(group));
-        groups.splice(0..0, edit.joined.iter().filter(|group| !self.is_removed(stored, group)).cloned());
+        let groups =
+            edit.made_on(stored.get(node, GROUPS).unwrap_or_default(), |group| !self.is_removed(stored, group));
         list_text(&self.present_names(stored, node, groups))
     }
 

@@ -1,5 +1,7 @@
 //! Leaves one name to a node or group that renamings left with two, and one node to a name that two of them got.
 //!
+//! Members take turns to rename (`core/orders/name_lock.rs`), so that needs a failure, or a member of an earlier release.
+//!
 //! The member that gave a name takes it away again as soon as it sees that another one counts (`repeats.rs`). If that member
 //! stopped, the leader does it a few leases later. It also ends an old name whose author stopped when only the new one was out.
 
@@ -31,6 +33,13 @@ pub(crate) struct SecondNames {
     look_at: Instant,
     /// The number of the last comparison before it found something; none while there is nothing to do.
     after: Option<u64>,
+}
+
+impl SecondNames {
+    /// Returns whether the leader has found some, and looks whether they are real.
+    pub(super) const fn are_found(&self) -> bool {
+        self.after.is_some()
+    }
 }
 
 impl Data {

@@ -49,7 +49,8 @@ const PAUSED_FOR: u32 = 3;
 /// The writes that are not confirmed yet.
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
-    waiting: BTreeMap<u64, PendingWrite>,
+    /// Boxed, because the map moves its values.
+    waiting: BTreeMap<u64, Box<PendingWrite>>,
     last: u64,
 }
 
@@ -59,6 +60,11 @@ impl Writes {
         !self.waiting.is_empty()
     }
 
+    /// Returns whether a request waits for one of them.
+    pub(crate) fn are_for(&self, request: RequestId) -> bool {
+        self.waiting.values().any(|write| write.then.request() == Some(request))
+    }
+
     /// Returns when the next write continues or times out.
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let due = |write: &PendingWrite| {
@@ -66,7 +72,7 @@ impl Writes {
             let may_go_on = !write.is_written() && write.ahead.len() < TURNS_AHEAD && write.paused_until.is_none();
             if may_go_on { now } else { write.ends_at().min(write.ask_at) }
         };
-        self.waiting.values().map(due).min()
+        self.waiting.values().map(|write| due(write)).min()
     }
 
     /// Returns whether a request waits that changed a document, or found it as it should be.
@@ -234,6 +240,8 @@ pub(crate) enum OnConfirmed {
     Act(Vec<(NodeName, FencingToken)>),
     /// Continue the requests that wait for a key to seal secrets with.
     Seal,
+    /// Look for the flags of others: the write was this member's own (`core/orders/name_lock.rs`).
+    Flag,
     /// Do nothing: members act on the value when they read it.
     Nothing,
 }
@@ -330,7 +338,7 @@ impl Data {
         write.await_also(&latest);
         self.ask_voters(cx, &latest);
         self.writes.last += 1;
-        self.writes.waiting.insert(self.writes.last, write);
+        self.writes.waiting.insert(self.writes.last, Box::new(write));
         Ok(())
     }
 
@@ -385,7 +393,7 @@ impl Data {
 
     /// Asks a restarted member which of the changes that writes wait for it holds.
     pub(crate) fn ask_for_waiting(&mut self, cx: &mut Context, member: MemberId) {
-        let awaited: Vec<_> = self.writes.waiting.values().flat_map(PendingWrite::awaits).collect();
+        let awaited: Vec<_> = self.writes.waiting.values().flat_map(|write| write.awaits()).collect();
         for question in SyncMessage::ask(awaited) {
             cx.send(member, Message::Sync(question));
         }
@@ -451,7 +459,7 @@ impl Data {
     /// that is missing, so a message costs little however much is awaited.
     fn note_held(&mut self, cx: &Context) {
         let count = |write: &PendingWrite| write.awaits().take_while(|id| self.is_held(cx, id, write.wait)).count();
-        let counts: Vec<_> = self.writes.waiting.values().map(count).collect();
+        let counts: Vec<_> = self.writes.waiting.values().map(|write| count(write)).collect();
         self.writes.waiting.values_mut().zip(counts).for_each(|(write, count)| write.note_held(count));
     }
 
@@ -521,8 +529,8 @@ impl Data {
     /// Asks anew who holds the changes that writes wait for, after the voters changed. A member may have confirmed a change
     /// before it got others that the voters had, and vote now.
     pub(crate) fn confirm_anew(&mut self, cx: &mut Context) {
-        self.writes.waiting.values_mut().for_each(PendingWrite::await_all);
-        let awaited: Vec<_> = self.writes.waiting.values().flat_map(PendingWrite::awaits).collect();
+        self.writes.waiting.values_mut().for_each(|write| write.await_all());
+        let awaited: Vec<_> = self.writes.waiting.values().flat_map(|write| write.awaits()).collect();
         let shards: BTreeSet<_> = awaited.iter().map(|id| id.shard).collect();
         self.acks.forget(&shards);
         self.ask_voters(cx, &awaited);

@@ -34,6 +34,8 @@ pub struct List {
     last: u64,
     /// The authors of versions that differ, that of the lowest version first; empty if there is nothing to merge.
     pub authors: Vec<Actor>,
+    /// Those of these versions that came without edits, with their authors.
+    pub unnoted: Vec<(Actor, String)>,
 }
 
 impl Ahead<'_> {
@@ -58,6 +60,8 @@ impl Ahead<'_> {
                     list.authors.push(id.actor);
                 }
             }
+            let unnoted = lists.iter().filter(|(id, _)| notes.iter().all(|(noted, _)| noted.actor != id.actor));
+            list.unnoted = unnoted.map(|(id, text)| (id.actor, (*text).to_owned())).collect();
         }
         list
     }

@@ -29,7 +29,7 @@ impl Core {
     }
 
     /// Returns whether it is of any use to wait. With a full disk, nothing that is fetched becomes visible.
-    fn may_catch_up(&self) -> bool {
+    pub(super) fn may_catch_up(&self) -> bool {
         self.cx.out.disk_trouble.is_none() && self.is_quorate(self.cx.now.boot)
     }
 

@@ -1,5 +1,7 @@
 //! Edits of one node that two members make at the same moment.
 
+mod earlier;
+
 use super::*;
 use crate::nodes::name::GroupName;
 use crate::proto::data::records::record_of;
