@@ -1,13 +1,13 @@
 //! The sender of a request: what the system knows of the client process, and what that process says about itself.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use nix::unistd::{Uid, User};
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::{COMMAND_HEADER, DEADLINE_HEADER};
 use crate::proto::document::Requester;
@@ -50,21 +50,36 @@ pub(super) struct Process {
     pub(super) peer: PeerCredentials,
     /// The name of its user, once it was looked up. Each lookup reads files or asks a server.
     user: OnceCell<String>,
-    /// When the log last told that it sets attributes, and how often it did so since.
-    logged: Mutex<(Option<Instant>, u64)>,
+    /// How often it set attributes since the log last told of that; none if that was not within the last second.
+    untold: Mutex<Option<u64>>,
 }
 
 impl Process {
     pub(super) fn new(peer: PeerCredentials) -> Self {
-        Self { peer, user: OnceCell::new(), logged: Mutex::default() }
+        Self { peer, user: OnceCell::new(), untold: Mutex::default() }
     }
 
-    /// Counts a request that sets attributes. Returns how many the log must tell of now.
-    fn count_write(&self, now: Instant) -> Option<u64> {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
-        logged.1 += 1;
-        let is_due = logged.0.is_none_or(|last| now.duration_since(last) >= LOGGED_EVERY);
-        is_due.then(|| std::mem::replace(&mut *logged, (Some(now), 0)).1)
+    /// Logs a request that sets attributes: the first one at once, and those that follow once a second with their number.
+    fn log_write(self: &Arc<Self>) {
+        if let Some(untold) = self.untold().as_mut() {
+            return *untold += 1;
+        }
+        *self.untold() = Some(0);
+        self.log_writes(1);
+        let process = Arc::clone(self);
+        tokio::spawn(async move {
+            loop {
+                sleep(LOGGED_EVERY).await;
+                let mut untold = process.untold();
+                let Some(times) = untold.take().filter(|times| *times > 0) else { return };
+                *untold = Some(0);
+                process.log_writes(times);
+            }
+        });
+    }
+
+    fn untold(&self) -> MutexGuard<'_, Option<u64>> {
+        self.untold.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn log_writes(&self, times: u64) {
@@ -75,10 +90,8 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let (_, untold) = *self.logged.get_mut().unwrap_or_else(PoisonError::into_inner);
-        if untold > 0 {
-            self.log_writes(untold);
-        }
+        // The daemon ends.
+        self.untold().filter(|times| *times > 0).into_iter().for_each(|times| self.log_writes(times));
     }
 }
 
@@ -108,7 +121,7 @@ impl Caller {
         if request.is_read_only() || request.follows_action() {
             tracing::debug!(uid, pid, request = request.kind(), "asked");
         } else if matches!(request, Request::SetAttributes { .. }) {
-            self.process.count_write(Instant::now()).into_iter().for_each(|times| self.process.log_writes(times));
+            self.process.log_write();
         } else if request.needs() == Needs::Seat && !matches!(request, Request::PlanUndo { .. }) {
             tracing::info!(uid, pid, request = request.kind(), "change requested");
         } else {
@@ -147,16 +160,4 @@ async fn name_of(uid: u32) -> String {
 /// Truncates a name to the length that is kept, without control characters.
 fn plain(text: &str) -> String {
     text.chars().filter(|letter| !letter.is_control()).take(NAME_CHARS_MAX).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_log_tells_of_the_first_write_at_once_and_then_counts_them_for_a_second() {
-        let (process, start) = (Process::default(), Instant::now());
-        let told = [0, 1, 999, 1_000, 1_001, 5_000].map(|ms| process.count_write(start + Duration::from_millis(ms)));
-        assert_eq!(told, [Some(1), None, None, Some(3), None, Some(2)]);
-    }
 }

@@ -317,7 +317,7 @@ impl Driver {
                 // Last, so that no lease waits for documents, however many there are.
                 () = tokio::task::yield_now(), if !self.bulk.is_empty() || self.may_write() => self.on_bulk(),
             }
-            self.complete_turn(requests);
+            self.complete_turn(requests, was_asked);
             if self.worked >= YIELD_AFTER {
                 // The network runs on this thread. Answers to lease requests would wait for the last event of the queue.
                 self.worked = Duration::ZERO;

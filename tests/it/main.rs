@@ -29,6 +29,7 @@ mod rolling;
 mod secrets;
 mod service;
 mod site;
+mod streams;
 mod takeover;
 mod tools;
 mod traces;

@@ -68,9 +68,11 @@ impl Driver {
     }
 
     /// Adds what waits already to the open turn, and ends it. No turn stays open while other tasks run.
-    pub(super) fn complete_turn(&mut self, requests: &mut mpsc::Receiver<Asked>) {
+    ///
+    /// Documents that wait follow each request. A client that always has the next one ready would keep them waiting for good.
+    pub(super) fn complete_turn(&mut self, requests: &mut mpsc::Receiver<Asked>, was_asked: bool) {
         let may_write = self.may_write();
-        if self.turns.open.is_none() && !may_write {
+        if self.turns.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {
             return;
         }
         let began = self.turns.open.map_or_else(|| self.machine.now(), |(_, began)| began).boot;

@@ -128,7 +128,7 @@ impl Core {
 
 /// Returns the answer for a request that is stored, but perhaps hidden by what others wrote.
 fn unsure(why: &Refusal) -> Refusal {
-    let message = format!("written, but others wrote the same at this moment (indeterminate): {}", why.message);
+    let message = format!("written, but what others wrote may hide it (indeterminate): {}", why.message);
     Refusal::new(ErrorCode::Indeterminate, message, "read the value, then write it again")
 }
 
