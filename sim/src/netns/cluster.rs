@@ -53,6 +53,7 @@ impl Cluster {
             cluster: None,
             lines: Vec::new(),
             granted: BTreeMap::new(),
+            grants_noted: 0,
             story: how.tells.then(|| scenario.mesh.members.clone()),
             trouble: None,
         };
@@ -89,6 +90,8 @@ pub(super) struct State {
     pub(super) lines: Vec<Line>,
     /// When each possible grant was last written to the trace.
     granted: BTreeMap<(usize, String), u64>,
+    /// Until when possible grants were looked for.
+    grants_noted: u64,
     /// The names of the members in the story, if one is printed.
     pub(super) story: Option<Members>,
     /// The first failure of the test environment, which makes the run invalid.
@@ -188,7 +191,17 @@ impl State {
     /// Grants cannot be observed from outside. These are all possible ones, so a member that has authority without them
     /// has too much. A member that has fewer grants than these is not noticed.
     pub(super) fn note_grants(&mut self, always: bool) {
-        let time = self.time();
+        let now = self.time();
+        // On a busy machine nobody may have looked for seconds. No fault began or ended meanwhile: each calls this first.
+        while self.grants_noted + GRANTED_EVERY < now {
+            self.grants_noted += GRANTED_EVERY;
+            self.note_grants_at(self.grants_noted, false);
+        }
+        self.grants_noted = now;
+        self.note_grants_at(now, always);
+    }
+
+    fn note_grants_at(&mut self, time: u64, always: bool) {
         let mut lines = Vec::new();
         for (at, site) in self.sites.iter().enumerate().filter(|(at, _)| self.is_awake(*at)) {
             let Some(status) = &site.status else { continue };
