@@ -207,12 +207,21 @@ impl Core {
         if self.data.writes.are_waiting() {
             self.data.ask_again(&mut self.cx);
             self.data.continue_writes(&mut self.cx, &self.leases);
-            for (then, ended) in self.data.take_ended(&mut self.cx, &self.leases) {
-                self.on_written(then, ended);
-            }
+            self.end_writes();
         }
         self.continue_name_lock();
+        if self.name_lock.is_ending() {
+            // Usually a majority is known to have everything already, and no event would follow.
+            self.end_writes();
+            self.continue_name_lock();
+        }
         self.data.watch_roots(&mut self.cx, &self.peers);
+    }
+
+    fn end_writes(&mut self) {
+        for (then, ended) in self.data.take_ended(&mut self.cx, &self.leases) {
+            self.on_written(then, ended);
+        }
     }
 
     /// Does what follows a write.

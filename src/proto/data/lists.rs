@@ -3,8 +3,8 @@
 //! One merge is enough. So the author of the lowest version merges at once, and the other authors a moment later if it is
 //! still needed. If all of them died, any other member does it after a lease.
 //!
-//! Members of earlier releases note no edits, so nobody can tell what they removed. The author of the other version makes its
-//! own edit again on their list, as they do with its list.
+//! Members of earlier releases note no edits, so nobody can tell what they removed. Beside one of them, this member does as they
+//! do: whose list is hidden makes its edit again on the visible one. The others wait, or both would answer each other for ever.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -13,7 +13,7 @@ use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::data::asked::Asked;
 use crate::proto::document::{
-    Batch, DocumentError, Documents, EDITS, Entity, List, PRESENT, Put, RENAMED_FROM, Touched,
+    Actor, Batch, DocumentError, Documents, EDITS, Entity, PRESENT, Put, RENAMED_FROM, Touched,
 };
 use crate::proto::peers::Peers;
 use crate::proto::time::Instant;
@@ -126,15 +126,21 @@ impl Data {
                 continue;
             }
             let since = at.max(self.lists.merged_at);
+            let is_beside_earlier = list.unnoted.iter().any(|author| self.notes_no_edits(cx, peers, *author));
+            let again = (is_beside_earlier && list.hidden.contains(&self.actor))
+                .then(|| self.repeats.made_again(&node, stored.get(&node, GROUPS).unwrap_or_default()))
+                .flatten();
             let due = match list.authors.iter().position(|author| *author == self.actor).map(u32::try_from) {
                 _ if self.is_shared_name(cx, &node) => now + timing.renewal(),
+                _ if again.is_some() => at,
+                _ if is_beside_earlier => since + timing.lease() * 2,
                 Some(Ok(0)) => at,
                 Some(Ok(place)) => since + timing.renewal() * place,
                 _ => since + timing.lease(),
             };
             if due > now {
                 self.lists.noted.insert(node, Noted { at, due });
-            } else if let Some(edited) = self.on_earlier_release(cx, peers, &node, &list) {
+            } else if let Some(edited) = again {
                 let merged = list.text();
                 puts.extend(list.edit(&node, &merged, &edited));
             } else {
@@ -146,13 +152,10 @@ impl Data {
         }
     }
 
-    /// Returns the list of a member of an earlier release with this member's edit, if the versions are those two.
-    fn on_earlier_release(&self, cx: &Context, peers: &Peers, node: &Entity, list: &List) -> Option<String> {
-        let ([(author, theirs)], Entity::Node(node)) = (&list.unnoted[..], node) else { return None };
-        let (facts, _) = peers.facts.get(&self.author_of(cx, *author)?)?;
-        let is_earlier = WITHOUT_EDITS.iter().any(|release| facts.software.starts_with(release));
-        let are_two = list.authors.len() == 2 && list.authors.contains(&self.actor);
-        (is_earlier && are_two).then(|| self.repeats.made_again(node, theirs))?
+    /// Returns whether an author runs a release that notes no edits.
+    fn notes_no_edits(&self, cx: &Context, peers: &Peers, author: Actor) -> bool {
+        let facts = self.author_of(cx, author).and_then(|member| peers.facts.get(&member));
+        facts.is_some_and(|(facts, _)| WITHOUT_EDITS.iter().any(|release| facts.software.starts_with(release)))
     }
 
     /// Returns when this member looks at the next list.

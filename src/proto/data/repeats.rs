@@ -64,7 +64,8 @@ impl Edit {
 
 impl Repeats {
     /// Returns another member's list of a node after this member's last edits; none if it made none lately.
-    pub(super) fn made_again(&self, node: &NodeName, list: &str) -> Option<String> {
+    pub(super) fn made_again(&self, node: &Entity, list: &str) -> Option<String> {
+        let Entity::Node(node) = node else { return None };
         Some(list_text(&self.recent.get(node)?.made_on(list, |_| true)).unwrap_or_default())
     }
 

@@ -240,7 +240,7 @@ pub(crate) enum OnConfirmed {
     Act(Vec<(NodeName, FencingToken)>),
     /// Continue the requests that wait for a key to seal secrets with.
     Seal,
-    /// Look for the flags of others: the write was this member's own (`core/orders/name_lock.rs`).
+    /// Go on with this member's turn to rename or remove (`core/orders/name_lock.rs`).
     Flag,
     /// Do nothing: members act on the value when they read it.
     Nothing,

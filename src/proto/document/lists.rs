@@ -34,8 +34,10 @@ pub struct List {
     last: u64,
     /// The authors of versions that differ, that of the lowest version first; empty if there is nothing to merge.
     pub authors: Vec<Actor>,
-    /// Those of these versions that came without edits, with their authors.
-    pub unnoted: Vec<(Actor, String)>,
+    /// Those of them whose version is not the visible one.
+    pub hidden: Vec<Actor>,
+    /// Those who noted no edits.
+    pub unnoted: Vec<Actor>,
 }
 
 impl Ahead<'_> {
@@ -49,7 +51,9 @@ impl Ahead<'_> {
             *known = (*known).max(*edit);
         }
         list.last = edits.iter().map(|(last, _)| *last).max().unwrap_or_default();
-        lists.iter().rev().for_each(|(_, text)| add(&mut list.groups, items(text)));
+        let mut groups = Vec::new();
+        lists.iter().rev().for_each(|(_, text)| list.weave(&mut groups, text, |_| true));
+        list.groups = groups;
         // Without a second version the list counts, even against the edits: members of the previous release write none.
         if !lists.windows(2).all(|two| are_same_groups(two[0].1, two[1].1))
             || !edits.windows(2).all(|two| two[0].1 == two[1].1)
@@ -60,8 +64,9 @@ impl Ahead<'_> {
                     list.authors.push(id.actor);
                 }
             }
-            let unnoted = lists.iter().filter(|(id, _)| notes.iter().all(|(noted, _)| noted.actor != id.actor));
-            list.unnoted = unnoted.map(|(id, text)| (id.actor, (*text).to_owned())).collect();
+            let authors = lists.iter().map(|(id, _)| id.actor);
+            list.hidden = authors.clone().rev().skip(1).collect();
+            list.unnoted = authors.filter(|author| notes.iter().all(|(id, _)| id.actor != *author)).collect();
         }
         list
     }
@@ -78,13 +83,36 @@ impl List {
         matches!((self.edits.get(from), self.edits.get(to)), (Some((left, false)), Some((joined, true))) if left >= joined)
     }
 
+    /// Returns the groups that the node left by the same edit by which it joined this one.
+    pub fn left_for(&self, group: &str) -> impl Iterator<Item = &str> {
+        let joined = self.edits.get(group).filter(|(_, has_joined)| *has_joined).map(|(number, _)| (*number, false));
+        self.edits.iter().filter(move |(_, edit)| Some(**edit) == joined).map(|(left, _)| left.as_str())
+    }
+
+    /// Adds the wanted groups of another list, each at the place of the one that it replaced, or else behind the one that it
+    /// follows there. The order decides whose values a node inherits.
+    fn weave(&self, groups: &mut Vec<String>, other: &str, is_wanted: impl Fn(&str) -> bool) {
+        let mut place = 0;
+        for item in items(other) {
+            if let Some(known) = groups.iter().position(|group| group == item) {
+                place = known + 1;
+            } else if is_wanted(item) {
+                let mut replaced = self.left_for(item).filter(|left| items(other).all(|kept| kept != *left));
+                place = replaced.find_map(|left| groups.iter().position(|group| group == left)).unwrap_or(place);
+                groups.insert(place, item.to_owned());
+                place += 1;
+            }
+        }
+    }
+
     /// Returns the writes for an edit that made `after` out of `before`. What others changed since `before` stays.
     pub fn edit(mut self, node: &Entity, before: &str, after: &str) -> Vec<Put> {
         let was_there = |group: &str| items(before).any(|other| other == group);
         let is_there = |group: &str| self.groups.iter().any(|other| other == group);
         let mut groups = Vec::new();
-        add(&mut groups, items(after).filter(|group| is_there(group) || !was_there(group)));
-        add(&mut groups, self.groups.iter().map(String::as_str).filter(|group| !was_there(group)));
+        self.weave(&mut groups, after, |_| true);
+        self.weave(&mut groups, &self.text(), |group| !was_there(group));
+        groups.retain(|group| is_there(group) || !was_there(group));
         if groups == self.groups && self.authors.is_empty() {
             return Vec::new();
         }
@@ -133,14 +161,6 @@ fn text_of(last: u64, edits: &BTreeMap<String, Edit>) -> String {
         text.push_str(&format!(",{number} {}{group}", if *has_joined { '+' } else { '-' }));
     }
     text
-}
-
-fn add<'a>(list: &mut Vec<String>, items: impl Iterator<Item = &'a str>) {
-    for item in items {
-        if !list.iter().any(|other| other == item) {
-            list.push(item.to_owned());
-        }
-    }
 }
 
 fn items(list: &str) -> impl Iterator<Item = &str> {

@@ -93,9 +93,14 @@ impl Parts<'_> {
         let mut puts = moved(&ahead, &Entity::Group(group.clone()), &Entity::Group(to.clone()));
         for node in ahead.nodes() {
             let old = listed(ahead.node_attribute(node, GROUPS).unwrap_or_default());
-            // Another member may have put a node into a group with the new name while that was being removed.
-            let kept = old.iter().filter(|name| *name != to);
-            let new: Vec<_> = kept.map(|name| if name == group { to } else { name }).collect();
+            // A renaming that broke off may have moved the node already, from this group or another one. Otherwise, another
+            // member put it into a group with the new name while that was being removed.
+            let moved_from = old.contains(to).then(|| left_for(&ahead, node, to)).flatten();
+            let kept = old.iter().filter_map(|name| if name == to { moved_from.as_ref() } else { Some(name) });
+            let mut new: Vec<_> = Vec::new();
+            for name in kept.map(|name| if name == group { to } else { name }) {
+                new.extend(Some(name).filter(|name| !new.contains(name)));
+            }
             if !new.iter().copied().eq(&old) {
                 puts.push(put(&Entity::Node(node.clone()), GROUPS, list_text(new)));
             }
@@ -124,6 +129,12 @@ impl Parts<'_> {
 
 fn put(entity: &Entity, attribute: &str, value: Option<String>) -> Put {
     Put { entity: entity.clone(), attribute: attribute.into(), value }
+}
+
+/// Returns the group, if it is still there, that a node left when it joined another one.
+fn left_for(source: &Ahead<'_>, node: &NodeName, joined: &GroupName) -> Option<GroupName> {
+    let list = source.list(&Entity::Node(node.clone()));
+    list.left_for(joined.as_str()).filter_map(|left| GroupName::new(left).ok()).find(|left| group_exists(source, left))
 }
 
 /// Returns the writes that store under a new name what is stored under the old one, except the record of the manager.

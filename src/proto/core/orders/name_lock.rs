@@ -4,40 +4,39 @@
 //! a member raises a flag in the settings first, and goes on once it has looked and seen no other one:
 //!
 //! ```text
-//!   Free ─> Raising ───────────> Looking ──────────────> Waiting ───────────────> Held ─────────────> Free
-//!           until a majority     until it has what a     until no other           until the order
-//!           has the flag         majority has            flag is up               is answered
+//!   Free ─> Raising ───────> Looking ─────────> Waiting ───────> Held ──────────> Unsure ─> Ending ────────> Free
+//!           until a majority until it has what  until no other   until the order            until a majority
+//!           has the flag     a majority has     flag is up       is answered                has all it wrote
 //! ```
 //! Any two majorities share a voter, so of two members at least one sees the other's flag. The one with the later order
 //! lowers its own until the other is done. Clocks only decide who goes first.
 //!
-//! The flag of a member that is down does not count, and earlier releases raise none. `data/second_names.rs` mends what may
-//! happen then.
+//! Nobody waits for the flag of a member that is down. But its disk may have a renaming that no other one has, so the two names
+//! in the flag stay as they are until it is back. Earlier releases raise no flag; `data/second_names.rs` mends what happens then.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Deferred;
 use crate::proto::core::Core;
-use crate::proto::data::writes::OnConfirmed;
-use crate::proto::document::{Entity, NAME_FLAG, Put};
+use crate::proto::data::writes::{NewWrite, OnConfirmed};
+use crate::proto::document::{Entity, NAME_FLAG, PRESENT, Put, ShardId};
 use crate::proto::event::RequestId;
 use crate::proto::identity::MemberId;
 use crate::proto::request::{ErrorCode, Refusal, Request, Wait};
 use crate::proto::time::Instant;
 
-/// For how many leases a flag counts. Its member may be alive and yet unable to lower it.
-const COUNTS_FOR: u32 = 15;
+/// For how many leases others wait for a flag. Its member may be alive and yet unable to lower it.
+const AWAITED_FOR: u32 = 15;
 
 /// The orders that wait for this member's turn, and how far it is.
 #[derive(Debug)]
 pub(crate) struct NameLock {
     /// The setting with this member's flag.
-    flag: String,
-    /// Each order with the time at which it came. That is the value of the flag.
-    waiting: VecDeque<(Deferred, u64)>,
+    setting: String,
+    waiting: VecDeque<(Deferred, Flag)>,
     step: Step,
     /// The last flag of each other member, and since when it is known here.
-    seen: BTreeMap<MemberId, (u64, Instant)>,
+    seen: BTreeMap<MemberId, (Flag, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,11 +47,58 @@ enum Step {
     Looking(u64),
     Waiting,
     Held(RequestId),
+    /// An order of this run or the last one may have written what only this member has.
+    Unsure,
+    Ending,
+}
+
+/// What a member tells others about its order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Flag {
+    /// When the order came, in milliseconds by the wall clock.
+    came: u64,
+    /// The old name and the new one; none for a removal.
+    names: Vec<String>,
+}
+
+impl Flag {
+    /// Returns none for an order that takes no name from a node or group.
+    fn of(order: &Request, came: u64) -> Option<Self> {
+        let names = match order {
+            Request::RenameNode { node, to } => vec![node.to_string(), to.to_string()],
+            Request::RenameGroup { group, to } => vec![group.to_string(), to.to_string()],
+            Request::RemoveNodes { dry_run: false, .. } | Request::RemoveGroups { dry_run: false, .. } => Vec::new(),
+            _ => return None,
+        };
+        Some(Self { came, names })
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut words = text.split(' ');
+        Some(Self { came: words.next()?.parse().ok()?, names: words.map(str::to_owned).collect() })
+    }
+
+    fn text(&self) -> String {
+        self.names.iter().fold(self.came.to_string(), |text, name| format!("{text} {name}"))
+    }
+}
+
+/// The flag of another member.
+struct Raised {
+    flag: Flag,
+    by: MemberId,
+    /// Whether that member will lower it soon.
+    is_awaited: bool,
 }
 
 impl NameLock {
     pub(crate) fn new(me: MemberId) -> Self {
-        Self { flag: flag_of(me), waiting: VecDeque::new(), step: Step::Free, seen: BTreeMap::new() }
+        Self { setting: setting_of(me), waiting: VecDeque::new(), step: Step::Unsure, seen: BTreeMap::new() }
+    }
+
+    /// Returns whether this member waits for nothing but that a majority has what it wrote in its turn.
+    pub(crate) fn is_ending(&self) -> bool {
+        self.step == Step::Ending
     }
 
     /// Returns when the time of the first waiting order is over.
@@ -64,10 +110,11 @@ impl NameLock {
 impl Core {
     /// Carries an order out, in this member's turn if it ends names.
     pub(super) fn obey_in_turn(&mut self, order: Deferred) {
-        if ends_names(&order.request) && self.cx.roster.len() > 1 && self.may_raise_flag() {
-            self.name_lock.waiting.push_back((order, self.cx.now.wall.0));
-        } else {
-            self.obey_in_order(order);
+        match Flag::of(&order.request, self.cx.now.wall.0) {
+            Some(flag) if self.cx.roster.len() > 1 && self.may_raise_flag() => {
+                self.name_lock.waiting.push_back((order, flag));
+            }
+            _ => self.obey_in_order(order),
         }
     }
 
@@ -80,22 +127,21 @@ impl Core {
     pub(crate) fn continue_name_lock(&mut self) {
         self.end_waiting_orders();
         match self.name_lock.step {
-            Step::Raising => return,
+            Step::Raising | Step::Ending => return,
             Step::Held(id) if self.is_under_way(id) => return,
-            Step::Held(_) => self.name_lock.step = Step::Free,
+            Step::Held(_) | Step::Unsure if self.is_flag_up() => return self.end_own_turn(),
+            Step::Held(_) | Step::Unsure => self.name_lock.step = Step::Free,
             _ => {}
         }
-        let Some(came) = self.name_lock.waiting.front().map(|(_, came)| *came) else { return self.lower_flag() };
-        let others = self.other_flags();
-        let own = match self.name_lock.step {
-            Step::Free => came,
-            _ => self.flag(self.cx.me).unwrap_or(came),
-        };
-        if others.iter().any(|other| *other < (own, self.cx.me)) || !self.may_raise_flag() {
+        let Some(own) = self.name_lock.waiting.front().map(|(_, flag)| flag.clone()) else { return self.lower_flag() };
+        let mut others = self.other_flags();
+        others.retain(|other| other.is_awaited);
+        if others.iter().any(|other| (other.flag.came, other.by) < (own.came, self.cx.me)) || !self.may_raise_flag() {
             return self.lower_flag();
         }
         match self.name_lock.step {
-            Step::Free => self.raise_flag(came),
+            // The order that it was raised for may have ended.
+            step if step == Step::Free || self.flag(self.cx.me).as_ref() != Some(&own) => self.raise_flag(&own),
             Step::Looking(after) if !self.data.has_caught_up(&self.cx, after) => {
                 self.data.catch_up(&mut self.cx, after);
             }
@@ -105,51 +151,82 @@ impl Core {
                 self.name_lock.step = Step::Held(order.id);
                 // It catches up once more: the member before it may have ended its turn during the last comparison.
                 self.obey_in_order(order);
+                self.continue_catching_up();
             }
         }
     }
 
-    /// Notes whether a majority has this member's flag.
+    /// Notes whether a majority has this member's flag, or all that it wrote in its turn.
     pub(crate) fn on_flag(&mut self, is_confirmed: bool) {
-        self.name_lock.step = if is_confirmed { Step::Looking(self.data.comparisons.round) } else { Step::Free };
+        self.name_lock.step = match (self.name_lock.step, is_confirmed) {
+            (Step::Raising, true) => Step::Looking(self.data.comparisons.round),
+            (Step::Ending, false) => Step::Unsure,
+            _ => Step::Free,
+        };
     }
 
-    fn raise_flag(&mut self, came: u64) {
-        let puts = vec![Put::setting(self.name_lock.flag.as_str(), Some(came.to_string()))];
-        let within = self.cx.roster.timing.lease() * COUNTS_FOR;
-        if self.data.write(&mut self.cx, puts, Wait::Majority, within, OnConfirmed::Flag).is_ok() {
-            self.name_lock.step = Step::Raising;
+    /// Refuses to give or end a name that a member which is away may have given or ended.
+    pub(super) fn check_names_are_free(&mut self, puts: &[Put]) -> Result<(), Refusal> {
+        let names = || puts.iter().filter(|put| &*put.attribute == PRESENT).map(|put| put.entity.name());
+        if names().next().is_none() {
+            return Ok(());
         }
+        let is_in_doubt = |it: &Raised| !it.is_awaited && names().any(|name| it.flag.names.iter().any(|it| it == name));
+        let Some(Raised { flag, by, .. }) = self.other_flags().into_iter().find(is_in_doubt) else { return Ok(()) };
+        let (member, names) = (self.cx.name_of(by), flag.names.join(" to "));
+        let message =
+            format!("{member} has not finished renaming {names}, which may still take effect; nothing was done");
+        let hint = format!("try again when {member} is back; if it is gone for good: collective delete {member}");
+        Err(Refusal::new(ErrorCode::TryAgain, message, hint))
     }
 
-    /// Lowers this member's flag, also one that an earlier run left.
+    fn raise_flag(&mut self, flag: &Flag) {
+        let puts = vec![Put::setting(self.name_lock.setting.as_str(), Some(flag.text()))];
+        self.name_lock.step = if self.await_majority(puts, []) { Step::Raising } else { Step::Free };
+    }
+
+    fn end_own_turn(&mut self) {
+        let is_begun = self.may_raise_flag() && self.await_majority(Vec::new(), ShardId::all());
+        self.name_lock.step = if is_begun { Step::Ending } else { Step::Unsure };
+    }
+
+    /// Writes values, and has [`Self::on_flag`] called once a majority holds them and these documents. Returns whether it will.
+    fn await_majority(&mut self, puts: Vec<Put>, documents: impl IntoIterator<Item = ShardId>) -> bool {
+        let (unchanged, within) = (documents.into_iter().collect(), self.cx.roster.timing.lease() * AWAITED_FOR);
+        let write = NewWrite { puts, unchanged, asked: None, wait: Wait::Majority, within, then: OnConfirmed::Flag };
+        self.data.begin_write(&mut self.cx, write).is_ok()
+    }
+
     fn lower_flag(&mut self) {
         self.name_lock.step = Step::Free;
-        let (documents, flag) = (&self.data.documents, self.name_lock.flag.as_str());
-        let is_up = documents.get(&Entity::Settings, flag).is_some()
-            && !documents.all_ahead(&Entity::Settings, flag).is_empty();
-        if is_up && self.may_catch_up() {
-            self.data.write_in_background(&mut self.cx, vec![Put::setting(flag, None)]);
+        if self.is_flag_up() && self.may_catch_up() {
+            self.data.write_in_background(&mut self.cx, vec![Put::setting(self.name_lock.setting.as_str(), None)]);
         }
     }
 
-    fn flag(&self, of: MemberId) -> Option<u64> {
-        self.data.documents.get(&Entity::Settings, &flag_of(of))?.parse().ok()
+    /// Returns whether this member's flag is up, and not about to be lowered.
+    fn is_flag_up(&self) -> bool {
+        let (documents, setting) = (&self.data.documents, self.name_lock.setting.as_str());
+        documents.get(&Entity::Settings, setting).is_some()
+            && !documents.all_ahead(&Entity::Settings, setting).is_empty()
     }
 
-    /// Returns the flags of other members that count.
-    fn other_flags(&mut self) -> Vec<(u64, MemberId)> {
-        let others = self.cx.roster.ids().filter(|id| *id != self.cx.me && self.parts().is_live(*id));
-        let mut flags: Vec<_> = others.filter_map(|id| Some((self.flag(id)?, id))).collect();
-        let (now, counts_for) = (self.cx.now.boot, self.cx.roster.timing.lease() * COUNTS_FOR);
-        flags.retain(|(flag, id)| {
-            let seen = self.name_lock.seen.entry(*id).or_insert((*flag, now));
-            if seen.0 != *flag {
-                *seen = (*flag, now);
+    fn flag(&self, of: MemberId) -> Option<Flag> {
+        Flag::parse(self.data.documents.get(&Entity::Settings, &setting_of(of))?)
+    }
+
+    fn other_flags(&mut self) -> Vec<Raised> {
+        let others = self.cx.roster.ids().filter(|id| *id != self.cx.me);
+        let flags: Vec<_> = others.filter_map(|id| Some((self.flag(id)?, id))).collect();
+        let (now, awaited_for) = (self.cx.now.boot, self.cx.roster.timing.lease() * AWAITED_FOR);
+        let raised = |(flag, by): (Flag, MemberId)| {
+            let seen = self.name_lock.seen.entry(by).or_insert((flag.clone(), now));
+            if seen.0 != flag {
+                *seen = (flag.clone(), now);
             }
-            now.since(seen.1) < counts_for
-        });
-        flags
+            Raised { is_awaited: now.since(seen.1) < awaited_for && self.parts().is_live(by), flag, by }
+        };
+        flags.into_iter().map(raised).collect()
     }
 
     /// Returns whether an order still waits for the documents of others, or for their confirmation.
@@ -159,7 +236,7 @@ impl Core {
 
     /// Refuses the waiting orders whose time is over, or that this member may no longer carry out.
     fn end_waiting_orders(&mut self) {
-        for (order, came) in std::mem::take(&mut self.name_lock.waiting) {
+        for (order, flag) in std::mem::take(&mut self.name_lock.waiting) {
             if self.cx.now.boot >= order.until {
                 let refusal = self.refuse_out_of_turn();
                 self.cx.reply(order.id, refusal);
@@ -168,31 +245,20 @@ impl Core {
             } else if let Err(refusal) = self.parts().check_allowed(&order.request) {
                 self.cx.reply(order.id, refusal);
             } else {
-                self.name_lock.waiting.push_back((order, came));
+                self.name_lock.waiting.push_back((order, flag));
             }
         }
     }
 
     fn refuse_out_of_turn(&mut self) -> Refusal {
-        let why = match self.other_flags().into_iter().min() {
-            Some((_, member)) => format!("{} is still renaming or removing something", self.cx.name_of(member)),
+        let why = match self.other_flags().into_iter().find(|other| other.is_awaited) {
+            Some(other) => format!("{} is still renaming or removing something", self.cx.name_of(other.by)),
             None => "this member did not get its turn to rename or remove in time".to_owned(),
         };
         Refusal::new(ErrorCode::TryAgain, format!("{why}; nothing was done"), "try again in some seconds")
     }
 }
 
-fn flag_of(member: MemberId) -> String {
+fn setting_of(member: MemberId) -> String {
     format!("{NAME_FLAG}{member}")
-}
-
-/// Returns whether an order takes their names from nodes or groups.
-const fn ends_names(order: &Request) -> bool {
-    matches!(
-        order,
-        Request::RenameNode { .. }
-            | Request::RenameGroup { .. }
-            | Request::RemoveNodes { dry_run: false, .. }
-            | Request::RemoveGroups { dry_run: false, .. }
-    )
 }

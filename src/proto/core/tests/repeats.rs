@@ -1,5 +1,6 @@
 //! Edits of one node that two members make at the same moment.
 
+mod broken_off;
 mod earlier;
 
 use super::*;

@@ -102,6 +102,30 @@ fn what_each_member_added_and_removed_counts() {
 }
 
 #[test]
+fn merged_groups_have_an_order_that_the_edits_would_give_one_after_the_other() {
+    for (base, one, other, orders) in [
+        ("base", "a,base", "b,base", &["a,b,base", "b,a,base"][..]),
+        ("x,base", "a,x,base", "y,base", &["a,y,base"]),
+        ("top,x", "a,top,x", "top,y", &["a,top,y"]),
+        ("b,base", "a,b,base", "base", &["a,base"]),
+    ] {
+        for (one, other) in [(one, other), (other, one)] {
+            let mut members = Members::with(2, base);
+            members.edit(0, one);
+            members.edit(1, other);
+            members.settle();
+            assert!(orders.contains(&&*members.shown(0)), "{one} beside {other}: {}", members.shown(0));
+
+            // The second one was planned before the first arrived.
+            let mut members = Members::with(1, base);
+            members.edit(0, one);
+            members.write(0, &members.list(0).edit(&node(), base, other));
+            assert!(orders.contains(&&*members.shown(0)), "{one}, then {other}: {}", members.shown(0));
+        }
+    }
+}
+
+#[test]
 fn a_group_that_was_left_may_be_joined_again_while_others_merge() {
     let mut members = Members::with(2, "g7");
     members.edit(0, "");

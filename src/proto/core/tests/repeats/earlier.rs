@@ -3,8 +3,8 @@
 use super::*;
 use crate::proto::facts::Facts;
 
-/// Returns the groups of a node after it joined `a` here, while a member of that release replaced `old` by `b`.
-fn beside(software: &str, is_visible: bool) -> Vec<String> {
+/// Returns a member on which a node joined `a`, while a member of that release replaced `old` by `b`.
+fn beside(software: &str, is_visible: bool) -> Lone {
     let (id, peer) = (MemberId([if is_visible { 0xff } else { 0 }; 16]), Fingerprint([2; 32]));
     let name = MemberName::new("mgt2").expect("a valid name");
     let member = Member { id, name, role: Role::Nonvoting, learner: false, fingerprints: vec![peer] };
@@ -16,15 +16,23 @@ fn beside(software: &str, is_visible: bool) -> Vec<String> {
     lone.set("n1", "groups,=a");
     lone.finish_saves();
     let entity = Entity::Node(NodeName::new("n1").expect("a name"));
-    let put = Put { entity, attribute: "groups".into(), value: Some("b".to_owned()) };
-    lone.receive(&other.documents.write(&[put], other.actor, WallTime(1_000_000)).expect("writable").changes);
-    merged_groups(&mut lone, "n1")
+    // The list that comes later in its change is the visible one, and the note of the edit here comes first.
+    let attributes = if is_visible { &["custom.a", "custom.b", "groups"][..] } else { &["groups"] };
+    let put = |name: &&str| Put { entity: entity.clone(), attribute: (*name).into(), value: Some("b".to_owned()) };
+    let puts: Vec<_> = attributes.iter().map(put).collect();
+    lone.receive(&other.documents.write(&puts, other.actor, WallTime(1_000_000)).expect("writable").changes);
+    lone
 }
 
 #[test]
 fn a_group_that_a_member_of_an_earlier_release_left_stays_left() {
-    for is_visible in [true, false] {
-        assert_eq!(beside("0.2.0", is_visible), ["a", "b"]);
-        assert_eq!(beside("0.3.0", is_visible), ["a", "b", "old"], "it would have noted that it left");
-    }
+    assert_eq!(merged_groups(&mut beside("0.2.0", true), "n1"), ["a", "b"]);
+    assert_eq!(merged_groups(&mut beside("0.3.0", true), "n1"), ["a", "b", "old"], "it would have noted that it left");
+}
+
+#[test]
+fn a_hidden_list_of_an_earlier_release_is_left_to_its_author_for_a_while() {
+    let mut lone = beside("0.2.0", false);
+    assert_eq!(lone.stored("n1", "groups"), ["a,old", "b"]);
+    assert_eq!(merged_groups(&mut lone, "n1"), ["a", "b", "old"]);
 }

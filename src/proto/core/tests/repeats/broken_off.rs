@@ -1,0 +1,53 @@
+//! Renamings whose member died before it had finished.
+
+use super::*;
+use crate::proto::document::NAME_FLAG;
+
+fn rename_group(lone: &mut Lone, from: &str, to: &str) -> Option<Response> {
+    let name = |name: &str| GroupName::new(name).expect("a name");
+    let request = Request::RenameGroup { group: name(from), to: name(to) };
+    lone.replies.clear();
+    let (id, entropy) = (RequestId(5), Box::new([0; 40]));
+    lone.handle(Event::Request { id, request, requester: None, within_ms: 10_000, entropy });
+    lone.finish_saves();
+    lone.replies.pop()
+}
+
+#[test]
+fn nodes_that_were_moved_already_stay_in_their_group_whichever_group_gets_the_new_name() {
+    for (renamed, group) in [("old", "new"), ("a", "old")] {
+        let mut lone = prepared();
+        let mut other = Other::of(&mut lone, true);
+        lone.receive(&other.write(&[("n1", "groups", Some("new"))]));
+        assert!(matches!(rename_group(&mut lone, renamed, "new"), Some(Response::Done(_))));
+        assert_eq!(merged_groups(&mut lone, "n1"), [group]);
+    }
+}
+
+#[test]
+fn the_names_in_the_flag_of_a_member_that_is_away_are_kept_for_it_and_others_are_not() {
+    let (id, name) = (MemberId([0xff; 16]), MemberName::new("mgt2").expect("a valid name"));
+    let member = Member { id, name, role: Role::Nonvoting, learner: false, fingerprints: vec![Fingerprint([2; 32])] };
+    let add = Change::Add { member, invite: InviteId([1; 8]), expires: WallTime(u64::MAX), uses_max: 1 };
+    let mut lone = prepared();
+    lone.core.adopt(lone.core.roster().next(&add, WallTime(1_000_000)).expect("it may join"));
+    let mut other = Other::of(&mut lone, true);
+    let mut flag = |lone: &mut Lone, value: Option<&str>| {
+        let put = Put::setting(format!("{NAME_FLAG}{id}"), value.map(str::to_owned));
+        lone.receive(&other.documents.write(&[put], other.actor, WallTime(1)).expect("writable").changes);
+    };
+    flag(&mut lone, Some("1 old new"));
+    for _ in 0..100 {
+        lone.wake_after(Duration::from_millis(300));
+        lone.finish_saves();
+    }
+
+    for (from, to) in [("a", "new"), ("old", "older")] {
+        let Some(Response::Error(refused)) = rename_group(&mut lone, from, to) else { panic!("{from} was renamed") };
+        assert_eq!(refused.error.code, ErrorCode::TryAgain);
+        assert!(refused.error.message.starts_with("mgt2 has not finished renaming old to new"), "{refused:?}");
+    }
+    assert!(matches!(rename_group(&mut lone, "b", "c"), Some(Response::Done(_))));
+    flag(&mut lone, None);
+    assert!(matches!(rename_group(&mut lone, "a", "new"), Some(Response::Done(_))));
+}
