@@ -40,6 +40,9 @@ impl Core {
                 let is_leader = self.membership.leader == self.cx.name;
                 self.data.merge_lists(&mut self.cx, &self.peers);
                 self.data.end_second_names(&mut self.cx, is_leader);
+                if is_leader {
+                    self.mend_broken_renamings();
+                }
             }
             if self.data.has_stale_edits() && self.may_manage() {
                 self.data.repeat_stale_edits(&mut self.cx);

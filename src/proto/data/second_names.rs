@@ -93,6 +93,20 @@ impl Data {
         (puts, told)
     }
 
+    /// Returns the writes that bring all nodes of a group under the name that it has, after a renaming from the first of these
+    /// names to the second may have broken off. Nodes move before their group does, and would inherit nothing meanwhile.
+    pub(crate) fn lists_after_renaming(&self, names: &[String]) -> Vec<Put> {
+        let [old, new] = names else { return Vec::new() };
+        let (Ok(old), Ok(new)) = (GroupName::new(old), GroupName::new(new)) else { return Vec::new() };
+        let stored = self.documents.ahead();
+        let is_renamed = stored.get(&Entity::Group(new.clone()), RENAMED_FROM) == Some(old.as_str());
+        match (stored.group_exists(&old), stored.group_exists(&new)) {
+            (true, false) => lists_with_one_name(&stored, &new, &old),
+            (false, true) if is_renamed => lists_with_one_name(&stored, &old, &new),
+            _ => Vec::new(),
+        }
+    }
+
     /// Returns the writes that settle which name stays, after another member renamed what this one called `name`.
     pub(super) fn removal_of(&self, stored: &Ahead<'_>, name: &Entity) -> Vec<Put> {
         let values = self.documents.values();

@@ -17,6 +17,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Deferred;
+use crate::nodes::name::{GroupName, NodeName};
 use crate::proto::core::Core;
 use crate::proto::data::writes::{NewWrite, OnConfirmed};
 use crate::proto::document::{Entity, NAME_FLAG, PRESENT, Put, ShardId};
@@ -37,6 +38,8 @@ pub(crate) struct NameLock {
     step: Step,
     /// The last flag of each other member, and since when it is known here.
     seen: BTreeMap<MemberId, (Flag, Instant)>,
+    /// When the leader next looks at the flags of members that are away.
+    look_at: Instant,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +96,8 @@ struct Raised {
 
 impl NameLock {
     pub(crate) fn new(me: MemberId) -> Self {
-        Self { setting: setting_of(me), waiting: VecDeque::new(), step: Step::Unsure, seen: BTreeMap::new() }
+        let (waiting, seen) = (VecDeque::new(), BTreeMap::new());
+        Self { setting: setting_of(me), waiting, step: Step::Unsure, seen, look_at: Instant::ZERO }
     }
 
     /// Returns whether this member waits for nothing but that a majority has what it wrote in its turn.
@@ -165,18 +169,43 @@ impl Core {
         };
     }
 
-    /// Refuses to give or end a name that a member which is away may have given or ended.
-    pub(super) fn check_names_are_free(&mut self, puts: &[Put]) -> Result<(), Refusal> {
-        let names = || puts.iter().filter(|put| &*put.attribute == PRESENT).map(|put| put.entity.name());
-        if names().next().is_none() {
+    /// Brings together the nodes of groups that members were renaming when they went down. Call this only on the leader.
+    pub(crate) fn mend_broken_renamings(&mut self) {
+        if self.cx.now.boot < self.name_lock.look_at {
+            return;
+        }
+        self.name_lock.look_at = self.cx.now.boot + self.cx.roster.timing.lease();
+        for Raised { flag, .. } in self.other_flags().into_iter().filter(|other| !other.is_awaited) {
+            let puts = self.data.lists_after_renaming(&flag.names);
+            if !puts.is_empty() {
+                self.data.write_in_background(&mut self.cx, puts);
+            }
+        }
+    }
+
+    /// Refuses to give or end a name that another member may have given or ended.
+    pub(super) fn check_names_are_free(&mut self, id: RequestId, puts: &[Put]) -> Result<(), Refusal> {
+        let changes = |name: &String| puts.iter().any(|put| &*put.attribute == PRESENT && put.entity.name() == name);
+        if !puts.iter().any(|put| &*put.attribute == PRESENT) {
             return Ok(());
         }
-        let is_in_doubt = |it: &Raised| !it.is_awaited && names().any(|name| it.flag.names.iter().any(|it| it == name));
-        let Some(Raised { flag, by, .. }) = self.other_flags().into_iter().find(is_in_doubt) else { return Ok(()) };
+        let others = self.other_flags();
+        let is_there = |name: &str| {
+            let entities = [NodeName::new(name).map(Entity::Node), GroupName::new(name).map(Entity::Group)];
+            entities.iter().flatten().any(|entity| self.data.documents.get(entity, PRESENT).is_some())
+        };
+        let is_in_doubt = |other: &Raised| match &other.flag.names[..] {
+            names if !other.is_awaited => names.iter().any(changes),
+            // That member may have died a moment ago. In this member's turn it has not begun yet.
+            [old, new] => self.name_lock.step != Step::Held(id) && changes(new) && is_there(old),
+            _ => false,
+        };
+        let Some(Raised { flag, by, .. }) = others.into_iter().find(is_in_doubt) else { return Ok(()) };
         let (member, names) = (self.cx.name_of(by), flag.names.join(" to "));
         let message =
             format!("{member} has not finished renaming {names}, which may still take effect; nothing was done");
-        let hint = format!("try again when {member} is back; if it is gone for good: collective delete {member}");
+        let hint =
+            format!("try again; if {member} is down, start it, or if it is gone for good: collective delete {member}");
         Err(Refusal::new(ErrorCode::TryAgain, message, hint))
     }
 
@@ -186,7 +215,10 @@ impl Core {
     }
 
     fn end_own_turn(&mut self) {
-        let is_begun = self.may_raise_flag() && self.await_majority(Vec::new(), ShardId::all());
+        let is_begun = self.may_raise_flag() && {
+            let names = self.flag(self.cx.me).map(|flag| flag.names).unwrap_or_default();
+            self.await_majority(self.data.lists_after_renaming(&names), ShardId::all())
+        };
         self.name_lock.step = if is_begun { Step::Ending } else { Step::Unsure };
     }
 

@@ -27,7 +27,7 @@ impl Core {
             let message = if changes.is_empty() { "nothing would change".to_owned() } else { message };
             return Ok(Some(Response::Done(Done { message, notes, changes, dry_run, ..Done::default() })));
         }
-        self.check_names_are_free(&puts)?;
+        self.check_names_are_free(id, &puts)?;
         if wait != Wait::Local && !puts.is_empty() {
             self.parts().check_others_store()?;
         }

@@ -37,11 +37,14 @@ fn the_names_in_the_flag_of_a_member_that_is_away_are_kept_for_it_and_others_are
         lone.receive(&other.documents.write(&[put], other.actor, WallTime(1)).expect("writable").changes);
     };
     flag(&mut lone, Some("1 old new"));
+    let mut mover = Other::of(&mut lone, false);
+    lone.receive(&mover.write(&[("n1", "groups", Some("new"))]));
     for _ in 0..100 {
         lone.wake_after(Duration::from_millis(300));
         lone.finish_saves();
     }
 
+    assert_eq!(lone.value("n1", "groups"), Some("old"), "the leader brings it back to the group that is there");
     for (from, to) in [("a", "new"), ("old", "older")] {
         let Some(Response::Error(refused)) = rename_group(&mut lone, from, to) else { panic!("{from} was renamed") };
         assert_eq!(refused.error.code, ErrorCode::TryAgain);
@@ -50,4 +53,19 @@ fn the_names_in_the_flag_of_a_member_that_is_away_are_kept_for_it_and_others_are
     assert!(matches!(rename_group(&mut lone, "b", "c"), Some(Response::Done(_))));
     flag(&mut lone, None);
     assert!(matches!(rename_group(&mut lone, "a", "new"), Some(Response::Done(_))));
+}
+
+#[test]
+fn a_member_that_starts_with_its_flag_up_brings_the_nodes_back_before_it_lowers_it() {
+    let mut lone = prepared();
+    let mut before = Other::of(&mut lone, true);
+    let flag = format!("{NAME_FLAG}{}", lone.core.id());
+    let raised = [Put::setting(flag.as_str(), Some("1 old new".to_owned()))];
+    let mut changes = before.documents.write(&raised, before.actor, WallTime(1)).expect("writable").changes;
+    changes.extend(before.write(&[("n1", "groups", Some("new"))]));
+    changes.iter().for_each(|change| drop(before.documents.durable(&change.id)));
+
+    let mut lone = Lone::start_with(roster_of_one(), before.documents, 2);
+    assert_eq!(merged_groups(&mut lone, "n1"), ["old"]);
+    assert_eq!(lone.core.documents().get(&Entity::Settings, &flag), None);
 }
