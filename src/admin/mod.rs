@@ -1,7 +1,7 @@
 //! The local API: HTTP/1 and JSON over two unix sockets, whose file modes control who may do what.
 //!
 //! `admin.sock` (0660) accepts every request; `status.sock` (0666) accepts read-only ones. `POST /v1/requests` takes a
-//! [`Request`](crate::proto::request::Request) and returns a [`Response`](crate::proto::request::Response). A few GET
+//! [`Request`](crate::proto::request::Request) and returns a [`Response`]. A few GET
 //! routes offer the same to curl.
 
 mod api;

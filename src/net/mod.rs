@@ -18,8 +18,8 @@
 
 mod dial;
 pub mod endpoint;
-pub mod frames;
-mod join;
+mod frames;
+pub mod join;
 pub mod limits;
 mod link;
 mod slot;
