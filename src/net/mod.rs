@@ -10,6 +10,7 @@
 //! | `dial` | when and where a peer is dialled |
 //! | `slot` | which of several connections to a peer is the link |
 //! | `link` | which streams a link has, which go first, and how much may wait |
+//! | `frames` | how frames lie in a stream |
 //! | [`join`] | how a server with a token talks to the member that invited it |
 //! | [`limits`] | every limit |
 //! | `switch` | nothing: it disconnects a member for the demo |
