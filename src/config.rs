@@ -206,7 +206,8 @@ keys! {
     /// The UDP address of QUIC.
     #[serde(default, deserialize_with = "address::deserialize")]
     listen: SocketAddr, "COLLECTIVE_LISTEN";
-    /// The address at which other members reach this one.
+    /// The addresses, names or networks at which other members reach this one.
+    #[serde(default, deserialize_with = "address::deserialize_entries")]
     advertise: String, "COLLECTIVE_ADVERTISE";
     /// Members to join at the first start.
     seeds: Vec<String>, "COLLECTIVE_SEEDS";
@@ -240,8 +241,8 @@ pub struct Config {
     pub name: Option<MemberName>,
     /// The UDP address of QUIC; port 0 lets the system choose.
     pub listen: SocketAddr,
-    /// The address at which other members reach this one, `host` or `host:port`. If none, it is determined
-    /// automatically.
+    /// Where other members reach this one: `host`, `host:port` or a network, or several with commas. If none, it is
+    /// determined automatically.
     pub advertise: Option<String>,
     /// Members to join at the first start, `host` or `host:port`.
     pub seeds: Vec<String>,
@@ -402,7 +403,7 @@ pub struct DaemonArgs {
     /// UDP address of QUIC; port 0 lets the system choose
     #[arg(long, value_name = "ADDR", value_parser = address::parse)]
     pub listen: Option<SocketAddr>,
-    /// Address that others reach this member at
+    /// Addresses, names or networks that others reach this member at, with commas
     #[arg(long, value_name = "ADDR")]
     pub advertise: Option<String>,
     /// Members to join at the first start; none: the first member
@@ -532,6 +533,16 @@ mod tests {
             assert_eq!((*line, *column), place, "{error}");
             assert!(message.contains(word) && !message.contains('\n'), "{error}");
         }
+    }
+
+    #[test]
+    fn what_is_advertised_is_a_text_or_a_list() {
+        let dir = tempfile::tempdir().expect("writable");
+        let advertised = |value: &str| load(&write(dir.path(), "collective.toml", &format!("advertise = {value}\n")));
+        for value in ["'10.1.0.0/24, mgt1'", "['10.1.0.0/24', 'mgt1']"] {
+            assert_eq!(advertised(value).expect("valid").0.advertise.as_deref(), Some("10.1.0.0/24, mgt1"));
+        }
+        assert!(advertised("7").expect_err("wrong").to_string().contains("a text, or a list of texts"));
     }
 
     #[test]

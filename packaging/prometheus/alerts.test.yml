@@ -90,3 +90,16 @@ tests:
           - { labels: '{alertname="CollectiveDiskSlow"}', value: 1 }
           - { labels: '{alertname="CollectiveDiskFills"}', value: 1 }
           - { labels: '{alertname="CollectiveActionsFail"}', value: 1 }
+  - interval: 1m
+    name: one of two networks is down
+    input_series:
+      - { series: 'collective_finding{job="collective", code="network-down", severity="warning"}', values: "1x10" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: CollectiveNetworkDown }
+      - eval_time: 6m
+        alertname: CollectiveNetworkDown
+        exp_alerts:
+          - exp_labels: { job: collective, severity: warning }
+            exp_annotations:
+              summary: One of the networks between the members is down, and they use another one
+              action: Run `collective status` on the members, whose last lines name the network or the cable

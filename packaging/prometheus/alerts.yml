@@ -51,6 +51,13 @@ groups:
         annotations:
           summary: One more failure stops writing and managing
           action: Run `collective members`, and start or replace the one that is down
+      - alert: CollectiveNetworkDown
+        expr: max by (job) (collective_finding{code="network-down"}) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: One of the networks between the members is down, and they use another one
+          action: Run `collective status` on the members, whose last lines name the network or the cable
       - alert: CollectiveManagersMove
         expr: sum by (job) (increase(collective_manager_changes_total{change="began"}[1h])) > 3 * max by (job) (collective_nodes)
         for: 5m

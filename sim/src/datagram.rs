@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::fault::{Active, Kind, MS};
+use crate::fault::{Active, Kind, MS, Network};
 use crate::mix::{Mix, Purpose};
 use crate::network::{HEADER_BYTES, Narrow};
 use crate::scenario::Usual;
@@ -57,10 +57,11 @@ impl Datagrams {
         Self { mix, carried: BTreeMap::new(), narrow: Narrow::default() }
     }
 
-    /// Passes a datagram through the network. Returns what happened to it, and what arrives.
+    /// Passes a datagram through one network. Returns what happened to it, and what arrives.
     pub(crate) fn carry(
         &mut self,
         (active, usual): (&Active, Usual),
+        network: Network,
         way: (usize, usize),
         mut bytes: Box<[u8]>,
         now: u64,
@@ -76,10 +77,10 @@ impl Datagrams {
         if self.narrow.is_full(way, now) {
             return (Fate::Dropped, Vec::new());
         }
-        if !active.passes(from, to, now) {
+        if !active.passes_on(network, from, to, now) {
             return (Fate::Cut, Vec::new());
         }
-        if mix.chance(Purpose::Loss, packet, active.most(Kind::Loss).max(usual.loss)) {
+        if mix.chance(Purpose::Loss, packet, active.loss_on(network).max(usual.loss)) {
             return (Fate::Lost, Vec::new());
         }
         let (mut fate, mut arrives) = (Fate::Sent, Vec::new());

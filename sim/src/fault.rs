@@ -1,13 +1,14 @@
 //! Faults: what is broken, where, and for how long.
 
+mod active;
 pub(crate) mod plan;
 
 use std::fmt;
-use std::mem::discriminant;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Value;
 
+pub(crate) use self::active::Active;
 use crate::notation::form::{As, First, Form};
 pub(crate) use crate::notation::units::{MS, SECOND};
 use crate::notation::units::{tell_duration, tell_permille};
@@ -150,6 +151,18 @@ pub(crate) enum Fate {
     Stale(u64),
 }
 
+/// One of two networks that join all machines. A scenario has the second one if a fault names either.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Network {
+    A,
+    B,
+}
+
+impl Network {
+    pub(crate) const BOTH: [Self; 2] = [Self::A, Self::B];
+}
+
 /// The default age of a snapshot.
 const USUAL_AGE_MS: u64 = 10_000;
 
@@ -218,6 +231,12 @@ impl Kind {
             || matches!(self, Self::Crash(_) | Self::Stop(_) | Self::Pause(_) | Self::Power { .. })
     }
 
+    /// Returns whether the fault only drops packets, so that it can be limited to one network.
+    const fn drops(&self) -> bool {
+        matches!(self, Self::Split(_) | Self::Isolate(_) | Self::Bridge { .. } | Self::Ring(_) | Self::Link(..))
+            || matches!(self, Self::Deaf(_) | Self::Mute(_) | Self::OneWay { .. } | Self::Flap { .. } | Self::Loss(_))
+    }
+
     /// Returns whether the fault needs earlier contents of the members' disks.
     pub(crate) const fn needs_history(&self) -> bool {
         matches!(self, Self::Clone { .. } | Self::Restore { .. } | Self::Power { disk: Fate::Stale(_), .. })
@@ -248,6 +267,10 @@ impl Kind {
 
 fn names(members: &[usize]) -> String {
     members.iter().map(|member| format!("m{member}")).collect::<Vec<_>>().join(" ")
+}
+
+fn are_apart(groups: &[Vec<usize>], a: usize, b: usize) -> bool {
+    !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
 }
 
 /// Returns how many steps apart two members of a ring are.
@@ -300,6 +323,8 @@ pub(crate) struct Fault {
     /// When the fault ends; `None` if it never does.
     pub(crate) until: Option<u64>,
     pub(crate) kind: Kind,
+    /// The only network that the fault concerns; `None` for all.
+    pub(crate) network: Option<Network>,
 }
 
 /// The form of a fault in `[[fault]]`.
@@ -318,6 +343,8 @@ struct Written {
     disk: Option<Fate>,
     #[serde(default, with = "As::<Option<Ms>>")]
     age: Option<u64>,
+    #[serde(default)]
+    network: Option<Network>,
     kind: Kind,
 }
 
@@ -325,7 +352,10 @@ impl TryFrom<Written> for Fault {
     type Error = String;
 
     fn try_from(written: Written) -> Result<Self, String> {
-        let Written { number, at, length, forever, disk, age, mut kind } = written;
+        let Written { number, at, length, forever, disk, age, network, mut kind } = written;
+        if network.is_some() && !kind.drops() {
+            return Err(format!("only cuts and `loss` can be limited to a `network`, not `{}`", kind.word()));
+        }
         match (&mut kind, disk) {
             (Kind::Power { disk, .. }, Some(Fate::Stale(usual))) => *disk = Fate::Stale(age.unwrap_or(usual)),
             (Kind::Power { disk, .. }, Some(fate)) => *disk = fate,
@@ -344,12 +374,12 @@ impl TryFrom<Written> for Fault {
             (None, true, Kind::Stall(_)) => return Err("a stall must end; a `split` can stay".to_owned()),
             (None, true, _) => None,
         };
-        Ok(Self { number: number.unwrap_or(UNNUMBERED), at, until, kind })
+        Ok(Self { number: number.unwrap_or(UNNUMBERED), at, until, kind, network })
     }
 }
 
 impl From<Fault> for Written {
-    fn from(Fault { number, at, until, kind }: Fault) -> Self {
+    fn from(Fault { number, at, until, kind, network }: Fault) -> Self {
         let (disk, age) = match &kind {
             Kind::Power { disk: Fate::Clean, .. } => (None, None),
             Kind::Power { disk: Fate::Stale(age_ms), .. } => (Some(Fate::Stale(*age_ms)), Some(*age_ms)),
@@ -358,19 +388,27 @@ impl From<Fault> for Written {
             _ => (None, None),
         };
         let length = until.map(|until| until - at);
-        Self { number: Some(number), at, length, forever: until.is_none(), disk, age, kind }
+        Self { number: Some(number), at, length, forever: until.is_none(), disk, age, network, kind }
     }
 }
 
 impl Fault {
     /// Creates a fault from its start and duration in milliseconds.
     pub(crate) const fn new(at_ms: u64, for_ms: u64, kind: Kind) -> Self {
-        Self { number: 0, at: at_ms * MS, until: Some((at_ms + for_ms) * MS), kind }
+        Self { number: 0, at: at_ms * MS, until: Some((at_ms + for_ms) * MS), kind, network: None }
     }
 
     /// Creates a fault that never ends.
     pub(crate) const fn forever(at_ms: u64, kind: Kind) -> Self {
-        Self { number: 0, at: at_ms * MS, until: None, kind }
+        Self { number: 0, at: at_ms * MS, until: None, kind, network: None }
+    }
+
+    /// Returns what is broken and where, such as `deaf m0 on network b`.
+    pub(crate) fn what(&self) -> String {
+        match self.network {
+            Some(network) => format!("{} on network {}", self.kind, tag(&network)),
+            None => self.kind.to_string(),
+        }
     }
 }
 
@@ -441,183 +479,6 @@ impl fmt::Display for Fault {
             Some(until) => write!(f, "for {:.3}s ", (until - self.at) as f64 / 1e9)?,
             None => f.write_str("for ever ")?,
         }
-        self.kind.fmt(f)
-    }
-}
-
-/// The faults that are active now.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Active(Vec<Holding>);
-
-#[derive(Clone, Debug)]
-struct Holding {
-    number: usize,
-    since: u64,
-    until: Option<u64>,
-    kind: Kind,
-}
-
-fn are_apart(groups: &[Vec<usize>], a: usize, b: usize) -> bool {
-    !groups.iter().any(|group| group.contains(&a) && group.contains(&b))
-}
-
-impl Active {
-    /// Creates the permanent faults of a network in which these pairs of members have no connection.
-    pub(crate) fn without(links: &[(usize, usize)]) -> Self {
-        let holding =
-            |(a, b): &(usize, usize)| Holding { number: usize::MAX, since: 0, until: None, kind: Kind::Link(*a, *b) };
-        Self(links.iter().map(holding).collect())
-    }
-
-    pub(crate) fn begin(&mut self, number: usize, since: u64, until: Option<u64>, kind: Kind) {
-        self.0.push(Holding { number, since, until, kind });
-    }
-
-    pub(crate) fn end(&mut self, number: usize) {
-        self.0.retain(|holding| holding.number != number);
-    }
-
-    /// Returns whether traffic from one member reaches another.
-    pub(crate) fn passes(&self, from: usize, to: usize, now: u64) -> bool {
-        !self.0.iter().any(|holding| holding.kind.cuts(from, to, holding.since, now))
-    }
-
-    /// Returns whether two members can reach each other now or later. Only permanent faults prevent that.
-    pub(crate) fn may_meet(&self, a: usize, b: usize) -> bool {
-        let parts = |it: &Holding| it.until.is_none() && (it.kind.cuts(a, b, 0, 0) || it.kind.cuts(b, a, 0, 0));
-        !self.0.iter().any(parts)
-    }
-
-    /// Returns when traffic from one member to another arrives, if it is jammed.
-    pub(crate) fn jam(&self, from: usize, to: usize) -> Option<u64> {
-        let until = |holding: &Holding| match &holding.kind {
-            Kind::Jam(a, b) if (*a, *b) == (from, to) || (*b, *a) == (from, to) => holding.until,
-            _ => None,
-        };
-        self.0.iter().filter_map(until).max()
-    }
-
-    /// Returns when documents from one member to another arrive, if they are stalled.
-    pub(crate) fn stall(&self, from: usize, to: usize) -> Option<u64> {
-        let until = |holding: &Holding| match &holding.kind {
-            Kind::Stall(groups) if are_apart(groups, from, to) => holding.until,
-            _ => None,
-        };
-        self.0.iter().filter_map(until).max()
-    }
-
-    fn amounts(&self, kind: fn(u64) -> Kind) -> impl Iterator<Item = u64> {
-        let is_it = move |holding: &&Holding| discriminant(&holding.kind) == discriminant(&kind(0));
-        self.0.iter().filter(is_it).filter_map(|holding| match holding.kind {
-            Kind::Loss(amount) | Kind::Duplicate(amount) | Kind::Reorder(amount) | Kind::Corrupt(amount) => {
-                Some(amount)
-            }
-            Kind::Delay(amount) | Kind::Jitter(amount) | Kind::Bandwidth(amount) | Kind::Mtu(amount) => Some(amount),
-            _ => None,
-        })
-    }
-
-    /// Returns the amount of the strongest fault of a kind, such as `Kind::Loss`, or 0 if there is none.
-    pub(crate) fn most(&self, kind: fn(u64) -> Kind) -> u64 {
-        self.amounts(kind).max().unwrap_or(0)
-    }
-
-    /// Returns how many kilobits a second each direction carries, if the bandwidth is limited.
-    pub(crate) fn bandwidth_kbit(&self) -> Option<u64> {
-        self.amounts(Kind::Bandwidth).min()
-    }
-
-    /// Returns whether a datagram of so many bytes exceeds the MTU.
-    pub(crate) fn is_too_large(&self, bytes: usize) -> bool {
-        self.amounts(Kind::Mtu).min().is_some_and(|most| bytes as u64 > most)
-    }
-
-    /// Returns how long a save of a member takes, if its disk is slow.
-    pub(crate) fn fsync_ms(&self, of: usize) -> Option<u64> {
-        let slow = self.0.iter().filter_map(|holding| match holding.kind {
-            Kind::SlowDisk { member, fsync_ms } if member == of => Some(fsync_ms),
-            _ => None,
-        });
-        slow.max()
-    }
-
-    /// Returns how long each event takes a member, if its processor is slow.
-    pub(crate) fn event_ms(&self, of: usize) -> Option<u64> {
-        let slow = self.0.iter().filter_map(|holding| match holding.kind {
-            Kind::SlowCpu { member, event_ms } if member == of => Some(event_ms),
-            _ => None,
-        });
-        slow.max()
-    }
-
-    /// Returns whether no fault is active, apart from members that were taken out for good.
-    pub(crate) fn is_quiet(&self) -> bool {
-        self.0.iter().all(|holding| holding.until.is_none() && holding.kind.takes_out())
-    }
-
-    /// Returns whether exactly this fault is active.
-    pub(crate) fn has(&self, kind: &Kind) -> bool {
-        self.0.iter().any(|holding| holding.kind == *kind)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn active(kind: Kind) -> Active {
-        let mut active = Active::default();
-        active.begin(0, 0, None, kind);
-        active
-    }
-
-    #[test]
-    fn members_may_meet_unless_they_are_apart_for_ever() {
-        let mut active = Active::without(&[(1, 2)]);
-        active.begin(0, 0, Some(5), Kind::Isolate(0));
-        assert!(!active.may_meet(2, 1) && !active.may_meet(1, 2));
-        assert!(active.may_meet(0, 1), "a fault that ends");
-    }
-
-    #[test]
-    fn each_cut_cuts_what_its_name_says() {
-        let split = active(Kind::Split(vec![vec![0], vec![1, 2]]));
-        assert!(!split.passes(0, 1, 5) && !split.passes(2, 0, 5) && split.passes(1, 2, 5));
-        let deaf = active(Kind::Deaf(1));
-        assert!(!deaf.passes(0, 1, 5) && deaf.passes(1, 0, 5));
-        let mute = active(Kind::Mute(1));
-        assert!(mute.passes(0, 1, 5) && !mute.passes(1, 0, 5));
-        let bridge = active(Kind::Bridge { left: vec![0], via: 1, right: vec![2] });
-        assert!(!bridge.passes(0, 2, 5) && bridge.passes(0, 1, 5) && bridge.passes(2, 1, 5));
-        let flap = active(Kind::Flap { member: 0, period_ms: 10 });
-        assert!(!flap.passes(0, 1, 5 * MS) && flap.passes(0, 1, 15 * MS) && !flap.passes(1, 0, 25 * MS));
-    }
-
-    #[test]
-    fn a_stall_holds_up_documents_between_groups_and_nothing_else() {
-        let mut stall = Active::default();
-        stall.begin(0, 0, Some(9), Kind::Stall(vec![vec![0], vec![1, 2]]));
-        assert_eq!([stall.stall(0, 1), stall.stall(2, 0), stall.stall(1, 2)], [Some(9), Some(9), None]);
-        assert!(stall.passes(0, 1, 5) && stall.jam(0, 1).is_none());
-    }
-
-    #[test]
-    fn in_a_ring_each_hears_another_majority() {
-        let ring = active(Kind::Ring(vec![0, 2, 4, 1, 3]));
-        let senders = |at: usize| (0..5).filter(|from| ring.passes(*from, at, 1)).collect::<Vec<_>>();
-        assert_eq!([senders(0), senders(2), senders(4)], [vec![0, 2, 3], vec![0, 2, 4], vec![1, 2, 4]]);
-    }
-
-    #[test]
-    fn where_there_never_was_a_way_nothing_passes() {
-        let active = Active::without(&[(1, 2)]);
-        assert!(!active.passes(1, 2, 0) && !active.passes(2, 1, 9) && active.passes(0, 1, 9) && active.passes(2, 0, 9));
-    }
-
-    #[test]
-    fn an_ended_fault_cuts_nothing() {
-        let mut active = active(Kind::Isolate(0));
-        active.end(0);
-        assert!(active.passes(0, 1, 1));
+        f.write_str(&self.what())
     }
 }

@@ -121,7 +121,9 @@ impl Picture {
             }
             match &line.seen {
                 Seen::Fault { number, kind, what } => {
-                    let cut = if CUTS.contains(&kind.as_str()) { cut_off(what, &head.members) } else { Vec::new() };
+                    // A fault of one network cuts nobody off.
+                    let cuts = CUTS.contains(&kind.as_str()) && !what.contains(" on network ");
+                    let cut = if cuts { cut_off(what, &head.members) } else { Vec::new() };
                     faults.insert(*number, picture.faults.len());
                     picture.faults.push((round(at), round(last - begin), what.clone(), cut));
                 }

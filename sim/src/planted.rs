@@ -1,7 +1,8 @@
 //! The self-test: plants bugs, including disabled safety rules, and verifies that the checkers find each one.
 
 use crate::check::Rule;
-use crate::run::run;
+use crate::quic;
+use crate::run::{Report, run};
 use crate::scenario::{Scenario, find, scenarios};
 use crate::spent::Spent;
 use std::collections::BTreeMap;
@@ -37,11 +38,24 @@ impl Find {
     /// Fails if no seed of the range finds the bug.
     fn again(&self, clean: &mut Clean) -> anyhow::Result<(u64, String)> {
         let (sound, seeds) = (of_name(self.scenario)?, [self.seed].into_iter().chain(self.seeds.clone()));
-        let is_clean = |seed| *clean.entry((self.scenario, seed)).or_insert_with(|| run(&sound, seed, false).exit == 0);
-        first_that_finds(self.bug, &sound, seeds, is_clean).with_context(|| {
+        let was_clean = |seed| *clean.entry((self.scenario, seed)).or_insert_with(|| is_clean(self.bug, &sound, seed));
+        first_that_finds(self.bug, &sound, seeds, was_clean).with_context(|| {
             format!("{} is found by no seed of {:?} of {}", self.bug.name(), self.seeds, self.scenario)
         })
     }
+}
+
+/// Runs a scenario at the level that has the code of a bug; `None` if it cannot run there.
+fn run_for(bug: Bug, scenario: &Scenario, seed: u64) -> Option<Report> {
+    if quic::BELOW_THE_CORE.contains(&bug) {
+        quic::play(scenario, None, seed, false).ok()
+    } else {
+        Some(run(scenario, seed, false))
+    }
+}
+
+fn is_clean(bug: Bug, sound: &Scenario, seed: u64) -> bool {
+    run_for(bug, sound, seed).is_some_and(|report| report.exit == 0)
 }
 
 /// Returns the first seed that shows a violation with the bug and none without it, and the violation.
@@ -53,7 +67,7 @@ fn first_that_finds(
 ) -> Option<(u64, String)> {
     let planted = sound.with_bug(bug);
     seeds.find_map(|seed| {
-        let what = run(&planted, seed, false).violations.first()?.trim().to_owned();
+        let what = run_for(bug, &planted, seed)?.violations.first()?.trim().to_owned();
         is_clean(seed).then_some((seed, what))
     })
 }
@@ -93,7 +107,7 @@ pub(crate) fn search(bug: &str, scenario: &str, (from, to): (u64, u64), budget_s
     let sound = of_name(scenario)?;
     let spent = Spent::new();
     let seeds = (from..to).take_while(|_| spent.seconds() <= budget_s as f64);
-    let found = first_that_finds(*named, &sound, seeds, |seed| run(&sound, seed, false).exit == 0);
+    let found = first_that_finds(*named, &sound, seeds, |seed| is_clean(*named, &sound, seed));
     let (exit, what) = match found {
         Some((seed, what)) => (0, format!("seed {seed} of {scenario}: {what}")),
         None => (Rule::Convergence.exit(), "not found".to_owned()),
@@ -164,6 +178,7 @@ const TABLE: &[Find] = &[
     Find::new(Bug::LyingDisk, "random", 0..10, 0),
     Find::new(Bug::UnknownRefused, "rolling-upgrade", 0..10, 0),
     Find::new(Bug::NewerIsNoPeer, "rolling-upgrade", 0..10, 0),
+    Find::new(Bug::NoTurns, "two-networks", 0..15, 0),
 ];
 
 #[cfg(test)]

@@ -263,6 +263,11 @@ impl Scenario {
         self.steps.iter().flat_map(|step| &step.act).any(|act| asks(&act.what))
     }
 
+    /// Returns whether the machines are joined by two networks.
+    pub(crate) fn has_two_networks(&self) -> bool {
+        self.faults.iter().any(|fault| fault.network.is_some())
+    }
+
     /// Returns the scenario with the seed's random faults written out.
     pub(crate) fn expanded(&self, seed: u64) -> Self {
         let Some(random) = &self.random else { return self.clone() };
@@ -327,7 +332,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "elastic-voters" "crash-of-hundred" "crowd-mends" "crowded-host" "elastic-crowd" "bridge" "ring" "one-way" "link-cut" "link-heals"
     "heard-in-turn" "way-back" "seat-among-new-voters" "secrets" "restore" "topology-flat" "topology-hierarchical"
     "topology-redundant-hierarchy" "topology-segmented" "deaf-forever" "flapping" "jam" "votes-and-writes"
-    "rough-network" "narrow-lines" "mtu-black-hole" "burnt-site" "two-part" "backup-takes-tokens" "cold-start" "thousands-power-cut" "thousands-one-by-one"
+    "two-networks" "rough-network" "narrow-lines" "mtu-black-hole" "burnt-site" "two-part" "backup-takes-tokens" "cold-start" "thousands-power-cut" "thousands-one-by-one"
     "clean-stop" "rolling-upgrade" "pause" "slow-cpu" "wall-clock" "vm-freeze" "slow-disks" "torn-write" "disk-full"
     "disk-full-manager"
     "fsync-error" "disk-lost" "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"

@@ -332,6 +332,8 @@ pub(crate) fn counted_as(kind: EventKind) -> &'static str {
         EventKind::MemberSuspect => "member suspect",
         EventKind::EpochDecided => "epoch",
         EventKind::ResyncDone => "resync",
+        EventKind::NetworkDown => "network down",
+        EventKind::NetworkUp => "network up",
         _ => "other event",
     }
 }

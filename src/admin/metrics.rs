@@ -61,6 +61,11 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
         Some((vec![("peer", member.name.to_string())], f64::from(u32::try_from(member.rtt_us?).ok()?) / 1e6))
     });
     families.each("peer_round_trip_seconds", "The last round trip to each member", rtts);
+    let addresses = status.members.iter().flat_map(|member| member.addresses.iter().map(move |at| (member, at)));
+    let silences = addresses.filter_map(|(member, at)| {
+        Some((vec![("peer", member.name.to_string()), ("address", at.address.clone())], at.silent_ms? as f64 / 1e3))
+    });
+    families.each("peer_address_silent_seconds", "For how long nothing came from each address of a member", silences);
     families.one("nodes", "The nodes", status.data.nodes as f64);
     let own = status.members.iter().find(|member| Some(&member.name) == status.me.as_ref());
     families.one("nodes_managed", "The nodes that this member manages", own.map_or(0, |own| own.manages) as f64);

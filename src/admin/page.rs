@@ -137,7 +137,9 @@ async fn events(api: &Api, caller: &Caller, status: &Status) -> Vec<LoggedEvent>
     };
     let live = status.members.iter().filter(|member| member.state == "alive");
     let asked = live.flat_map(|member| {
-        [of(&member.name, TOLD.to_vec(), EVENTS), of(&member.name, vec![EventKind::ManagerChanged], MOVES)]
+        // An older release refuses a question about networks, so that is one of its own.
+        let networks = of(&member.name, EventKind::OF_NETWORKS.to_vec(), EVENTS);
+        [of(&member.name, TOLD.to_vec(), EVENTS), of(&member.name, vec![EventKind::ManagerChanged], MOVES), networks]
     });
     let mut events: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     events.sort_by(|a, b| b.time.cmp(&a.time));

@@ -50,7 +50,7 @@ pub(super) struct InviteArgs {
 /// What `collective join` is told.
 #[derive(Debug, Args)]
 pub(super) struct JoinArgs {
-    /// A member of the collective, `host` or `host:port`; may be left out when the token carries an address
+    /// Any member of the collective, `host` or `host:port`; may be left out when the token carries an address
     server: Option<String>,
     /// The token, if it was typed after the server without -i
     #[arg(hide = true)]

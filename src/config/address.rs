@@ -1,4 +1,4 @@
-//! Parses addresses to listen on in their common notations.
+//! Parses addresses to listen on and to advertise in their common notations.
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
@@ -28,6 +28,20 @@ pub(super) fn parse(text: &str) -> Result<SocketAddr, String> {
 /// Deserializes an address from a configuration file.
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(value: D) -> Result<Option<SocketAddr>, D::Error> {
     parse(&String::deserialize(value)?).map(Some).map_err(D::Error::custom)
+}
+
+/// Deserializes a text with commas, or a list, which becomes such a text.
+pub(super) fn deserialize_entries<'de, D: Deserializer<'de>>(value: D) -> Result<Option<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "it must be a text, or a list of texts")]
+    enum Entries {
+        Text(String),
+        List(Vec<String>),
+    }
+    Ok(Some(match Entries::deserialize(value)? {
+        Entries::Text(text) => text,
+        Entries::List(entries) => entries.join(", "),
+    }))
 }
 
 #[cfg(test)]

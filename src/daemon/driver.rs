@@ -18,6 +18,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::network::RouteWatch;
 use self::past::PastWatch;
 use self::turns::Turns;
 use super::enrol::Enrolled;
@@ -104,6 +105,8 @@ pub(super) struct Driver {
     publisher: tokio::task::JoinHandle<()>,
     /// Watches this member's addresses, if they can change.
     address_watch: Option<tokio::task::JoinHandle<()>>,
+    /// Tells the core where members are heard.
+    route_watch: RouteWatch,
     loop_events: mpsc::UnboundedReceiver<LoopEvent>,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
     turns: Turns,
@@ -173,6 +176,7 @@ impl Driver {
         let fingerprint = identity.fingerprint();
         let cluster = roster.cluster;
         let interval = Duration::from_millis(u64::from(roster.timing.gossip_interval_ms));
+        let lease = roster.timing.lease();
         let initial = InitialState {
             me,
             session: SessionId(random(machine.as_ref())?),
@@ -186,7 +190,7 @@ impl Driver {
             is_refilling: kept.is_refilling,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
             removed: kept.removed,
-            addresses: addresses::at_start(config, address),
+            addresses: addresses::at_start(config, address, machine.as_ref()),
             software: env!("CARGO_PKG_VERSION").to_owned(),
             seed: random(machine.as_ref())?,
             decoy: state::decoy(&identity),
@@ -203,10 +207,18 @@ impl Driver {
         let (net_in, net_events) = mpsc::channel(QUEUE_MAX);
         let resolver = network.resolver.clone();
         let net = Arc::new(Net::start(network, net_in)?);
+        net.set_lease(lease);
         net.look_at(config.seeds.iter().filter_map(|seed| facts::host_port(seed, facts::PORT)).collect());
         let may_move = config.advertise.is_some() || address.ip().is_unspecified();
-        let address_watch = may_move
-            .then(|| tokio::spawn(addresses::watch(config.advertise.clone(), address, resolver, to_loop.clone())));
+        let address_watch = may_move.then(|| {
+            tokio::spawn(addresses::watch(
+                config.advertise.clone(),
+                address,
+                machine.clone(),
+                resolver,
+                to_loop.clone(),
+            ))
+        });
         let (gossip_in, frames) = mpsc::channel(QUEUE_MAX);
         let (heard_in, gossip_events) = mpsc::channel(QUEUE_MAX);
         let admission = Admission::default();
@@ -239,6 +251,7 @@ impl Driver {
             facts,
             publisher,
             address_watch,
+            route_watch: RouteWatch::new(),
             loop_events,
             to_loop,
             turns: Turns::default(),
@@ -313,6 +326,7 @@ impl Driver {
                 }
                 () = sleep_until_some(self.save_again) => self.try_saves_again(),
                 () = tokio::time::sleep_until(self.past_watch.due) => self.complete_past(),
+                () = tokio::time::sleep_until(self.route_watch.due) => self.note_routes(),
                 () = sleep_until_some(self.turns.writes_due) => {}
                 // Last, so that no lease waits for documents, however many there are.
                 () = tokio::task::yield_now(), if !self.bulk.is_empty() || self.may_write() => self.on_bulk(),
@@ -509,6 +523,7 @@ fn log(event: &LoggedEvent) {
         EventKind::QuorumLost | EventKind::MemberDown | EventKind::VersionSkew | EventKind::DuplicateIdentity => {
             tracing::warn!(kind = ?event.kind, member, node, "{}", event.message);
         }
+        EventKind::NetworkDown => tracing::warn!(kind = ?event.kind, member, "{}", event.message),
         EventKind::AttributeChanged | EventKind::ResyncStart | EventKind::ResyncDone | EventKind::ManagerChanged => {
             tracing::debug!(kind = ?event.kind, member, node, token = event.token, "{}", event.message);
         }

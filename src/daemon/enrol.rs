@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use super::driver::LoopEvent;
 use super::state;
-use crate::net::{CloseCode, Identity, JoinError, JoinStream, Net};
+use crate::net::{CloseCode, Identity, JoinClient, JoinError, JoinStream, Net};
 use crate::nodes::name::MemberName;
 use crate::proto::core::Core;
 use crate::proto::event::{Event, JoinId};
 use crate::proto::facts::{PORT, PeerRecord, host_port};
-use crate::proto::identity::{InviteId, MemberId};
+use crate::proto::identity::{Fingerprint, InviteId, MemberId};
 use crate::proto::message::{WIRE_MAX, WIRE_MIN};
 use crate::proto::protocols::invite::{InviteToken, JoinAnswer, JoinHello, JoinProof, Transcript, prove};
 use crate::proto::request::{ErrorCode, Refusal};
@@ -22,10 +22,10 @@ use crate::proto::roster::Roster;
 
 /// How long admission may take, without what follows. Servers that join at the same time are admitted in turn.
 pub(super) const ENROL_WITHIN: Duration = Duration::from_secs(25);
-/// The first and the longest pause before asking the inviting member again.
+/// The first and the longest pause before asking a member again.
 const AGAIN_FIRST: Duration = Duration::from_millis(200);
 const AGAIN_MAX: Duration = Duration::from_secs(2);
-/// How long the inviting member may take for its first answer.
+/// How long a member may take for its first answer.
 const CHALLENGE_PATIENCE: Duration = Duration::from_secs(5);
 /// How long the members may take to decide the epoch that admits this one.
 const DECISION_PATIENCE: Duration = Duration::from_secs(20);
@@ -85,8 +85,10 @@ pub(super) struct JoinPlan {
     token: InviteToken,
     /// This member's own name, which it keeps if the invitation is for several servers.
     own: MemberName,
-    /// Where the inviting member may be reached.
+    /// Where a member may be reached.
     places: Vec<String>,
+    /// Whether these are the addresses in the token, not a server that an administrator named.
+    are_of_token: bool,
     addresses: Vec<SocketAddr>,
 }
 
@@ -99,7 +101,7 @@ pub(super) struct Enrolled {
     pub(super) peers: BTreeMap<MemberId, PeerRecord>,
 }
 
-/// Checks everything that can be checked without the network. Only the inviting member's clock decides whether the
+/// Checks everything that can be checked without the network. Only the clock of the member that is asked decides whether the
 /// invitation is still valid.
 ///
 /// # Errors
@@ -130,9 +132,10 @@ pub(super) fn prepare(
         let hint = "add --replace; what was there is kept beside the new data in the state directory";
         return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
     }
+    let are_of_token = server.is_none();
     let places = match server {
         Some(server) => {
-            // The inviting member listens on one port, under whatever name it is reached.
+            // Members mostly listen on the same port, under whatever name they are reached.
             let port = token.addresses.first().map_or(PORT, SocketAddr::port);
             let place = host_port(&server, port).ok_or_else(|| {
                 let message = format!("{server:?} is not an address or host name of a member");
@@ -147,7 +150,7 @@ pub(super) fn prepare(
         return Err(Refusal::new(ErrorCode::Usage, message, "collective join SERVER -i TOKEN"));
     }
     let own = own.unwrap_or_else(|| token.name.clone());
-    Ok(JoinPlan { token, own, places, addresses: core.addresses().to_vec() })
+    Ok(JoinPlan { token, own, places, are_of_token, addresses: core.addresses().to_vec() })
 }
 
 impl JoinPlan {
@@ -156,7 +159,7 @@ impl JoinPlan {
         self.token.id
     }
 
-    /// Asks the inviting member for admission with that key, and retries while it is busy.
+    /// Asks a member for admission with that key, and retries while it is busy.
     ///
     /// # Errors
     /// A refusal that says what to do. Nothing was changed here, and only an indeterminate refusal may mean a change on
@@ -199,6 +202,18 @@ impl JoinPlan {
         }
     }
 
+    /// Connects to the server that was named. Among the addresses in the token, the inviter is preferred: whatever its
+    /// release, it knows the invitation.
+    async fn connect(&self, net: &Net, identity: &Identity) -> Result<JoinClient, JoinError> {
+        if self.are_of_token {
+            match net.join(&self.places, Some(self.token.inviter), identity).await {
+                Err(JoinError::OtherKey(_)) => {}
+                reached => return reached,
+            }
+        }
+        net.join(&self.places, None, identity).await
+    }
+
     async fn ask_as(
         &self,
         name: &MemberName,
@@ -207,13 +222,16 @@ impl JoinPlan {
         knows_both: &mut bool,
     ) -> Result<Enrolled, Refusal> {
         let refused = |error: JoinError| refuse(&error, &self.places);
-        let mut client = net.join(&self.places, self.token.inviter, identity).await.map_err(refused)?;
+        let mut client = self.connect(net, identity).await.map_err(refused)?;
         let (name, invited) = (name.clone(), Some(self.token.name.clone()));
         let hello =
             JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: self.token.id, name: name.clone(), invited };
         client.send(&minicbor::to_vec(&hello).unwrap_or_default()).await.map_err(refused)?;
         let (cluster, role) = match read(&client.recv(CHALLENGE_PATIENCE).await.map_err(refused)?)? {
-            JoinAnswer::Challenge { cluster, role, knows_both: known, .. } => {
+            JoinAnswer::Challenge { cluster, role, knows_both: known, voucher, .. } => {
+                if !self.token.trusts(cluster, client.server(), voucher) {
+                    return Err(not_trusted(&self.places, voucher.is_some()));
+                }
                 *knows_both = known == Some(true);
                 (cluster, role)
             }
@@ -242,7 +260,7 @@ impl JoinPlan {
                 if !known || roster.cluster != cluster || roster.check().is_err() {
                     return Err(nonsense());
                 }
-                let peers = self.peers(&roster, &addresses);
+                let peers = self.peers(&roster, client.server(), &addresses);
                 Ok(Enrolled { identity: identity.clone(), me: member, roster, peers })
             }
             JoinAnswer::Refused { code, message } => Err(turned_away(code, message)),
@@ -250,16 +268,21 @@ impl JoinPlan {
         }
     }
 
-    /// Returns the known addresses of the members. For the inviting one, this includes the host name that was typed.
-    fn peers(&self, roster: &Roster, known: &[(MemberId, Vec<SocketAddr>)]) -> BTreeMap<MemberId, PeerRecord> {
+    /// Returns the known addresses of the members. For the one that was asked, this includes the host name that was typed.
+    fn peers(
+        &self,
+        roster: &Roster,
+        server: Fingerprint,
+        known: &[(MemberId, Vec<SocketAddr>)],
+    ) -> BTreeMap<MemberId, PeerRecord> {
         let record = |addresses: &[SocketAddr]| PeerRecord {
             addresses: addresses.iter().map(ToString::to_string).collect(),
             ..PeerRecord::default()
         };
         let mut peers: BTreeMap<_, _> = known.iter().map(|(id, addresses)| (*id, record(addresses))).collect();
-        if let Some(inviter) = roster.by_fingerprint(self.token.inviter) {
+        if let Some(asked) = roster.by_fingerprint(server) {
             let names = self.places.iter().filter(|place| place.parse::<SocketAddr>().is_err());
-            peers.entry(inviter.id).or_default().given = names.cloned().collect();
+            peers.entry(asked.id).or_default().given = names.cloned().collect();
         }
         peers
     }
@@ -269,22 +292,34 @@ fn read(frame: &[u8]) -> Result<JoinAnswer, Refusal> {
     minicbor::decode(frame).map_err(|_| nonsense())
 }
 
+/// Returns the refusal for a server that is not the inviter and has not shown that it knows the invitation.
+fn not_trusted(places: &[String], has_tried: bool) -> Refusal {
+    let why = if has_tried {
+        "does not know the invitation: it was revoked, or made in another collective or by an older release"
+    } else {
+        "runs an older release, which admits only with its own tokens"
+    };
+    let message = format!("the server that answers at {} {why}", places.join(" or "));
+    let hint = "join the member that made the token, or make one on this one: collective invite NAME";
+    Refusal::new(ErrorCode::ProofFailed, message, hint)
+}
+
 fn nonsense() -> Refusal {
-    let message = "the inviting member answered something that this version does not understand";
+    let message = "the member answered something that this version does not understand";
     Refusal::new(ErrorCode::VersionMismatch, message, "bring both to the same version")
 }
 
-/// Translates the refusal of the inviting member: adds a hint to the codes that this version knows.
+/// Translates the refusal of a member: adds a hint to the codes that this version knows.
 fn turned_away(code: u8, message: String) -> Refusal {
     let (code, hint) = match code {
         75 => (ErrorCode::TryAgain, "try again in a moment with the same token"),
         76 => (ErrorCode::VersionMismatch, "collective --version on both"),
         104 => (ErrorCode::ProofFailed, "make a new one on a member: collective invite NAME"),
-        106 => (ErrorCode::NoQuorum, "look with `collective status` on the inviting member"),
+        106 => (ErrorCode::NoQuorum, "look with `collective status` on that member, or join another one"),
         108 => (ErrorCode::Exists, "collective members, on a member"),
         109 => (ErrorCode::Indeterminate, "try again with the same token"),
         110 => (ErrorCode::InviteSpent, "make a new one on a member: collective invite NAME"),
-        _ => (ErrorCode::Failure, "look at the log of the inviting member"),
+        _ => (ErrorCode::Failure, "look at the log of that member"),
     };
     Refusal::new(code, message, hint)
 }
@@ -292,10 +327,9 @@ fn turned_away(code: u8, message: String) -> Refusal {
 fn refuse(error: &JoinError, places: &[String]) -> Refusal {
     let (code, hint) = match error {
         JoinError::NoAddress(_) => (ErrorCode::Failure, "check the name, or leave it out: the token has the address"),
-        JoinError::Unreachable(_) => (ErrorCode::Failure, "is its daemon up, and does a firewall let UDP through?"),
-        JoinError::OtherKey(_) => (
-            ErrorCode::ProofFailed,
-            "join the member that made the token, or make one on this one: collective invite NAME",
+        JoinError::Unreachable(_) => (
+            ErrorCode::Failure,
+            "is its daemon up, and does a firewall let UDP through? Any other member will do: collective join MEMBER -i TOKEN",
         ),
         JoinError::Timeout => (ErrorCode::TimedOut, "try again with the same token"),
         JoinError::Closed { code: Some(code), .. } if *code == CloseCode::Busy as u64 => {
@@ -304,10 +338,9 @@ fn refuse(error: &JoinError, places: &[String]) -> Refusal {
         JoinError::Closed { code: Some(code), .. } if *code == CloseCode::Timeout as u64 => {
             (ErrorCode::TimedOut, "try again with the same token")
         }
-        _ => (ErrorCode::Failure, "look at the log of the inviting member"),
+        _ => (ErrorCode::Failure, "look at the log of that member"),
     };
     let message = match error {
-        JoinError::OtherKey(why) => format!("the token was made on another member: {why}"),
         JoinError::NoAddress(why) => why.clone(),
         JoinError::Unreachable(why) => format!("{} cannot be reached: {why}", places.join(", ")),
         other => format!("joining by {} failed: {other}", places.join(", ")),

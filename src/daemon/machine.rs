@@ -3,6 +3,7 @@
 //! `Host` uses the operating system. The simulator has machines of its own, so that the rest of the daemon is the same
 //! there.
 
+mod interfaces;
 mod socket;
 
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ use anyhow::anyhow;
 use futures_util::future::BoxFuture;
 use ring::rand::{SecureRandom, SystemRandom};
 
+pub use self::interfaces::Interface;
 use super::clock;
 use super::consoles::Consoles;
 use super::files::{self, Found};
@@ -63,6 +65,11 @@ pub trait Machine: fmt::Debug + Send + Sync {
     /// # Errors
     /// When the configured address cannot be used.
     fn network(&self, config: &Config, identity: Identity, hello: MakeHello) -> anyhow::Result<NetConfig>;
+
+    /// Returns the addresses that its network interfaces have now.
+    fn interfaces(&self) -> Vec<Interface> {
+        Vec::new()
+    }
 
     /// Returns the configured address if this machine does not have it now. No other member can then be reached.
     fn missing_address(&self) -> Option<IpAddr> {
@@ -258,7 +265,7 @@ impl Host {
         if let Some(socket) = kept.as_ref() {
             return Ok(socket.try_clone()?);
         }
-        let socket::Bound { socket, early } = socket::listen(config.listen)?;
+        let socket::Bound { socket, early } = socket::listen_as_before(config.listen, &config.state_dir)?;
         let address = config.listen.ip();
         if !address.is_unspecified() && !address.is_loopback() {
             tokio::spawn(watch_address(address, !early, self.missing.clone(), self.service.clone()));
@@ -317,6 +324,10 @@ impl Machine for Host {
             network.socket = switch.wrap(network.socket);
         }
         Ok(network)
+    }
+
+    fn interfaces(&self) -> Vec<Interface> {
+        interfaces::of_this_machine()
     }
 
     fn missing_address(&self) -> Option<IpAddr> {

@@ -250,6 +250,7 @@ mod tests {
             uses_max: 1,
             uses: 0,
             attempts_left: 3,
+            shared_by: None,
         };
         let records = [
             Record::Incarnation(3),

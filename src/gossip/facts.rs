@@ -26,6 +26,8 @@ const STORES_NOTHING: &str = "stores-nothing";
 const OLD_DISK: &str = "old-disk";
 /// Marks a member that can read a roster on which a member was renamed.
 const RENAMES: &str = "rename";
+/// Marks a member that sends signs of life on every network.
+const NETWORKS: &str = "networks";
 /// Marks a member that can merge a document without its history.
 const SNAPSHOTS: &str = "snapshot";
 /// Set after all other keys, so a record that has it is complete.
@@ -42,7 +44,7 @@ impl Facts {
             (false, true) => STORES_NOTHING,
             (false, false) => "running",
         };
-        let able = [(self.reads_renames, RENAMES), (self.merges_snapshots, SNAPSHOTS)];
+        let able = [(self.reads_renames, RENAMES), (self.merges_snapshots, SNAPSHOTS), (self.uses_networks, NETWORKS)];
         let able: Vec<_> = able.into_iter().filter(|(is_able, _)| *is_able).map(|(_, word)| word).collect();
         let mut keys = vec![
             ("able", able.join(",")),
@@ -89,6 +91,7 @@ impl Facts {
                 "able" => {
                     let is_able = |to: &str| value.split(',').any(|word| word == to);
                     (facts.reads_renames, facts.merges_snapshots) = (is_able(RENAMES), is_able(SNAPSHOTS));
+                    facts.uses_networks = is_able(NETWORKS);
                 }
                 "names" => facts.names = kept_names(&value.split(',').map(str::to_owned).collect::<Vec<_>>()),
                 "epoch" => facts.version = read_version(value).unwrap_or_default(),
@@ -201,6 +204,7 @@ mod tests {
             names: vec!["mgt1.example.org:4711".to_owned(), "mgt1:4711".to_owned()],
             reads_renames: true,
             merges_snapshots: true,
+            uses_networks: true,
             software: "0.1.0".to_owned(),
             wire: (1, 3),
             incarnation: 17,

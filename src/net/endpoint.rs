@@ -6,10 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
-use quinn::{
-    Connection, ConnectionId, ConnectionIdGenerator, EndpointConfig, Incoming, NoneTokenStore, ServerConfig,
-    TransportConfig,
-};
+use quinn::{Connection, ConnectionId, EndpointConfig, Incoming, NoneTokenStore, ServerConfig, TransportConfig};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -18,12 +15,14 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::dial::dial;
+use super::ids::SeededIds;
 use super::limits::{
     CLOSE_MESSAGE_BYTES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, HOLD_TIMEOUT, JOINS_MAX, KNOWN_HANDSHAKES_MAX,
     REFUSALS_PER_SECOND, STRANGER_HANDSHAKES_MAX, STRANGERS_PER_SECOND, TokenBucket, accepted_transport,
     dialled_transport, trust,
 };
 use super::link::{Control, Ending, HUNG_UP, Hello, Link, answer, receive_hello, run};
+use super::paths::Paths;
 use super::slot::{Slot, Verdict, judge};
 use super::tls::{Identity, Pins, Protocol, Standing, Tls, peer_of};
 use super::{CloseCode, NetConfig, NetEvent, Peer, RefusedPeer, Resolver, Stall, join};
@@ -89,29 +88,6 @@ impl EndpointSeeds {
     }
 }
 
-/// Generates connection IDs from a seed: eight bytes that nobody can guess.
-struct SeededIds(ChaCha20Rng);
-
-impl SeededIds {
-    const BYTES: usize = 8;
-}
-
-impl ConnectionIdGenerator for SeededIds {
-    fn generate_cid(&mut self) -> ConnectionId {
-        let mut id = [0; Self::BYTES];
-        self.0.fill_bytes(&mut id);
-        ConnectionId::new(&id)
-    }
-
-    fn cid_len(&self) -> usize {
-        Self::BYTES
-    }
-
-    fn cid_lifetime(&self) -> Option<std::time::Duration> {
-        None
-    }
-}
-
 /// The state that all tasks of the endpoint share.
 pub(crate) struct Inner {
     pub(crate) endpoint: quinn::Endpoint,
@@ -120,6 +96,7 @@ pub(crate) struct Inner {
     pub(crate) pins: Pins,
     pub(crate) resolver: Resolver,
     pub(crate) joins: Arc<Semaphore>,
+    pub(crate) paths: Arc<Paths>,
     runtime: Arc<dyn quinn::Runtime>,
     transport: Arc<TransportConfig>,
     server: ServerConfig,
@@ -164,10 +141,11 @@ impl Inner {
         let mut ids = ChaCha20Rng::from_seed(seeds.cid_seed);
         let mut local_ids = [0; 32];
         ids.fill_bytes(&mut local_ids);
+        let local_ids = SeededIds::new(local_ids);
+        let paths = Paths::new(local_ids.clone(), runtime.clone());
+        let socket = paths.wrap(socket);
         let mut endpoint = EndpointConfig::new(Arc::new(hmac::Key::new(hmac::HMAC_SHA256, &seeds.reset_key)));
-        endpoint
-            .rng_seed(Some(seeds.rng_seed))
-            .cid_generator(move || Box::new(SeededIds(ChaCha20Rng::from_seed(local_ids))));
+        endpoint.rng_seed(Some(seeds.rng_seed)).cid_generator(move || Box::new(local_ids.clone()));
         let endpoint =
             quinn::Endpoint::new_with_abstract_socket(endpoint, Some(server.clone()), socket, runtime.clone())?;
         let refusals = Refusals { bucket: TokenBucket::new(REFUSALS_PER_SECOND, Instant::now()), suppressed: 0 };
@@ -178,6 +156,7 @@ impl Inner {
             pins,
             resolver,
             joins: Arc::new(Semaphore::new(JOINS_MAX)),
+            paths,
             runtime,
             transport: dialled_transport(),
             server,
@@ -264,22 +243,22 @@ impl Inner {
         self.pins.set(members, removed);
         let mut index = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::take(&mut *index);
-        let mut kept = BTreeSet::new();
+        let mut kept = BTreeMap::new();
         for peer in peers.into_iter().filter(|peer| !peer.fingerprints.contains(&self.own)) {
             let known = peer.fingerprints.iter().find_map(|fingerprint| old.get(fingerprint));
-            let slot = match known.filter(|slot| !kept.contains(&slot.id)) {
+            let slot = match known.filter(|slot| !kept.contains_key(&slot.id)) {
                 Some(slot) => {
                     slot.change(|state| state.peer = peer.clone());
                     slot.clone()
                 }
                 None => self.make_slot(peer.clone()),
             };
-            kept.insert(slot.id);
+            kept.insert(slot.id, peer.published);
             index.extend(peer.fingerprints.into_iter().map(|fingerprint| (fingerprint, slot.clone())));
         }
         drop(index);
         for slot in old.values() {
-            if !kept.contains(&slot.id) {
+            if !kept.contains_key(&slot.id) {
                 slot.change(|state| state.retired = true);
             }
             if let Some(link) = slot.live_link() {
@@ -287,6 +266,7 @@ impl Inner {
                 self.close_unwelcome(&link, &standing);
             }
         }
+        self.paths.set_peers(kept);
         self.note_known();
     }
 
@@ -372,6 +352,7 @@ impl Inner {
         if standing != Standing::Member {
             return self.close_unwelcome(&link, &standing);
         }
+        self.paths.link_up(slot.id, peer, address, self.own < peer);
         self.note_known();
         let (inner, slot) = (self.clone(), slot.clone());
         self.spawn(async move {
@@ -379,6 +360,7 @@ impl Inner {
             let Ending { reason, code, message, by_peer } =
                 run(&link, outlets, control, &inner.events, inner.stall.as_ref()).await;
             inner.report(NetEvent::LinkDown { peer, reason, code, by_peer, close_message: message }).await;
+            inner.paths.link_down(slot.id);
             // Only now may another connection become the link, so that its `LinkUp` comes after this `LinkDown`.
             slot.change(|state| {
                 state.link = None;

@@ -1,7 +1,8 @@
-//! Joining: one stream between a joiner with a token and the member that invited it.
+//! Joining: one stream between a joiner with a token and a member.
 //!
-//! The joiner knows the member's key from the token and sends nothing to any other server. The member accepts any key
-//! here and trusts nothing yet: the joiner's proof signs the exporter of this TLS session, and the core checks it.
+//! The joiner knows the inviter's key from the token; any other member must show that it knows the invitation. The member
+//! accepts any key here and trusts nothing yet: the joiner's proof signs the exporter of this TLS session, and the core
+//! checks it.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -20,7 +21,7 @@ use super::endpoint::{Inner, canonical};
 use super::frames::{FrameError, read_frame, write_frame};
 use super::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DECISION_TIMEOUT, JOIN_FRAME_BYTES_MAX, JOIN_TIMEOUT};
 use super::link::{Ending, OTHER_KEY, TOO_BUSY};
-use super::tls::{ALPN_JOIN, Identity};
+use super::tls::{ALPN_JOIN, Identity, peer_of};
 use super::{CloseCode, NetEvent};
 use crate::proto::identity::Fingerprint;
 
@@ -109,7 +110,7 @@ fn exporter(connection: &Connection) -> Option<[u8; 32]> {
     Some(exporter)
 }
 
-/// The inviting member's side of a join. Dropping it ends the connection.
+/// The member's side of a join. Dropping it ends the connection.
 pub struct JoinStream {
     peer: Fingerprint,
     address: SocketAddr,
@@ -220,7 +221,7 @@ impl fmt::Debug for JoinClient {
 }
 
 impl JoinClient {
-    /// Returns the key of the inviting member, which is the one in the token.
+    /// Returns the server's key. The handshake has proved that the server owns it.
     pub fn server(&self) -> Fingerprint {
         self.server
     }
@@ -253,11 +254,11 @@ impl Drop for JoinClient {
     }
 }
 
-/// Dials the inviting member at any of `places`, which are `host:port` or `address:port`.
+/// Dials a member at any of `places`, which are `host:port` or `address:port`.
 pub(crate) async fn join(
     inner: &Inner,
     places: &[String],
-    server: Fingerprint,
+    server: Option<Fingerprint>,
     identity: &Identity,
 ) -> Result<JoinClient, JoinError> {
     let crypto = inner.tls.join_client(server, identity).map_err(|error| JoinError::Identity(error.to_string()))?;
@@ -271,7 +272,7 @@ pub(crate) async fn join(
     let (mut other_key, mut too_busy) = (false, false);
     while let Some((address, result)) = calls.next().await {
         match result {
-            Ok(connection) => return open(connection, server).await,
+            Ok(connection) => return open(connection).await,
             Err(reason) => {
                 other_key |= reason == OTHER_KEY;
                 too_busy |= reason == TOO_BUSY;
@@ -287,7 +288,9 @@ pub(crate) async fn join(
     })
 }
 
-async fn open(connection: Connection, server: Fingerprint) -> Result<JoinClient, JoinError> {
+async fn open(connection: Connection) -> Result<JoinClient, JoinError> {
+    let (server, _) = peer_of(&connection)
+        .ok_or_else(|| JoinError::Closed { reason: "the server showed no key".into(), code: None })?;
     let exporter = exporter(&connection)
         .ok_or_else(|| JoinError::Closed { reason: "the session has no exporter".into(), code: None })?;
     let (send, recv) = connection.open_bi().await.map_err(|error| closed(&error))?;

@@ -11,7 +11,10 @@
 //! | `slot` | which of several connections to a peer is the link |
 //! | `link` | which streams a link has, which go first, and how much may wait |
 //! | `frames` | how frames lie in a stream |
-//! | [`join`] | how a server with a token talks to the member that invited it |
+//! | `route` | to which of a peer's addresses each packet of a link goes |
+//! | `paths` | which route a packet belongs to; it lies between QUIC and the socket |
+//! | `ids` | which connection IDs are this member's |
+//! | [`join`] | how a server with a token talks to a member |
 //! | [`limits`] | every limit |
 //! | `switch` | nothing: it disconnects a member for the demo |
 //!
@@ -20,9 +23,12 @@
 mod dial;
 pub mod endpoint;
 mod frames;
+mod ids;
 pub mod join;
 pub mod limits;
 mod link;
+mod paths;
+mod route;
 mod slot;
 mod switch;
 pub mod tls;
@@ -44,6 +50,7 @@ use rustls::crypto::CryptoProvider;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
+use crate::proto::event::Routes;
 use crate::proto::identity::Fingerprint;
 pub use crate::proto::message::{Channel, Delivery};
 pub use endpoint::EndpointSeeds;
@@ -113,6 +120,8 @@ pub struct Peer {
     pub addresses: Vec<SocketAddr>,
     /// Its host names as `host:port`, which are resolved again for every dial.
     pub names: Vec<String>,
+    /// The addresses that it publishes now. Its link may change between them.
+    pub published: Vec<SocketAddr>,
 }
 
 /// An event from the network.
@@ -193,7 +202,7 @@ pub struct RefusedPeer {
 pub struct LinkInfo {
     /// The key the peer presented.
     pub peer: Fingerprint,
-    /// The peer's address.
+    /// The peer's address that is in use.
     pub address: SocketAddr,
     /// The round-trip time.
     pub rtt: Duration,
@@ -373,7 +382,21 @@ impl Net {
 
     /// Returns the links that are up.
     pub fn links(&self) -> Vec<LinkInfo> {
-        self.0.slots().iter().filter_map(|slot| slot.live_link()).map(|link| link.info()).collect()
+        let info = |slot: &Arc<slot::Slot>| {
+            let info = slot.live_link()?.info();
+            Some(LinkInfo { address: self.0.paths.in_use(slot.id).unwrap_or(info.address), ..info })
+        };
+        self.0.slots().iter().filter_map(info).collect()
+    }
+
+    /// Sets the length of a lease. A link tries another address of its peer after a small part of it without an answer.
+    pub fn set_lease(&self, lease: Duration) {
+        self.0.paths.set_lease(lease);
+    }
+
+    /// Returns where the linked peers with several addresses are heard.
+    pub fn routes(&self) -> Routes {
+        self.0.paths.report()
     }
 
     /// Returns the peers without a link, and why.
@@ -402,17 +425,18 @@ impl Net {
         self.0.endpoint.local_addr()
     }
 
-    /// Dials the member that issued a token.
+    /// Dials a member in order to join.
     ///
     /// `places` are tried in turn, `host:port` or `address:port`. Data is only sent to a server that owns the key
-    /// `server`, and that server sees the certificate of `identity`.
+    /// `server`, and that server sees the certificate of `identity`. Without `server` any key is accepted, and the caller
+    /// must find out whether to trust [`JoinClient::server`].
     ///
     /// # Errors
     /// [`JoinError`] when it cannot be reached.
     pub async fn join(
         &self,
         places: &[String],
-        server: Fingerprint,
+        server: Option<Fingerprint>,
         identity: &Identity,
     ) -> Result<JoinClient, JoinError> {
         join::join(&self.0, places, server, identity).await

@@ -263,7 +263,7 @@ mod tests {
     #[test]
     fn a_peer_that_cannot_be_reached_is_told_at_once_and_again_when_that_lasts() {
         let (own, start) = (Fingerprint([1; 32]), Instant::now());
-        let peer = Peer { fingerprints: vec![Fingerprint([2; 32])], addresses: Vec::new(), names: Vec::new() };
+        let peer = Peer { fingerprints: vec![Fingerprint([2; 32])], ..Peer::default() };
         let slot = Slot::new(1, peer, own, &[0; 32], start);
         let mut state = slot.lock();
         let mut fails = |seconds, reason: &str| {

@@ -32,7 +32,7 @@ use crate::proto::identity::Fingerprint;
 
 /// The protocol between members. Both sides are pinned.
 pub const ALPN_MEMBER: &[u8] = b"collective/1";
-/// The protocol for a joiner with a token; only the server is pinned. Also the label of the signed exporter.
+/// The protocol for a joiner with a token, whose key may be any. Also the label of the signed exporter.
 pub const ALPN_JOIN: &[u8] = b"collective-join/1";
 /// The server name that diallers request. Nobody checks it, because the fingerprint is the identity.
 pub(crate) const SERVER_NAME: &str = "collective";
@@ -237,13 +237,18 @@ impl Tls {
     /// Creates the client side of a dial to a member, which must present one of the `expected` keys.
     pub(crate) fn member_client(&self, expected: Vec<Fingerprint>) -> anyhow::Result<QuicClientConfig> {
         let pins = Some(self.pins.clone());
-        let verifier = ServerPin { expected, pins, provider: self.provider.clone() };
+        let verifier = ServerPin { expected: Some(expected), pins, provider: self.provider.clone() };
         self.client(verifier, self.own.clone(), ALPN_MEMBER)
     }
 
-    /// Creates the client side of a join. The server must present `expected`, and we present `identity`.
-    pub(crate) fn join_client(&self, expected: Fingerprint, identity: &Identity) -> anyhow::Result<QuicClientConfig> {
-        let verifier = ServerPin { expected: vec![expected], pins: None, provider: self.provider.clone() };
+    /// Creates the client side of a join. The server must present `expected`, if given, and we present `identity`.
+    pub(crate) fn join_client(
+        &self,
+        expected: Option<Fingerprint>,
+        identity: &Identity,
+    ) -> anyhow::Result<QuicClientConfig> {
+        let verifier =
+            ServerPin { expected: expected.map(|key| vec![key]), pins: None, provider: self.provider.clone() };
         self.client(verifier, Arc::new(identity.certified(&self.provider)?), ALPN_JOIN)
     }
 
@@ -378,7 +383,8 @@ impl ClientCertVerifier for ClientPin {
 /// Checks the key of a server.
 #[derive(Debug)]
 struct ServerPin {
-    expected: Vec<Fingerprint>,
+    /// The accepted keys, or `None` if the server must vouch for its key after the handshake.
+    expected: Option<Vec<Fingerprint>>,
     /// The roster's keys, or `None` if a token vouches for the server.
     pins: Option<Pins>,
     provider: Arc<CryptoProvider>,
@@ -395,7 +401,8 @@ impl ServerCertVerifier for ServerPin {
     ) -> Result<ServerCertVerified, TlsError> {
         let fingerprint = read_fingerprint(certificate)?;
         let pinned = self.pins.as_ref().is_none_or(|pins| pins.standing(fingerprint) == Standing::Member);
-        if self.expected.contains(&fingerprint) && pinned { Ok(ServerCertVerified::assertion()) } else { Err(refuse()) }
+        let is_expected = self.expected.as_ref().is_none_or(|expected| expected.contains(&fingerprint));
+        if is_expected && pinned { Ok(ServerCertVerified::assertion()) } else { Err(refuse()) }
     }
 
     fn verify_tls12_signature(

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::secrets::PublicKey;
-use crate::proto::document::{ChangeId, NewChange, Requester};
+use crate::proto::document::{ChangeId, NewChange, Put, Requester};
 use crate::proto::event::{Effect, RequestId, Ticket};
 use crate::proto::identity::{Fingerprint, MemberId, SessionId};
 use crate::proto::message::{Delivery, Message};
@@ -171,8 +171,18 @@ pub(crate) enum AfterSave {
     NextRun(u64),
     /// Show this sequence number to others.
     Sequence(u64),
-    /// Reply to the administrator: the invitation, or its end, is durable.
-    Invited(RequestId, Box<Response>),
+    /// Share an invitation or its end, which is durable here, and reply to the administrator.
+    Invited(RequestId, Box<Sharing>),
+}
+
+/// A change of invitations that the other members must learn of.
+#[derive(Debug)]
+pub(crate) struct Sharing {
+    /// The settings to write; none if there is nothing left to tell.
+    pub(crate) puts: Vec<Put>,
+    pub(crate) response: Response,
+    /// When the administrator stops waiting.
+    pub(crate) until: Instant,
 }
 
 impl AfterSave {

@@ -333,6 +333,14 @@ impl Core {
             Event::GossipEnded => self.membership.raise_incarnation(&mut self.cx),
             Event::Unreachable { peer, reason } => self.on_unreachable(peer, reason),
             Event::Addresses { addresses, names } => self.on_own_addresses(addresses, &names),
+            Event::Networks(own) => {
+                self.peers.networks.own = own;
+                return false;
+            }
+            Event::Routes(routes) => {
+                self.peers.on_routes(&mut self.cx, routes);
+                return false;
+            }
             Event::Saved { tickets } => tickets.into_iter().for_each(|ticket| self.on_saved(ticket)),
             Event::NotSaved { ticket, reason } => self.cx.on_not_saved(ticket, &reason),
             Event::Request { id, request, requester, within_ms, entropy } => {
@@ -360,8 +368,12 @@ impl Core {
                 losses.into_iter().for_each(|(shard, loss)| self.data.documents.lose_past(shard, loss));
                 return false;
             }
-            Event::JoinHello { id, hello } => self.membership.on_join_hello(&mut self.cx, id, hello),
+            Event::JoinHello { id, hello } => {
+                self.membership.read_invites(&self.cx, &self.data);
+                self.membership.on_join_hello(&mut self.cx, id, hello);
+            }
             Event::JoinProof { id, proof, peer, exporter, address } => {
+                self.membership.read_invites(&self.cx, &self.data);
                 let from = JoinConnection { peer, exporter, address };
                 self.membership.on_join_proof(&mut self.cx, &mut self.peers, &self.leases, id, proof, from);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::secrets::{self, MemberKey};
@@ -16,6 +17,7 @@ use crate::proto::protocols::lease::{OldDisk, Stamp};
 use crate::proto::record::Record;
 use crate::proto::request::{ActionResult, LoggedEvent, ReceiptQuery, Request, Response};
 use crate::proto::roster::Roster;
+use crate::proto::subnet::Subnet;
 use crate::proto::time::Instant;
 
 /// Defines numbers that identify one kind of thing each.
@@ -138,6 +140,10 @@ pub enum Event {
         /// Host names that resolve to this member, `host:port`.
         names: Vec<String>,
     },
+    /// The networks in which this member publishes addresses changed.
+    Networks(OwnNetworks),
+    /// Where the members with several addresses are heard now.
+    Routes(Routes),
     /// Saves are durable.
     Saved {
         /// Their tickets, in the order in which the saves were requested.
@@ -244,6 +250,7 @@ impl Event {
             Self::Received { .. } => "message",
             Self::Gossip { .. } | Self::GossipEnded => "gossip",
             Self::Unreachable { .. } | Self::Addresses { .. } => "address",
+            Self::Networks(_) | Self::Routes(_) => "networks",
             Self::Saved { .. } => "saved",
             Self::NotSaved { .. } => "not-saved",
             Self::Request { request, .. } => request.kind(),
@@ -432,6 +439,50 @@ pub struct Peer {
     pub addresses: Vec<SocketAddr>,
     /// Host names that resolve to it, `host:port`.
     pub names: Vec<String>,
+    /// The addresses that it publishes now. Those that it had earlier may be a stranger's.
+    pub published: Vec<SocketAddr>,
+}
+
+/// The networks in which this member publishes addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OwnNetworks {
+    /// The networks, as its interfaces have them.
+    pub subnets: Vec<Subnet>,
+    /// Whether an administrator chose them.
+    pub are_chosen: bool,
+}
+
+/// Where the linked members with several addresses are heard.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Routes {
+    /// How often members send a sign of life from each address.
+    pub sign_interval: Duration,
+    /// One report for each member.
+    pub links: Vec<RouteReport>,
+}
+
+/// Where one member is heard.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RouteReport {
+    /// The member's key.
+    pub peer: Fingerprint,
+    /// The address to which its packets go.
+    pub in_use: SocketAddr,
+    /// That address, and the others that it publishes.
+    pub addresses: Vec<HeardAt>,
+}
+
+/// When a member was heard at one of its addresses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HeardAt {
+    /// The address.
+    pub address: SocketAddr,
+    /// For how long nothing came from there; if nothing ever did, for how long it could have.
+    pub silent: Duration,
+    /// Whether anything came from there on this link.
+    pub was_heard: bool,
+    /// Whether signs of life came from there, so that more are to be expected.
+    pub has_sent_signs: bool,
 }
 
 /// The initial state of a member: the contents of its store, and fresh randomness.

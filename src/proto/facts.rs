@@ -30,6 +30,8 @@ pub struct Facts {
     pub reads_renames: bool,
     /// Whether it can merge a document without its history, and so do without old changes.
     pub merges_snapshots: bool,
+    /// Whether it sends signs of life on every network, and reads the events about networks.
+    pub uses_networks: bool,
     /// Its software version.
     pub software: String,
     /// The public key with which data keys are sealed for it; none for a member of a release without secrets.

@@ -37,7 +37,8 @@ pub mod request;
 #[cfg(test)]
 mod restart_tests;
 pub mod roster;
-mod safeguards;
+pub(crate) mod safeguards;
+pub mod subnet;
 pub mod time;
 
 /// The former places of what is about managed machines. Programs that use this library name them.

@@ -140,6 +140,8 @@ bugs! {
     UnknownRefused = "unknown-refused",
     /// A peer that also speaks a newer wire version is rejected.
     NewerIsNoPeer = "newer-is-no-peer",
+    /// A link stays on a dead network, although its peer is heard on another one.
+    NoTurns = "no-turns",
 }
 
 impl Planted {

@@ -86,9 +86,9 @@ pub enum Request {
         /// How many members may join with it.
         uses: u32,
     },
-    /// Lists the pending invitations that were created on this member.
+    /// Lists the pending invitations.
     Invites,
-    /// Revokes an invitation that was created on this member.
+    /// Revokes an invitation, on all members.
     RevokeInvite {
         /// The name that it was created for.
         name: MemberName,

@@ -212,6 +212,7 @@ fn an_invitation_and_the_wrong_proofs_that_it_has_stood_outlive_a_restart() {
         uses_max: 1,
         uses: 0,
         attempts_left: ATTEMPTS_MAX,
+        shared_by: None,
     };
     for left in (0..ATTEMPTS_MAX).rev() {
         let mut inviter = Running::start(InitialState { invites: vec![invite.clone()], ..birth() });

@@ -106,4 +106,6 @@ safeguards! {
     ABILITY_EXPIRES = DeadStayAvailable,
     /// The fencing tokens of a node rise.
     RISING_TERMS = TermsUsedAgain,
+    /// A link does not wait for an address that does not answer while its peer has others.
+    ADDRESSES_TAKE_TURNS = NoTurns,
 }

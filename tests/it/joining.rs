@@ -110,7 +110,7 @@ fn a_wrong_token_opens_nothing_and_says_so() {
     late.refuses(&["join", &address, "-i", &garbled], 65);
     late.refuses(&["join", &address, "-i", "@/nonexistent/token"], 65);
 
-    // A valid token with the wrong member: the joiner sends nothing to a server other than the inviter.
+    // A valid token with a member of another collective, which cannot show that it knows the invitation.
     let text = late.refuses(&["join", &elsewhere, "-i", &token], 104);
     assert!(!text.contains(&token), "a token is never repeated: {text}");
 
@@ -317,4 +317,66 @@ fn a_member_with_seeds_and_a_token_joins_by_itself_once_one_of_them_is_there() {
     settle(&[&one, &two]);
     two.shows("Quorum: True\nLeader: mgt1\nActive collective members:\n    mgt2\n");
     assert!(!two.log().contains(std::fs::read_to_string(&file).expect("the token").trim()), "the token is in the log");
+}
+
+/// Waits until a member lists just these invitations.
+#[track_caller]
+fn lists(site: &Site, names: &str) {
+    wait_until(&format!("{} lists {names:?}", site.name()), PATIENCE, || site.ok(&["invites", "-o", "names"]) == names);
+}
+
+#[test]
+fn an_invitation_works_at_every_member_while_its_maker_is_down() {
+    let mut sites = three();
+    let token = sites[0].ok(&["invite", "rack", "--reusable", "3"]);
+    let file = sites[1].home().join("token");
+    std::fs::write(&file, &token).expect("a file in our own directory");
+    sites.iter().for_each(|site| lists(site, "rack\n"));
+    let seeds = format!("{},{}", sites[0].address(), sites[2].address());
+    sites[0].kill();
+
+    let [named, unnamed, late] = ["mgt4", "mgt5", "mgt7"].map(Site::on_loopback);
+    named.ok(&["join", &sites[2].address(), "-i", token.trim()]);
+    // The token has the address of a second member.
+    unnamed.ok(&["join", "-i", token.trim()]);
+    let seeded = Plan::new("mgt6").seeded(&seeds, &file).start();
+    wait_until("the seeds admit it", PATIENCE, || seeded.log().contains("joined through a seed"));
+
+    lists(&named, "");
+    late.refuses(&["join", &named.address(), "-i", token.trim()], 110);
+}
+
+#[test]
+fn an_invitation_ends_everywhere_when_it_is_revoked_anywhere_or_its_maker_is_deleted() {
+    let (mut sites, late) = (three(), Site::on_loopback("mgt4"));
+    let revoked = sites[0].ok(&["invite", "mgt4"]);
+    lists(&sites[1], "mgt4\n");
+    sites[1].ok(&["invites", "revoke", "mgt4"]);
+    for site in &sites {
+        lists(site, "");
+        late.refuses(&["join", &site.address(), "-i", revoked.trim()], 104);
+    }
+
+    let orphaned = sites[2].ok(&["invite", "mgt4"]);
+    lists(&sites[0], "mgt4\n");
+    sites[2].stop();
+    sites[0].ok(&["delete", "mgt3", "--force"]);
+    lists(&sites[0], "");
+    let text = late.refuses(&["join", &sites[0].address(), "-i", orphaned.trim()], 104);
+    assert!(text.contains("does not know the invitation"), "{text}");
+}
+
+#[test]
+fn an_invitation_that_is_revoked_without_quorum_ends_elsewhere_when_that_is_back() {
+    let mut sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    assemble(&sites);
+    sites[0].ok(&["invite", "mgt3"]);
+    sites[1].stop();
+    wait_until("quorum is lost", PATIENCE, || sites[0].json(&["status"])["standing"] == "isolated");
+
+    let output = sites[0].run(&["invites", "revoke", "mgt3"]);
+
+    assert!(output.code == 0 && output.stderr.contains("no quorum here"), "{output:?}");
+    sites[1].start();
+    sites.iter().for_each(|site| lists(site, ""));
 }

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use crate::site::{Plan, Site, assemble};
-use namespaces::{Cuts, apply, listen};
+use namespaces::{Cuts, apply, listen, listen_everywhere};
 
 /// The simulator's network of real packets.
 #[path = "../../sim/src/netns/lab.rs"]
@@ -29,6 +29,28 @@ impl Lab {
                 None
             }
         }
+    }
+
+    /// Builds two networks for a number of members, 10.78.0.0/16 and 10.79.0.0/16, as [`Self::build`] does one.
+    pub(crate) fn build_two(members: usize) -> Option<Self> {
+        let lab = Self::build(members)?;
+        lab.network.add_network(members).expect("what made one network makes two");
+        Some(lab)
+    }
+
+    /// Plans a member that listens on both networks.
+    pub(crate) fn plan_on_both(&self, member: usize) -> Plan {
+        self.plan(member).listening(&listen_everywhere())
+    }
+
+    /// Drops all packets to and from some members on one network, 0 or 1, and nothing else there.
+    #[track_caller]
+    pub(crate) fn unplug(&self, network: usize, members: &[usize]) {
+        let mut cuts = self.cuts.lock().unwrap_or_else(PoisonError::into_inner);
+        let pairs = (0..self.members).flat_map(|from| (0..self.members).map(move |to| (from, to)));
+        let is_unplugged = |machine: &usize| members.contains(&(machine + 1));
+        cuts.pairs_on[network] = pairs.filter(|(from, to)| is_unplugged(from) || is_unplugged(to)).collect();
+        apply(&self.network.switch(), &cuts).expect("the switch takes rules");
     }
 
     /// Plans a member in this network, with the default timing.

@@ -77,6 +77,8 @@ const PROTOCOL: &[&str] = &[
     "src/gossip/wire.rs",
     "src/gossip/facts.rs",
     "src/net/link.rs",
+    "src/net/frames.rs",
+    "src/net/paths.rs",
     "src/net/tls.rs",
     "src/net/mod.rs",
 ];

@@ -19,6 +19,7 @@ mod manual;
 mod members;
 mod metrics;
 mod names;
+mod networks;
 mod nodes;
 mod partitions;
 mod past;

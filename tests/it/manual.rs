@@ -87,7 +87,7 @@ fn findings_and_events_stand_on_the_page_about_monitoring() {
     for kind in EventKind::ALL {
         assert!(page.contains(&format!("`{}`", kind.word())), "the event {} is missing", kind.word());
     }
-    let source = read("src/proto/api/answers/health.rs");
+    let source = read("src/proto/api/answers/health.rs") + &read("src/proto/api/answers/networks.rs");
     let code = source.split_whitespace().collect::<String>();
     let first_words = code.split("(\"").skip(1).filter_map(|rest| rest.split_once("\",")).map(|(word, _)| word);
     let is_code = |word: &&str| word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');

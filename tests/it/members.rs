@@ -92,6 +92,14 @@ fn free_addresses<const N: usize>() -> [String; N] {
 }
 
 #[test]
+fn members_whose_ports_the_system_chose_find_one_another_after_they_restart_together() {
+    let mut sites = three();
+    sites.iter_mut().for_each(Site::kill);
+    sites.iter_mut().for_each(Site::launch);
+    settle(&sites.iter().collect::<Vec<_>>());
+}
+
+#[test]
 fn members_that_all_moved_at_once_find_one_another_at_their_seeds() {
     let there = free_addresses::<3>();
     let nowhere = std::path::Path::new("/nonexistent/token");
@@ -250,10 +258,9 @@ fn s9_a_member_that_returns_at_another_address_keeps_its_identity_and_role() {
     sites[0].ok(&["node", "define", "n1"]);
     let before = sites[0].member("mgt3");
 
-    // With port 0, the port changes at every start.
     sites[2].kill();
     sites[0].ok(&["attrib", "n1", "custom.x=1"]);
-    sites[2].start();
+    sites[2].start_elsewhere();
 
     settle(&sites.iter().collect::<Vec<_>>());
     sites[2].sees("n1", "custom.x", "1");
@@ -268,7 +275,7 @@ fn s9_a_member_that_returns_at_another_address_keeps_its_identity_and_role() {
     // The same for a voter.
     let before = sites[0].member("mgt2");
     sites[1].kill();
-    sites[1].start();
+    sites[1].start_elsewhere();
     settle(&sites.iter().collect::<Vec<_>>());
     let after = sites[0].member("mgt2");
     assert_ne!(before["address"], after["address"], "the address is another");
@@ -281,7 +288,7 @@ fn all_members_may_return_at_other_addresses_one_after_the_other() {
     sites[0].ok(&["node", "define", "n1"]);
     for round in 0..3 {
         sites[round].kill();
-        sites[round].start();
+        sites[round].start_elsewhere();
         settle(&sites.iter().collect::<Vec<_>>());
         sites[round].ok(&["attrib", "n1", &format!("custom.round{round}=1")]);
     }

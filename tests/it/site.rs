@@ -135,12 +135,20 @@ pub(crate) struct Plan {
     namespace: Option<String>,
     /// Members that it joins by itself, and the file with the token.
     seeds: Option<(String, PathBuf)>,
+    advertise: Option<String>,
 }
 
 impl Plan {
     /// Plans a member on loopback with the short timing of the `local` profile.
     pub(crate) fn new(name: &str) -> Self {
-        Self { name: name.into(), profile: "local", listen: "127.0.0.1:0".into(), namespace: None, seeds: None }
+        Self {
+            name: name.into(),
+            profile: "local",
+            listen: "127.0.0.1:0".into(),
+            namespace: None,
+            seeds: None,
+            advertise: None,
+        }
     }
 
     /// Uses the default timing.
@@ -158,6 +166,12 @@ impl Plan {
     /// Uses that address.
     pub(crate) fn listening(mut self, listen: &str) -> Self {
         self.listen = listen.into();
+        self
+    }
+
+    /// Publishes these addresses, names or networks.
+    pub(crate) fn advertising(mut self, entries: &str) -> Self {
+        self.advertise = Some(entries.into());
         self
     }
 
@@ -254,6 +268,7 @@ impl Site {
             .env("PATH", format!("{}:{}", home.join("bin").display(), std::env::var("PATH").unwrap_or_default()))
             // A separate process group, so that Ctrl-C in the terminal of the tests does not reach it.
             .process_group(0);
+        command.args(self.plan.advertise.iter().flat_map(|entries| ["--advertise", entries]));
         if let Some((seeds, token)) = &self.plan.seeds {
             command.args(["--seeds", seeds, "--token", &format!("@{}", token.display())]);
         }
@@ -264,6 +279,15 @@ impl Site {
     pub(crate) fn moved_to(mut self, listen: &str) -> Self {
         self.plan.listen = listen.into();
         self
+    }
+
+    /// Starts the daemon on another port than it had.
+    #[track_caller]
+    pub(crate) fn start_elsewhere(&mut self) {
+        let port = std::fs::read_to_string(self.state_dir().join("port")).expect("the port of the last start");
+        // If this fails, somebody else has taken the port, which is as good.
+        let _taken = std::net::UdpSocket::bind(format!("127.0.0.1:{}", port.trim()));
+        self.start();
     }
 
     /// Starts the daemon and waits until it answers.

@@ -359,6 +359,7 @@ mod tests {
             lag: None,
             version: None,
             address: None,
+            addresses: Vec::new(),
             fingerprint: String::new(),
             trouble: None,
         }

@@ -1,6 +1,7 @@
 //! A network of real packets: one namespace for each machine, and a switch that drops the traffic blocked by faults.
 //!
-//! The switch is a bridge in another namespace. The black-box tests also include this file.
+//! The switch is a bridge in another namespace, and a second network is a second bridge there. The black-box tests also
+//! include this file.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -38,6 +39,10 @@ pub(super) struct Cuts {
     pub(super) loss: u64,
     /// Machines of which more packets are lost, those to them and those from them, and how many of a thousand.
     pub(super) lossy: Vec<(usize, u64)>,
+    /// The pairs whose packets are dropped on only the first network, and on only the second.
+    pub(super) pairs_on: [Vec<(usize, usize)>; 2],
+    /// How many of a thousand packets are lost on each network, instead of `loss` if that is less.
+    pub(super) loss_on: [u64; 2],
 }
 
 /// The network namespaces of the machines and of the switch. All are removed when this is dropped.
@@ -102,6 +107,24 @@ impl Lab {
         nft(&switch, TABLE)
     }
 
+    /// Joins the machines by a second network.
+    ///
+    /// # Errors
+    /// Fails if the system refuses a step.
+    pub(super) fn add_network(&self, machines: usize) -> anyhow::Result<()> {
+        let switch = self.switch();
+        ip(&format!("-n {switch} link add br1 type bridge"))?;
+        ip(&format!("-n {switch} link set br1 up"))?;
+        for machine in 0..machines {
+            let namespace = self.namespace(machine);
+            ip(&format!("link add eth1 netns {namespace} type veth peer name q{machine} netns {switch}"))?;
+            ip(&format!("-n {switch} link set q{machine} master br1 up"))?;
+            ip(&format!("-n {namespace} addr add {}/16 dev eth1", address_on(1, machine)))?;
+            ip(&format!("-n {namespace} link set eth1 up"))?;
+        }
+        Ok(())
+    }
+
     /// Creates a namespace, which is removed with the lab.
     pub(super) fn add(&mut self, namespace: String) -> anyhow::Result<()> {
         ip(&format!("netns add {namespace}"))?;
@@ -132,9 +155,18 @@ impl Drop for Lab {
     }
 }
 
-/// Returns the IP address of a machine.
+/// Returns the IP address of a machine on the first network.
 pub(super) fn address(machine: usize) -> String {
-    format!("10.78.{}.{}", machine / BLOCK, machine % BLOCK + 1)
+    address_on(0, machine)
+}
+
+fn address_on(network: usize, machine: usize) -> String {
+    format!("10.{}.{}.{}", 78 + network, machine / BLOCK, machine % BLOCK + 1)
+}
+
+/// Returns the address on which a member listens to use both networks.
+pub(super) fn listen_everywhere() -> String {
+    format!("[::]:{PORT}")
 }
 
 /// Returns the address on which a machine's member listens.
@@ -149,15 +181,21 @@ pub(super) fn apply(switch: &str, cuts: &Cuts) -> anyhow::Result<()> {
 
 fn rules(cuts: &Cuts) -> String {
     let mut rules = "flush chain bridge faults forward\nflush set bridge faults cut\n".to_owned();
-    if !cuts.pairs.is_empty() {
-        let pairs: Vec<_> =
-            cuts.pairs.iter().map(|(from, to)| format!("{} . {}", address(*from), address(*to))).collect();
-        let _ = writeln!(rules, "add element bridge faults cut {{ {} }}", pairs.join(", "));
-    }
     rules.push_str("add rule bridge faults forward ip saddr . ip daddr @cut drop\n");
-    if cuts.loss > 0 {
-        let _ =
-            writeln!(rules, "add rule bridge faults forward ether type ip numgen random mod 1000 < {} drop", cuts.loss);
+    for network in 0..2 {
+        let pair =
+            |(from, to): &(usize, usize)| format!("{} . {}", address_on(network, *from), address_on(network, *to));
+        let pairs: Vec<_> = cuts.pairs.iter().chain(&cuts.pairs_on[network]).map(pair).collect();
+        if !pairs.is_empty() {
+            let _ = writeln!(rules, "add element bridge faults cut {{ {} }}", pairs.join(", "));
+        }
+        let (first, loss) = (address_on(network, 0), cuts.loss.max(cuts.loss_on[network]));
+        if loss > 0 {
+            let _ = writeln!(
+                rules,
+                "add rule bridge faults forward ip saddr {first}/16 numgen random mod 1000 < {loss} drop"
+            );
+        }
     }
     for (machine, loss) in &cuts.lossy {
         for way in ["saddr", "daddr"] {
@@ -210,12 +248,19 @@ mod tests {
 
     #[test]
     fn the_rules_replace_all_that_were_there_before() {
-        let text = rules(&Cuts { pairs: vec![(0, 1), (1, 0)], loss: 100, lossy: vec![(1, 250)] });
+        let text = rules(&Cuts { pairs: vec![(0, 1), (1, 0)], loss: 100, lossy: vec![(1, 250)], ..Cuts::default() });
         assert!(text.starts_with("flush chain bridge faults forward\nflush set bridge faults cut\n"), "{text}");
         assert!(text.contains("cut { 10.78.0.1 . 10.78.0.2, 10.78.0.2 . 10.78.0.1 }"), "{text}");
         assert!(text.contains("mod 1000 < 100 drop"), "{text}");
         assert!(text.contains("ip daddr 10.78.0.2 numgen random mod 1000 < 250 drop"), "{text}");
         assert!(!rules(&Cuts::default()).contains("add element"), "an empty set takes no element");
+    }
+
+    #[test]
+    fn a_fault_of_one_network_has_no_rule_for_the_other() {
+        let text = rules(&Cuts { pairs_on: [Vec::new(), vec![(0, 1)]], loss_on: [0, 300], ..Cuts::default() });
+        assert!(text.contains("cut { 10.79.0.1 . 10.79.0.2 }") && !text.contains("10.78."), "{text}");
+        assert!(text.contains("10.79.0.1/16 numgen random mod 1000 < 300 drop"), "{text}");
     }
 
     #[test]

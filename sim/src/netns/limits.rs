@@ -66,6 +66,12 @@ pub(super) fn at_this_level(scenario: &Scenario, seed: u64, text: &str) -> anyho
     if scenario.disk.fsync != usual.disk.fsync {
         bail!("{}level netns writes to the disk of this machine, which is as fast as it is", place(text, "fsync"));
     }
+    if scenario.has_two_networks() && between(&scenario) == Between::Ports {
+        bail!(
+            "{}level netns only drops packets if there are two networks; level quic does more",
+            place(text, "network")
+        );
+    }
     if scenario.mesh.processors.is_some() {
         bail!("{}level netns runs on the processors of this machine", place(text, "processors"));
     }

@@ -46,6 +46,8 @@ pub(super) struct Machine {
     /// The number of the member that runs here. It differs from the machine's number on a clone.
     runs: usize,
     namespace: String,
+    /// The address on which its member listens.
+    pub(super) listen: String,
     home: PathBuf,
     profile: String,
     /// The program to start, with any arguments that precede the daemon's own flags.
@@ -76,7 +78,7 @@ impl Machine {
         let profile = setup.profile.clone();
         let client = setup.daemon.with_file_name("collective");
         let namespace = lab.namespace(number);
-        Ok(Self { number, runs: number, namespace, home, profile, daemon, client, child: None })
+        Ok(Self { number, runs: number, namespace, listen: listen(number), home, profile, daemon, client, child: None })
     }
 
     /// Returns the path of the admin socket.
@@ -104,7 +106,7 @@ impl Machine {
             command.env_remove(variable);
         }
         command.args(["netns", "exec", &self.namespace]).args(&self.daemon);
-        command.args(["--name", &name(self.runs), "--profile", &self.profile, "--listen", &listen(self.number)]);
+        command.args(["--name", &name(self.runs), "--profile", &self.profile, "--listen", &self.listen]);
         for (flag, at) in [
             ("--config", "collective.toml"),
             ("--state-dir", "state"),

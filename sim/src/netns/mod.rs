@@ -135,8 +135,12 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
     // However the run ends, these are dropped in reverse order: first the processes, then their networks.
     let between = limits::between(scenario);
     let lab = Lab::build_with(scenario.machines(), between)?;
-    let machines =
+    let mut machines: Vec<_> =
         (0..scenario.machines()).map(|number| Machine::new(number, &lab, setup)).collect::<Result<_, _>>()?;
+    if scenario.has_two_networks() {
+        lab.add_network(scenario.machines())?;
+        machines.iter_mut().for_each(|machine| machine.listen = lab::listen_everywhere());
+    }
     let base = now().as_nanos();
     let fabric = match between {
         Between::Bridge => Fabric::Bridge(lab.switch()),

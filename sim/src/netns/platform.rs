@@ -17,7 +17,7 @@ use super::lab::{self, Cuts, listen};
 use super::machine::gone;
 use super::switch::Conditions;
 use crate::check::{Final, Rule};
-use crate::fault::Kind;
+use crate::fault::Network;
 use crate::member::name;
 use crate::outcome::Outcome;
 use crate::runner::run::Run;
@@ -44,9 +44,16 @@ impl Namespaces {
             let mut state = self.lock();
             let members = state.members();
             let all = (0..members).flat_map(|from| (0..members).map(move |to| (from, to)));
-            let is_cut = |(from, to): &(usize, usize)| from != to && !state.active.passes(*from, *to, time);
-            let loss = state.active.most(Kind::Loss).max(state.usual.loss);
-            let cuts = Cuts { pairs: all.filter(is_cut).collect(), loss, lossy: Vec::new() };
+            let loss_on = Network::BOTH.map(|network| state.active.loss_on(network));
+            let mut cuts = Cuts { loss: state.usual.loss, loss_on, ..Cuts::default() };
+            for (from, to) in all.filter(|(from, to)| from != to) {
+                match Network::BOTH.map(|network| state.active.passes_on(network, from, to, time)) {
+                    [false, false] => cuts.pairs.push((from, to)),
+                    [false, true] => cuts.pairs_on[0].push((from, to)),
+                    [true, false] => cuts.pairs_on[1].push((from, to)),
+                    [true, true] => {}
+                }
+            }
             // While the rules change, only traffic that is blocked both before and after is certainly blocked.
             let before = state.wire.clone();
             state.wire.pairs.retain(|pair| cuts.pairs.contains(pair));
@@ -191,7 +198,9 @@ impl Platform for Namespaces {
         let _ = timeout(Duration::from_secs(20), answers).await;
         let invite = InviteToken::parse(&token).map_or_else(|error| error.to_string(), |token| token.id.to_string());
         runner.lock().sites[joiner].joined_by = Some(invite);
-        runner.request_join(joiner, Some(listen(via)), token).await
+        // A member with two networks is found by the addresses in its token, since either may be down.
+        let server = Some(listen(via)).filter(|only| *only == runner.0.0.machine(via).listen);
+        runner.request_join(joiner, server, token).await
     }
 
     fn recover(&self, at: usize, keep: &str) -> Result<(), ErrorCode> {

@@ -19,7 +19,7 @@ use tokio::sync::oneshot;
 
 use super::lab::listen;
 use crate::datagram::{Arrivals, Datagrams, Fate};
-use crate::fault::Active;
+use crate::fault::{Active, Network};
 use crate::mix::Mix;
 use crate::scenario::Usual;
 
@@ -154,7 +154,8 @@ impl Carrier {
     fn decide(&self, way: (usize, usize), bytes: &[u8]) -> Arrivals {
         let weather = self.weather.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut datagrams = self.datagrams.lock().unwrap_or_else(PoisonError::into_inner);
-        let (fate, arrives) = datagrams.carry((&weather.active, weather.usual), way, bytes.into(), self.time());
+        let (fate, arrives) =
+            datagrams.carry((&weather.active, weather.usual), Network::A, way, bytes.into(), self.time());
         self.count(fate.word());
         arrives
     }

@@ -44,6 +44,7 @@ impl Cluster {
             sites: (0..members).map(site).collect(),
             moves: 0,
             has_names: scenario.has_names(),
+            has_two_networks: scenario.has_two_networks(),
             requests: BTreeMap::new(),
             wanted: BTreeSet::new(),
             found: BTreeMap::new(),
@@ -68,6 +69,8 @@ pub(super) struct State {
     pub(super) moves: u8,
     /// Whether members publish DNS names under which others look them up.
     pub(super) has_names: bool,
+    /// Whether each machine has an address on a second network.
+    pub(super) has_two_networks: bool,
     /// The write that belongs to each request, by member and request.
     pub(super) requests: BTreeMap<(usize, RequestId), usize>,
     /// The members whose documents will be read at their next event, and what was read there for each write.

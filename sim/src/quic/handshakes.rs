@@ -107,7 +107,7 @@ impl Site {
         let peer = Peer {
             fingerprints: vec![identity.fingerprint()],
             addresses: vec![wire::address(member, 0)],
-            names: Vec::new(),
+            ..Peer::default()
         };
         self.net.set_peers(vec![peer], BTreeMap::new());
     }
@@ -271,12 +271,13 @@ async fn bad_token(runner: Runner<Simulated>) -> Result<(), String> {
     // A valid invitation with a wrong secret.
     let forged = InviteToken { seed: collective::proto::protocols::invite::Seed::new([9; 32]), ..token.clone() };
     refused(&runner, forged.reveal().to_string(), None, ErrorCode::ProofFailed).await?;
-    // A valid token, used with a member that did not issue it. The joiner sends nothing there.
-    let elsewhere = Some(wire::address(1, 0).to_string());
+    // A valid token, used with a server of another collective. The joiner proves nothing there.
+    let elsewhere = Some(wire::address(3, 0).to_string());
     refused(&runner, good.clone(), elsewhere, ErrorCode::ProofFailed).await?;
     let after = runner.cluster.lock().newest_roster().map(|roster| roster.version);
     expect(roster == after, "the roster changed")?;
-    runner.join(2, 0, good.clone()).await?;
+    // A member that did not make the token admits with it.
+    runner.request_join(2, Some(wire::address(1, 0).to_string()), good.clone()).await?;
     // The token lets in only one member.
     let again = runner.join(3, 0, good).await;
     expect(again.is_err(), "a token let two in")

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use collective::config::{Config, QUIC_PORT};
-use collective::daemon::machine::{Home, Jobs, Machine, MakeHello};
+use collective::daemon::machine::{Home, Interface, Jobs, Machine, MakeHello};
 use collective::net::{Channel, EndpointSeeds, Identity, NetConfig, Resolver, Stall};
 use collective::proto::core::Core;
 use collective::proto::event::{Effect, Event};
@@ -17,6 +17,7 @@ use super::home::SimHome;
 use super::jobs::SimJobs;
 use super::process::Process;
 use super::wire::{self, Socket};
+use crate::fault::Network;
 use crate::member::name;
 use crate::mix::Purpose;
 use crate::runner::View as _;
@@ -45,7 +46,7 @@ impl SimMachine {
         let (cluster, member) = (self.cluster.clone(), self.member);
         Arc::new(move |to, channel| {
             let mut state = cluster.lock();
-            let to = wire::member_at(to, state.moves).filter(|_| channel == Channel::Sync)?;
+            let (to, _) = wire::member_at(to, state.moves).filter(|_| channel == Channel::Sync)?;
             let until = state.active.stall(member, to)?;
             state.count("document stalled");
             Some(state.moment(until))
@@ -106,6 +107,13 @@ impl Machine for SimMachine {
 
     fn network(&self, _: &Config, identity: Identity, hello: MakeHello) -> anyhow::Result<NetConfig> {
         Ok(self.net_config(identity, hello))
+    }
+
+    fn interfaces(&self) -> Vec<Interface> {
+        let state = self.cluster.lock();
+        let networks = Network::BOTH.into_iter().filter(|network| *network == Network::A || state.has_two_networks);
+        let ips = networks.map(|network| wire::address_on(network, self.member, state.moves).ip());
+        ips.map(|ip| Interface { ip, prefix_bits: wire::PREFIX_BITS, is_inner: false }).collect()
     }
 
     fn home(&self, _: &Config) -> anyhow::Result<Box<dyn Home>> {

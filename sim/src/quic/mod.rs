@@ -22,6 +22,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context as _, bail};
+use collective::proto::planted::{Bug, Planted};
 
 use crate::check::Rule;
 use crate::mix::{Mix, Purpose};
@@ -32,6 +33,9 @@ use crate::scenario::{Scenario, Which};
 use cluster::Cluster;
 use handshakes::HandshakeTest;
 use platform::Simulated;
+
+/// The bugs that are planted at this level, because level `core` does not run their code.
+pub(crate) const BELOW_THE_CORE: [Bug; 1] = [Bug::NoTurns];
 
 /// The first panic in any task.
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
@@ -44,10 +48,23 @@ static PANIC: Mutex<Option<String>> = Mutex::new(None);
 /// # Errors
 /// Fails if there is no such scenario or test, or if it cannot run at this level.
 pub(crate) fn run(what: &Which, seed: u64, tell: bool) -> anyhow::Result<Report> {
-    let test = handshakes::named(&what.scenario);
-    let scenario = at_this_level(&find(what)?, seed)?;
+    play(&find(what)?, handshakes::named(&what.scenario), seed, tell)
+}
+
+/// Runs a scenario with a seed, or a handshake test in its place.
+///
+/// # Errors
+/// Fails if it cannot run at this level.
+pub(crate) fn play(
+    scenario: &Scenario,
+    test: Option<&'static HandshakeTest>,
+    seed: u64,
+    tell: bool,
+) -> anyhow::Result<Report> {
+    let scenario = at_this_level(scenario, seed)?;
     // A new thread, whose random numbers are seeded from the start.
     let thread = std::thread::Builder::new().name("simulation".into()).spawn(move || {
+        scenario.expect.planted.map(Planted::one).unwrap_or_default().in_thread();
         let mix = Mix::new(seed);
         entropy::seed_thread(mix.bytes(Purpose::Entropy, u64::MAX));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build()?;
@@ -96,8 +113,8 @@ pub(crate) fn find(what: &Which) -> anyhow::Result<Scenario> {
 
 /// Returns the scenario in the form that this level runs, with the seed's random faults written out.
 fn at_this_level(scenario: &Scenario, seed: u64) -> anyhow::Result<Scenario> {
-    if scenario.expect.planted.is_some() {
-        bail!("scenarios with a bug planted on purpose are not run at level quic");
+    if let Some(bug) = scenario.expect.planted.filter(|bug| !Planted::POSSIBLE || !BELOW_THE_CORE.contains(bug)) {
+        bail!("level quic has no bug {} to plant in this build; level core has those of the core", bug.name());
     }
     let mut scenario = scenario.expanded(seed);
     scenario.mesh.restored = None; // Here, all members join.

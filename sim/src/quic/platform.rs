@@ -40,7 +40,7 @@ impl Simulated {
         let state = self.cluster.lock();
         Config::from(Layer {
             name: MemberName::new(&name(member)).ok(),
-            listen: Some(wire::address(member, state.moves)),
+            listen: Some(state.listen(member)),
             advertise: state.has_names.then(|| name(member)),
             profile: Some(self.profile),
             ..Layer::default()

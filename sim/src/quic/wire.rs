@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, IoSliceMut};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
@@ -15,31 +15,41 @@ use tokio::time::{Sleep, sleep_until};
 
 use super::cluster::{Cluster, State};
 use crate::datagram::{Datagrams, Fate};
+use crate::fault::Network;
 use crate::mix::Mix;
 use crate::runner::View as _;
 
-/// Returns the address of a member.
+/// The first byte of the addresses on each network.
+const FIRST_BYTES: [u8; 2] = [10, 100];
+/// How many bits the addresses of one network share.
+pub(super) const PREFIX_BITS: u8 = 16;
+
+/// Returns the address of a member on the first network.
 ///
 /// All addresses change when the machines are renumbered; `moves` counts how often that happened.
 pub(super) fn address(member: usize, moves: u8) -> SocketAddr {
-    let number = member + 1;
-    SocketAddr::from(([10, moves, (number >> 8) as u8, number as u8], QUIC_PORT))
+    address_on(Network::A, member, moves)
 }
 
-/// Returns the member with that address.
-pub(super) fn member_at(address: SocketAddr, moves: u8) -> Option<usize> {
+/// Returns the address of a member on a network.
+pub(super) fn address_on(network: Network, member: usize, moves: u8) -> SocketAddr {
+    let number = member + 1;
+    SocketAddr::from(([FIRST_BYTES[network as usize], moves, (number >> 8) as u8, number as u8], QUIC_PORT))
+}
+
+/// Returns the member with that address, and the network.
+pub(super) fn member_at(address: SocketAddr, moves: u8) -> Option<(usize, Network)> {
     let SocketAddr::V4(address) = address else { return None };
-    let [10, now, high, low] = address.ip().octets() else { return None };
-    if now != moves {
-        return None;
-    }
-    (usize::from(high) << 8 | usize::from(low)).checked_sub(1)
+    let [first, now, high, low] = address.ip().octets();
+    let network = Network::BOTH.into_iter().find(|network| FIRST_BYTES[*network as usize] == first && now == moves)?;
+    Some(((usize::from(high) << 8 | usize::from(low)).checked_sub(1)?, network))
 }
 
 /// One datagram in transit.
 #[derive(Debug)]
 struct Datagram {
     from: usize,
+    network: Network,
     bytes: Box<[u8]>,
     ecn: Option<EcnCodepoint>,
 }
@@ -130,17 +140,22 @@ impl Socket {
 }
 
 impl State {
+    /// Returns the address on which a member listens: all of its own if there are two networks.
+    pub(super) fn listen(&self, member: usize) -> SocketAddr {
+        if self.has_two_networks { (Ipv4Addr::UNSPECIFIED, QUIC_PORT).into() } else { address(member, self.moves) }
+    }
+
     /// Sends a datagram. Returns what happened to it.
     fn send(&mut self, to: usize, datagram: Datagram) -> Fate {
-        let Datagram { from, bytes, ecn } = datagram;
+        let Datagram { from, network, bytes, ecn } = datagram;
         let now = self.time();
         if self.wire.inboxes.get(to).is_none_or(|inbox| inbox.socket == 0) {
             return Fate::Nowhere;
         }
         let weather = (&self.run.active, self.run.usual);
-        let (fate, arrives) = self.wire.datagrams.carry(weather, (from, to), bytes, now);
+        let (fate, arrives) = self.wire.datagrams.carry(weather, network, (from, to), bytes, now);
         for (late, bytes) in arrives {
-            self.wire.put(to, now + late, Datagram { from, bytes, ecn });
+            self.wire.put(to, now + late, Datagram { from, network, bytes, ecn });
         }
         fate
     }
@@ -156,9 +171,9 @@ impl AsyncUdpSocket for Socket {
         if state.wire.inboxes[self.member].socket != self.number {
             return Ok(());
         }
-        let to = member_at(transmit.destination, state.moves).unwrap_or(usize::MAX);
+        let (to, network) = member_at(transmit.destination, state.moves).unwrap_or((usize::MAX, Network::A));
         state.trace(self.member, &(to as u64).to_le_bytes(), transmit.contents);
-        let datagram = Datagram { from: self.member, bytes: transmit.contents.into(), ecn: transmit.ecn };
+        let datagram = Datagram { from: self.member, network, bytes: transmit.contents.into(), ecn: transmit.ecn };
         let fate = state.send(to, datagram);
         state.count(fate.word());
         Ok(())
@@ -178,11 +193,12 @@ impl AsyncUdpSocket for Socket {
         let mut taken = 0;
         while taken < buffers.len().min(metas.len()) {
             match state.wire.take(self.member, now) {
-                Ok(datagram) if state.active.passes(datagram.from, self.member, now) => {
+                Ok(datagram) if state.active.passes_on(datagram.network, datagram.from, self.member, now) => {
                     let length = datagram.bytes.len().min(buffers[taken].len());
                     buffers[taken][..length].copy_from_slice(&datagram.bytes[..length]);
                     let mut meta = RecvMeta::default();
-                    (meta.addr, meta.len, meta.stride) = (address(datagram.from, state.moves), length, length);
+                    meta.addr = address_on(datagram.network, datagram.from, state.moves);
+                    (meta.len, meta.stride) = (length, length);
                     meta.ecn = datagram.ecn;
                     metas[taken] = meta;
                     taken += 1;
@@ -206,7 +222,7 @@ impl AsyncUdpSocket for Socket {
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(address(self.member, self.cluster.lock().moves))
+        Ok(self.cluster.lock().listen(self.member))
     }
 
     fn may_fragment(&self) -> bool {

@@ -60,11 +60,12 @@ impl<P: Platform> Runner<P> {
     async fn begin(&self, number: usize, time: u64) {
         let kind = {
             let mut state = self.lock();
-            let Fault { number: draw, kind, until, at } = state.faults[number].clone();
+            let what = state.faults[number].what();
+            let Fault { number: draw, kind, until, at, network } = state.faults[number].clone();
             state.count(kind.word());
-            state.note(None, Seen::Fault { number: draw, kind: kind.word().to_owned(), what: kind.to_string() });
+            state.note(None, Seen::Fault { number: draw, kind: kind.word().to_owned(), what });
             let since = if P::IS_REAL { time } else { state.time() };
-            state.active.begin(number, since, until.map(|until| since + until - at), kind.clone());
+            state.active.begin_on(network, number, since, until.map(|until| since + until - at), kind.clone());
             state.disturb_truth();
             kind
         };
@@ -97,8 +98,9 @@ impl<P: Platform> Runner<P> {
     async fn end(&self, number: usize, time: u64) {
         let (kind, lasted) = {
             let mut state = self.lock();
-            let Fault { number: draw, kind, until, at } = state.faults[number].clone();
-            state.note(None, Seen::Healed { number: draw, what: kind.to_string() });
+            let what = state.faults[number].what();
+            let Fault { number: draw, kind, until, at, .. } = state.faults[number].clone();
+            state.note(None, Seen::Healed { number: draw, what });
             state.active.end(number);
             state.disturb_truth();
             (kind, until.unwrap_or(at) - at)

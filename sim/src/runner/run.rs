@@ -172,7 +172,7 @@ impl Run {
 
     /// Returns whether a member has a permanent fault.
     pub(crate) fn is_lost(&self, member: usize) -> bool {
-        self.faults.iter().any(|fault| fault.until.is_none() && fault.kind.breaks(member))
+        self.faults.iter().any(|fault| fault.until.is_none() && fault.network.is_none() && fault.kind.breaks(member))
     }
 
     pub(crate) fn count(&mut self, what: &'static str) {

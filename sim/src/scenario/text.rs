@@ -23,7 +23,7 @@ use crate::notation::names::{self, Wrong};
 use crate::step::{Check, What};
 
 /// The keys that all faults, all steps and all requests have in common.
-const OF_FAULT: [&str; 6] = ["number", "at", "for", "forever", "disk", "age"];
+const OF_FAULT: [&str; 7] = ["number", "at", "for", "forever", "disk", "age", "network"];
 const OF_STEP: [&str; 3] = ["at", "within", "for"];
 const OF_ACT: [&str; 3] = ["via", "answer", "within"];
 /// The checks of a step. For an unknown key, serde only lists the requests.
@@ -266,6 +266,8 @@ mod tests {
         assert!(misspelt.starts_with("8:1: ") && misspelt.contains("did you mean `isolate`?"), "{misspelt}");
         let misspelt = fault("isolate = \"m1\"\nforevr = true");
         assert!(misspelt.starts_with("9:1: ") && misspelt.contains("did you mean `forever`?"), "{misspelt}");
+        assert!(fault("crash = \"m1\"\nnetwork = \"a\"").contains("limited to a `network`, not `crash`"));
+        assert!(fault("deaf = \"m1\"\nnetwork = \"c\"").starts_with("9:11: unknown variant `c`"));
         assert!(fault("").contains("names no fault"));
         assert!(fault("crash = \"m1\"\ndeaf = \"m2\"").contains("two kinds of fault"));
         assert!(fault("split = [[\"m0\", \"m1\"], [\"m1\"]]").starts_with("8:9: m1 is named twice"));

@@ -102,3 +102,13 @@ fn what_this_level_cannot_do_is_said() {
     let output = sim(&["run", "no-such-scenario", "--level", "quic"]);
     assert_eq!(output.status.code(), Some(1));
 }
+
+#[test]
+fn a_dead_network_costs_nothing_and_is_reported_unless_links_take_no_turns() {
+    let report = report("two-networks", "1");
+    let seen = |what: &str| report["coverage"][what].as_u64().unwrap_or(0);
+    // Each of the first three members reports the long outage once, and its end.
+    assert_eq!([seen("network down"), seen("network up")], [3, 3], "{report}");
+    let planted = sim(&["selftest", "no-turns"]);
+    assert_eq!(planted.status.code(), Some(0), "{}", String::from_utf8_lossy(&planted.stdout));
+}

@@ -204,7 +204,13 @@ fn members(status: &Status, view: &View) -> Markup {
             @for member in troubled_first(&status.members) {
                 tr {
                     td { (member.name) }
-                    td { (state(member)) @for blind in unseen_by(view, member) { br; "not seen by " (blind) } }
+                    td {
+                        (state(member))
+                        @for blind in unseen_by(view, member) { br; "not seen by " (blind) }
+                        @for at in member.addresses.iter().filter(|at| at.down) {
+                            br; span .warning { "not heard at " (at.address) }
+                        }
+                    }
                     td { (member.vote()) }
                     td .number { (member.manages) }
                 }

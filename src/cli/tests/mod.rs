@@ -196,6 +196,7 @@ fn sample_member(text: &str, state: &str) -> MemberStatus {
         lag: Some(0),
         version: Some("0.1.0".to_owned()),
         address: Some("10.0.0.1:7461".to_owned()),
+        addresses: Vec::new(),
         fingerprint: "ab".repeat(32),
         trouble: None,
     }

@@ -6,42 +6,104 @@
 //! | all (`[::]`, `0.0.0.0`) | nothing | every usable address of its interfaces |
 //! | anything | an address | that address |
 //! | anything | a host name | the name, and the addresses that it has right now |
+//! | anything | a network | its addresses in that network |
 //!
-//! An advertised address that others cannot use is left out with a warning. The interfaces' addresses replace it.
+//! `advertise` may have several entries, with commas. An advertised address that others cannot use is left out with a
+//! warning. If none is left, the interfaces' addresses replace it, unless networks are named: they rule the others out.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
-use if_addrs::IfOperStatus;
 use tokio::sync::mpsc;
 
 use super::LoopEvent;
 use crate::config::Config;
+use crate::daemon::machine::{Interface, Machine};
 use crate::net::{Resolver, look_up};
-use crate::proto::event::Event;
+use crate::proto::event::{Event, OwnNetworks};
 use crate::proto::facts::{self, ADDRESSES_MAX};
+use crate::proto::subnet::Subnet;
 
 /// How long to wait before checking addresses and names again: after a failure, and after a success.
 const AGAIN_SOON: Duration = Duration::from_secs(2);
 const AGAIN: Duration = Duration::from_secs(15);
-/// Name prefixes of interfaces for containers and virtual machines. Other machines have the same addresses there.
-const INNER: [&str; 10] = ["br-", "cali", "cni", "docker", "flannel", "lxcbr", "lxdbr", "podman", "veth", "virbr"];
 
 /// Where this member can be reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct ReachableAt {
-    pub(super) addresses: Vec<SocketAddr>,
-    pub(super) names: Vec<String>,
+struct ReachableAt {
+    addresses: Vec<SocketAddr>,
+    names: Vec<String>,
+    networks: OwnNetworks,
     /// Which addresses are not published, and why.
     warnings: BTreeSet<String>,
 }
 
+/// What `advertise` stands for on this machine.
+#[derive(Debug, Default)]
+struct Advertised {
+    addresses: Vec<SocketAddr>,
+    names: Vec<String>,
+    has_networks: bool,
+    /// Why entries stand for no address.
+    problems: Vec<String>,
+}
+
+impl Advertised {
+    /// Reads the entries. Host names are not looked up yet.
+    fn read(advertise: Option<&str>, listen: SocketAddr, interfaces: &[Interface]) -> Self {
+        let mut found = Self::default();
+        for entry in advertise.into_iter().flat_map(|text| text.split(',')).map(str::trim) {
+            if entry.contains('/') {
+                found.add_network(entry, listen, interfaces);
+            } else if let Some(place) = facts::host_port(entry, listen.port()) {
+                match place.parse() {
+                    Ok(address) => found.addresses.push(address),
+                    Err(_) => found.names.push(place),
+                }
+            } else if !entry.is_empty() {
+                found.problems.push(format!("the advertised address {entry:?} is not a valid address"));
+            }
+        }
+        found
+    }
+
+    fn add_network(&mut self, entry: &str, listen: SocketAddr, interfaces: &[Interface]) {
+        let subnet: Subnet = match entry.parse() {
+            Ok(subnet) => subnet,
+            Err(why) => return self.problems.push(format!("the advertised network {entry:?} is not valid: {why}")),
+        };
+        self.has_networks = true;
+        // An interface that is named counts even if it looks like one for containers.
+        let inside = interfaces.iter().filter(|interface| subnet.contains(interface.ip));
+        let inside: Vec<_> = inside.map(|interface| Interface { is_inner: false, ..*interface }).collect();
+        let mut addresses = own(listen, &inside);
+        addresses.retain(|address| subnet.contains(address.ip()));
+        if addresses.is_empty() {
+            self.problems.push(format!("this member listens on no address in the advertised network {subnet}"));
+        }
+        self.addresses.extend(addresses);
+    }
+
+    /// Returns what to publish.
+    fn publish(self, listen: SocketAddr, interfaces: &[Interface]) -> ReachableAt {
+        let instead = if self.has_networks { Vec::new() } else { own(listen, interfaces) };
+        let mut found = choose(self.addresses.clone(), &instead, listen);
+        let published = listed(&found.addresses);
+        found.warnings.extend(self.problems.iter().map(|problem| format!("{problem}; advertising {published}")));
+        let is_published = |interface: &&Interface| found.addresses.iter().any(|address| address.ip() == interface.ip);
+        let subnets = interfaces.iter().filter(is_published).map(|it| Subnet::of(it.ip, it.prefix_bits));
+        let subnets = subnets.collect::<BTreeSet<_>>().into_iter().collect();
+        let are_chosen = found.addresses.iter().any(|address| self.addresses.contains(address));
+        ReachableAt { names: self.names, networks: OwnNetworks { subnets, are_chosen }, ..found }
+    }
+}
+
 /// Returns the addresses of this member that are known without asking a name server.
-pub(super) fn at_start(config: &Config, listen: SocketAddr) -> Vec<SocketAddr> {
-    let advertised = config.advertise.as_deref().and_then(|text| facts::host_port(text, listen.port()));
-    let literal = advertised.and_then(|place| place.parse().ok());
-    choose(literal.into_iter().collect(), &own(listen), listen).addresses
+pub(super) fn at_start(config: &Config, listen: SocketAddr, machine: &dyn Machine) -> Vec<SocketAddr> {
+    let interfaces = machine.interfaces();
+    Advertised::read(config.advertise.as_deref(), listen, &interfaces).publish(listen, &interfaces).addresses
 }
 
 /// Checks regularly where this member can be reached, and reports changes to the loop. Interfaces come and go, and a
@@ -49,52 +111,44 @@ pub(super) fn at_start(config: &Config, listen: SocketAddr) -> Vec<SocketAddr> {
 pub(super) async fn watch(
     advertise: Option<String>,
     listen: SocketAddr,
+    machine: Arc<dyn Machine>,
     resolver: Resolver,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
 ) {
     let mut published = ReachableAt::default();
     loop {
-        let now = find(advertise.as_deref(), listen, &resolver).await;
+        let now = find(advertise.as_deref(), listen, &machine.interfaces(), &resolver).await;
         for warning in now.warnings.difference(&published.warnings) {
             tracing::warn!("{warning}");
         }
         let pause = if now.warnings.is_empty() { AGAIN } else { AGAIN_SOON };
-        if (&now.addresses, &now.names) != (&published.addresses, &published.names) {
-            let event = Event::Addresses { addresses: now.addresses.clone(), names: now.names.clone() };
-            if to_loop.send(LoopEvent::Happened(event)).is_err() {
-                return;
-            }
+        let has_moved = (&now.addresses, &now.names) != (&published.addresses, &published.names);
+        let moved = has_moved.then(|| Event::Addresses { addresses: now.addresses.clone(), names: now.names.clone() });
+        let networks = (now.networks != published.networks).then(|| Event::Networks(now.networks.clone()));
+        if moved.into_iter().chain(networks).any(|event| to_loop.send(LoopEvent::Happened(event)).is_err()) {
+            return;
         }
         published = now;
         tokio::time::sleep(pause).await;
     }
 }
 
-async fn find(advertise: Option<&str>, listen: SocketAddr, resolver: &Resolver) -> ReachableAt {
-    let own = own(listen);
-    let Some(text) = advertise else { return choose(Vec::new(), &own, listen) };
-    let Some(place) = facts::host_port(text, listen.port()) else {
-        let mut found = choose(Vec::new(), &own, listen);
-        found.warnings.insert(format!(
-            "the advertised address {text:?} is not a valid address; advertising {} instead",
-            listed(&found.addresses)
-        ));
-        return found;
-    };
-    if let Ok(address) = place.parse() {
-        return choose(vec![address], &own, listen);
-    }
-    match look_up(resolver, &place).await {
-        Ok(addresses) => ReachableAt { names: vec![place], ..choose(addresses, &own, listen) },
-        Err(problem) => {
-            let mut found = choose(Vec::new(), &own, listen);
-            found.warnings.insert(format!(
-                "the advertised name {problem}; it will be looked up again; advertising {} meanwhile",
-                listed(&found.addresses)
-            ));
-            ReachableAt { names: vec![place], ..found }
+async fn find(
+    advertise: Option<&str>,
+    listen: SocketAddr,
+    interfaces: &[Interface],
+    resolver: &Resolver,
+) -> ReachableAt {
+    let mut advertised = Advertised::read(advertise, listen, interfaces);
+    for name in &advertised.names {
+        match look_up(resolver, name).await {
+            Ok(addresses) => advertised.addresses.extend(addresses),
+            Err(problem) => {
+                advertised.problems.push(format!("the advertised name {problem}; it will be looked up again"));
+            }
         }
     }
+    advertised.publish(listen, interfaces)
 }
 
 /// Picks the addresses to publish: the advertised ones that others can use, or else those of this machine.
@@ -134,7 +188,7 @@ fn choose(advertised: Vec<SocketAddr>, own: &[SocketAddr], listen: SocketAddr) -
                 .to_owned(),
         );
     }
-    ReachableAt { addresses, names: Vec::new(), warnings }
+    ReachableAt { addresses, warnings, ..ReachableAt::default() }
 }
 
 fn listed(addresses: &[SocketAddr]) -> String {
@@ -145,24 +199,11 @@ fn listed(addresses: &[SocketAddr]) -> String {
 }
 
 /// Returns the addresses at which this member listens, alternating between IPv4 and IPv6.
-fn own(listen: SocketAddr) -> Vec<SocketAddr> {
+fn own(listen: SocketAddr, interfaces: &[Interface]) -> Vec<SocketAddr> {
     if !listen.ip().is_unspecified() {
         return vec![listen];
     }
-    let interfaces = match if_addrs::get_if_addrs() {
-        Ok(interfaces) => interfaces,
-        Err(error) => {
-            tracing::debug!(%error, "the addresses of this machine cannot be listed");
-            return Vec::new();
-        }
-    };
-    let is_up = |status: &IfOperStatus| !matches!(status, IfOperStatus::Down | IfOperStatus::NotPresent);
-    let found = interfaces.into_iter().filter(|interface| is_up(&interface.oper_status));
-    in_turn(found.map(|interface| (interface.ip(), is_inner(&interface.name))).collect(), listen)
-}
-
-fn is_inner(interface: &str) -> bool {
-    INNER.iter().any(|prefix| interface.starts_with(prefix))
+    in_turn(interfaces.iter().map(|interface| (interface.ip, interface.is_inner)).collect(), listen)
 }
 
 /// Orders the addresses of interfaces: IPv4 and IPv6 alternate, so that a truncated list has both.
@@ -189,7 +230,6 @@ fn in_turn(mut found: Vec<(IpAddr, bool)>, listen: SocketAddr) -> Vec<SocketAddr
 #[cfg(test)]
 mod tests {
     use std::io;
-    use std::sync::Arc;
 
     use super::*;
 
@@ -205,8 +245,15 @@ mod tests {
         })
     }
 
+    /// The interfaces of a machine on three networks, with a bridge for containers.
+    fn interfaces() -> Vec<Interface> {
+        let interface =
+            |(ip, is_inner): (&str, bool)| Interface { ip: ip.parse().expect("an address"), prefix_bits: 24, is_inner };
+        [("10.1.0.7", false), ("10.2.0.7", false), ("10.3.0.7", false), ("172.17.0.1", true)].map(interface).into()
+    }
+
     async fn told(advertise: &str, listen: &str, resolver: &Resolver) -> (Vec<SocketAddr>, Vec<String>, String) {
-        let found = find(Some(advertise), listen.parse().expect("an address"), resolver).await;
+        let found = find(Some(advertise), listen.parse().expect("an address"), &interfaces(), resolver).await;
         (found.addresses, found.names, found.warnings.into_iter().collect())
     }
 
@@ -234,6 +281,35 @@ mod tests {
             let (found, _, warnings) = told(advertise, "10.0.0.1:7461", &resolver).await;
             assert_eq!(found, addresses(&["10.0.0.1:7461"]), "{advertise}");
             assert!(warnings.contains(cause) && warnings.contains("10.0.0.1:7461"), "{advertise}: {warnings}");
+        }
+    }
+
+    #[tokio::test]
+    async fn entries_may_be_networks_names_and_addresses() {
+        let resolver = knows("mgt1:1", &["192.0.2.1:1"]);
+        for (advertise, published, warning) in [
+            ("10.3.0.0/24, 10.1.0.0/16,", &["10.3.0.7:1", "10.1.0.7:1"][..], ""),
+            ("172.17.0.0/16,192.0.2.9:5, mgt1", &["172.17.0.1:1", "192.0.2.9:5", "192.0.2.1:1"], ""),
+            ("10.1.0.0/24, 10.9.0.0/24", &["10.1.0.7:1"], "no address in the advertised network 10.9.0.0/24"),
+            ("10.9.0.0/24", &[], "advertising no address"),
+            ("10.1.0.0/24, 10.2.0.0/33", &["10.1.0.7:1"], "must be a number from 0 to 32"),
+        ] {
+            let (found, _, warnings) = told(advertise, "[::]:1", &resolver).await;
+            assert_eq!(found, addresses(published), "{advertise}");
+            assert!(warnings.contains(warning) && warnings.is_empty() == warning.is_empty(), "{advertise}: {warnings}");
+        }
+        assert_eq!(told("10.0.0.0/8", "10.2.0.7:1", &resolver).await.0, addresses(&["10.2.0.7:1"]));
+    }
+
+    #[tokio::test]
+    async fn the_networks_of_the_published_addresses_are_told() {
+        let listen = "[::]:1".parse().expect("an address");
+        for (advertise, count, are_chosen) in
+            [(None, 3, false), (Some("10.0.0.0/14"), 3, true), (Some("10.1.0.7"), 1, true)]
+        {
+            let found = find(advertise, listen, &interfaces(), &knows("", &[])).await.networks;
+            assert_eq!((found.subnets.len(), found.are_chosen), (count, are_chosen), "{advertise:?}");
+            assert_eq!(found.subnets[0].to_string(), "10.1.0.0/24");
         }
     }
 
@@ -270,6 +346,5 @@ mod tests {
         assert_eq!(in_turn(found(&[("127.0.0.1", false), ("10.9.0.1", true)]), four).len(), 2);
         let alone = in_turn(found(&[("127.0.0.1", false), ("::1", false)]), all);
         assert_eq!(choose(Vec::new(), &alone, alone[0]).addresses, addresses(&["127.0.0.1:1", "[::1]:1"]));
-        assert!(is_inner("docker0") && is_inner("veth12ab") && !is_inner("eth0") && !is_inner("bond0"));
     }
 }

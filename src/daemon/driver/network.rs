@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::{Driver, GossipKit, LoopEvent, publish};
 use crate::daemon::enrol;
 use crate::gossip::{Gossip, GossipEvent};
@@ -17,11 +19,37 @@ use crate::proto::protocols::lease;
 
 /// How long to wait before restarting gossip.
 const GOSSIP_AGAIN: Duration = Duration::from_secs(1);
+/// How often the core is told where members are heard, even if nobody asks.
+const ROUTES_AGAIN: Duration = Duration::from_secs(5);
 
 // The largest lease message must be one that the network sends.
 const _: () = assert!(lease::MESSAGE_BYTES_MAX <= DATAGRAM_FRAME_BYTES_MAX);
 
+/// When the core is told next where members are heard.
+#[derive(Debug)]
+pub(super) struct RouteWatch {
+    pub(super) due: Instant,
+    /// Whether the last report had any member. Most collectives have one network, and then there is nothing to tell.
+    had_routes: bool,
+}
+
+impl RouteWatch {
+    pub(super) fn new() -> Self {
+        Self { due: Instant::now() + ROUTES_AGAIN, had_routes: false }
+    }
+}
+
 impl Driver {
+    /// Tells the core where the members with several addresses are heard.
+    pub(super) fn note_routes(&mut self) {
+        let routes = self.net.routes();
+        let is_news = self.route_watch.had_routes || !routes.links.is_empty();
+        self.route_watch = RouteWatch { had_routes: !routes.links.is_empty(), ..RouteWatch::new() };
+        if is_news {
+            self.handle(Event::Routes(routes));
+        }
+    }
+
     pub(super) fn keep_links(&mut self, peers: Vec<Peer>, removed: BTreeMap<Fingerprint, String>) {
         self.gossip.set_members(peers.iter().flat_map(|peer| peer.fingerprints.iter().copied()));
         let peers = peers
@@ -30,6 +58,7 @@ impl Driver {
                 fingerprints: peer.fingerprints,
                 addresses: peer.addresses,
                 names: peer.names,
+                published: peer.published,
             })
             .collect();
         let removed = removed.into_iter().map(|(fingerprint, notice)| (fingerprint, notice.into_bytes())).collect();

@@ -39,6 +39,7 @@ impl Driver {
         let by = peer.uid.map_or_else(|| "somebody".to_owned(), |uid| format!("the user with the id {uid}"));
         if matches!(asked.request, Request::Status | Request::Members { .. } | Request::Actions) {
             self.note_machine_trouble();
+            self.note_routes();
         }
         let effects = self.core.log_reveal(&asked.request, &by, self.machine.now());
         self.perform(effects);

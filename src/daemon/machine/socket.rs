@@ -1,10 +1,16 @@
 //! The UDP socket of QUIC, on addresses that this machine has or will have.
 
+use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
 
 use anyhow::Context;
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with, sockopt};
+
+/// The file in the state directory with the port that the system chose last.
+const PORT_FILE: &str = "port";
 
 /// A socket, and whether this machine has its address.
 #[derive(Debug)]
@@ -14,7 +20,30 @@ pub(super) struct Bound {
     pub(super) early: bool,
 }
 
-/// Binds the configured address.
+/// Binds the configured address. For port 0, that is the port of the last start if it is still free: members that restart
+/// together know each other only there.
+///
+/// # Errors
+/// As [`listen`].
+pub(super) fn listen_as_before(address: SocketAddr, state_dir: &Path) -> anyhow::Result<Bound> {
+    if address.port() != 0 {
+        return listen(address);
+    }
+    let file = state_dir.join(PORT_FILE);
+    let last = std::fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok()).filter(|port| *port > 0);
+    if let Some(bound) = last.and_then(|port| listen(SocketAddr::new(address.ip(), port)).ok()) {
+        return Ok(bound);
+    }
+    let bound = listen(address)?;
+    let port = bound.socket.local_addr()?.port();
+    let opened = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&file);
+    if let Err(error) = opened.and_then(|mut file| writeln!(file, "{port}").and_then(|()| file.sync_all())) {
+        tracing::warn!(%error, file = %file.display(), "the port cannot be noted; the next start gets another one");
+    }
+    Ok(bound)
+}
+
+/// Binds an address.
 ///
 /// `[::]` stands for every address of the machine. That includes IPv4, whatever `net.ipv6.bindv6only` says, and means
 /// IPv4 alone on a machine without IPv6. An address that the machine does not have yet is bound all the same: at boot
@@ -22,7 +51,7 @@ pub(super) struct Bound {
 ///
 /// # Errors
 /// When another program uses the port, or this user may not use it.
-pub(super) fn listen(address: SocketAddr) -> anyhow::Result<Bound> {
+fn listen(address: SocketAddr) -> anyhow::Result<Bound> {
     listen_by(open, address)
 }
 
@@ -129,6 +158,20 @@ mod tests {
             assert!(bound.early);
             assert_eq!(bound.socket.local_addr().expect("bound").ip(), address(text).ip());
         }
+    }
+
+    #[test]
+    fn a_port_that_the_system_chose_is_noted_and_given_up_only_if_it_is_taken() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let start = || listen_as_before(address("127.0.0.1:0"), dir.path()).expect("a free port").socket;
+        let noted = || std::fs::read_to_string(dir.path().join(PORT_FILE)).expect("noted");
+        std::fs::write(dir.path().join(PORT_FILE), "rubbish").expect("writable");
+        let sockets = [(); 2].map(|()| {
+            let socket = start();
+            assert_eq!(noted(), format!("{}\n", socket.local_addr().expect("bound").port()));
+            socket
+        });
+        assert_ne!(sockets[0].local_addr().ok(), sockets[1].local_addr().ok());
     }
 
     #[test]

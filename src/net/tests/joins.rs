@@ -7,7 +7,7 @@ async fn a_join_ends_well_and_both_sides_share_an_exporter() {
     let (mut member, joiner) = (Site::start(1), Site::start(2));
     member.meet(&[]);
     let (places, key) = ([member.address().to_string()], member.fingerprint());
-    let mut client = joiner.net.join(&places, key, &joiner.identity).await.expect("a join");
+    let mut client = joiner.net.join(&places, Some(key), &joiner.identity).await.expect("a join");
     client.send(b"proof").await.expect("sent");
     let mut stream = member.join().await;
     assert_eq!(stream.peer(), joiner.fingerprint());
@@ -30,7 +30,7 @@ async fn a_join_ends_well_and_both_sides_share_an_exporter() {
 async fn nothing_is_sent_to_a_server_with_another_key_than_the_token_says() {
     let (mut member, joiner) = (Site::start(1), Site::start(2));
     let (places, key) = ([member.address().to_string()], identity(9).fingerprint());
-    let error = joiner.net.join(&places, key, &joiner.identity).await.expect_err("another key");
+    let error = joiner.net.join(&places, Some(key), &joiner.identity).await.expect_err("another key");
     assert!(matches!(&error, JoinError::OtherKey(words) if words.contains("unexpected peer certificate")), "{error:?}");
     // The server has not even learned which key was calling.
     assert_eq!(member.refusal().await.peer, None);
@@ -42,7 +42,7 @@ async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_tol
     let (places, key) = ([member.address().to_string()], member.fingerprint());
     let (mut clients, mut streams) = (Vec::new(), Vec::new());
     for _ in 0..limits::JOINS_MAX {
-        let mut client = joiner.net.join(&places, key, &joiner.identity).await.expect("a join");
+        let mut client = joiner.net.join(&places, Some(key), &joiner.identity).await.expect("a join");
         client.send(b"here").await.expect("sent");
         streams.push(member.join().await);
         clients.push(client);
@@ -50,7 +50,7 @@ async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_tol
         streams.iter().for_each(|stream| stream.allow_decision());
     }
     // The refusal may arrive while the stream is opened, or later.
-    let error = match joiner.net.join(&places, key, &joiner.identity).await {
+    let error = match joiner.net.join(&places, Some(key), &joiner.identity).await {
         Ok(mut late) => late.recv(PATIENCE).await.expect_err("busy"),
         Err(error) => error,
     };
@@ -58,7 +58,7 @@ async fn as_many_strangers_join_at_once_as_there_is_room_for_and_the_next_is_tol
     // A join that ends makes room for another.
     drop(streams.pop());
     until("there is room", || member.net.0.joins.available_permits() == 1).await;
-    let mut next = joiner.net.join(&places, key, &joiner.identity).await.expect("a join");
+    let mut next = joiner.net.join(&places, Some(key), &joiner.identity).await.expect("a join");
     next.send(b"here").await.expect("sent");
     assert_eq!(member.join().await.recv().await.expect("a frame"), b"here");
 }

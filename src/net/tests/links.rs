@@ -248,7 +248,7 @@ async fn a_closed_port_makes_a_clear_dial_error() {
 async fn another_member_at_the_address_is_not_taken_for_the_peer() {
     let (a, b) = ordered_pair();
     let absent = identity(9).fingerprint();
-    a.meet(&[b.as_hidden_peer(), Peer { fingerprints: vec![absent], addresses: vec![b.address()], names: vec![] }]);
+    a.meet(&[b.as_hidden_peer(), Peer { fingerprints: vec![absent], addresses: vec![b.address()], ..Peer::default() }]);
     b.meet(&[a.as_hidden_peer()]);
     until("the dial has failed", || a.net.unlinked().iter().any(|peer| peer.error.is_some())).await;
     let unlinked = a.net.unlinked();
@@ -263,13 +263,13 @@ async fn names_are_looked_up_and_every_address_is_tried() {
     let dead = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let name = format!("localhost:{}", b.address().port());
     let addresses = vec![dead.local_addr().expect("an address")];
-    a.meet(&[Peer { fingerprints: vec![b.fingerprint()], addresses, names: vec![name] }]);
+    a.meet(&[Peer { fingerprints: vec![b.fingerprint()], addresses, names: vec![name], ..Peer::default() }]);
     b.meet(&[a.as_hidden_peer()]);
     a.link_up(b.fingerprint()).await;
 
     let (mut a, b) = ordered_pair();
     let addresses = vec![dead.local_addr().expect("an address"), b.address()];
-    a.meet(&[Peer { fingerprints: vec![b.fingerprint()], addresses, names: vec![] }]);
+    a.meet(&[Peer { fingerprints: vec![b.fingerprint()], addresses, ..Peer::default() }]);
     b.meet(&[a.as_hidden_peer()]);
     a.link_up(b.fingerprint()).await;
 }

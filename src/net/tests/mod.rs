@@ -57,7 +57,7 @@ impl Site {
     }
 
     fn as_peer(&self) -> Peer {
-        Peer { fingerprints: vec![self.fingerprint()], addresses: vec![self.address()], names: vec![] }
+        Peer { fingerprints: vec![self.fingerprint()], addresses: vec![self.address()], ..Peer::default() }
     }
 
     /// Returns this member as a peer whose address is unknown.

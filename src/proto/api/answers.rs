@@ -1,6 +1,7 @@
 //! Answers from this member's own view. They need no quorum, and state the age of every fact.
 
 mod health;
+mod networks;
 mod spread;
 
 use crate::nodes::count::count;
@@ -154,6 +155,12 @@ impl Parts<'_> {
         let me = id == self.cx.me && is_member;
         let state = if me { Some(Liveness::Alive) } else { belief.map(|belief| belief.state) };
         let facts = self.peers.facts.get(&id).map(|(facts, _)| facts);
+        let addresses = self.addresses_of(id);
+        let trouble = if self.cx.links.contains_key(&id) {
+            networks::trouble(&addresses)
+        } else {
+            self.cx.trouble.get(&id).cloned()
+        };
         MemberStatus {
             name: member.name.clone(),
             id: id.to_string(),
@@ -178,14 +185,12 @@ impl Parts<'_> {
             address: if me {
                 self.cx.addresses.first().map(ToString::to_string)
             } else {
-                self.cx
-                    .links
-                    .get(&id)
-                    .map(|link| link.address.to_string())
-                    .or_else(|| self.peers.known.get(&id)?.addresses.first().cloned())
+                let in_use = self.address_in_use(id).map(|address| address.to_string());
+                in_use.or_else(|| self.peers.known.get(&id)?.addresses.first().cloned())
             },
+            addresses,
             fingerprint: member.fingerprints.last().map(ToString::to_string).unwrap_or_default(),
-            trouble: self.cx.trouble.get(&id).filter(|_| !self.cx.links.contains_key(&id)).cloned(),
+            trouble,
         }
     }
 
@@ -203,6 +208,7 @@ impl Parts<'_> {
     }
 
     pub(crate) fn members(&self, only: Option<&[MemberName]>) -> Members {
+        let is_wanted = |member: &Member| only.is_none_or(|only| only.contains(&member.name));
         Members {
             schema: Default::default(),
             quorum: self.is_quorate(self.cx.now.boot),
@@ -210,12 +216,12 @@ impl Parts<'_> {
                 .cx
                 .roster
                 .members()
-                .filter(|member| only.is_none_or(|only| only.contains(&member.name)))
+                .filter(|member| is_wanted(member))
                 .map(|member| self.member_status(member))
                 .collect(),
             health: self.with_missing_address(match self.removal() {
                 Some(removed) => vec![removed],
-                None => self.unreachable_members(|member| only.is_none_or(|only| only.contains(&member.name))),
+                None => [self.unreachable_members(is_wanted), self.dead_networks(is_wanted)].concat(),
             }),
         }
     }

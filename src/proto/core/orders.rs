@@ -91,11 +91,11 @@ impl Core {
                 self.parts().refuse_namesake(&name).map(|()| None)
             }
             Request::Invite { name, role, ttl_ms, uses } => {
+                let until = self.cx.now.boot + within;
                 self.membership.invite(
                     &mut self.cx,
-                    &self.peers,
-                    &self.leases,
-                    id,
+                    (&self.peers, &self.leases, &self.data),
+                    (id, until),
                     InviteTerms { name, role, ttl: Duration::from_millis(ttl_ms), uses },
                     entropy,
                 );
@@ -114,7 +114,8 @@ impl Core {
                 Ok(None)
             }
             Request::RevokeInvite { name } => {
-                self.membership.revoke_invite(&mut self.cx, id, &name);
+                let until = self.cx.now.boot + within;
+                self.membership.revoke_invite(&mut self.cx, &self.data, (id, until), &name);
                 Ok(None)
             }
             Request::Leave => self.ask_leave(id),

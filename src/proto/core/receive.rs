@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::proto::calls::words::RemoteOrder;
+use crate::proto::calls::words::{Question, RemoteOrder};
 use crate::proto::context::{About, AfterSave, Link};
 use crate::proto::core::Core;
 use crate::proto::data::Data;
@@ -12,10 +12,11 @@ use crate::proto::facts::{self, Facts};
 use crate::proto::identity::{Fingerprint, MemberId};
 use crate::proto::leases::Acked;
 use crate::proto::liveness::Liveness;
+use crate::proto::membership::invitations::share;
 use crate::proto::message::{Hello, Message, RemoteRequest, WIRE_MAX, WIRE_MIN};
 use crate::proto::ownership::actions::ActionInputs;
 use crate::proto::protocols::lease::{ClaimEvent, Stamp};
-use crate::proto::request::EventKind;
+use crate::proto::request::{EventKind, Request};
 
 impl Core {
     pub(crate) fn on_saved(&mut self, ticket: Ticket) {
@@ -37,7 +38,7 @@ impl Core {
                     self.cx.stamp.sequence = sequence;
                     self.leases.holder.on_raised();
                 }
-                AfterSave::Invited(id, response) => self.cx.reply(id, *response),
+                AfterSave::Invited(id, sharing) => share(&mut self.cx, &self.leases, &mut self.data, id, *sharing),
             }
         }
     }
@@ -88,12 +89,20 @@ impl Core {
     }
 
     fn on_call(&mut self, from: MemberId, id: u64, order: RemoteOrder) {
-        let Self { cx, actions, questions, .. } = self;
+        let Self { cx, actions, questions, peers, .. } = self;
         match order {
             RemoteOrder::Begin(order) => actions.on_run_call(cx, from, id, order),
             RemoteOrder::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
             RemoteOrder::Stop(id) => actions.stop_call(cx, from, id),
-            RemoteOrder::Ask(question, within) => {
+            RemoteOrder::Ask(mut question, within) => {
+                // An older release cannot read an answer with a kind of event that it does not know.
+                if let Question::Request(request) = &mut question
+                    && let Request::Events { kinds, .. } = &mut **request
+                    && kinds.is_empty()
+                    && !peers.uses_networks(from)
+                {
+                    kinds.extend(EventKind::ALL.into_iter().filter(|kind| !EventKind::OF_NETWORKS.contains(kind)));
+                }
                 questions.on_question(cx, (from, id), (question, within), |cx| actions.running(cx));
             }
             RemoteOrder::Continue(id) => {

@@ -1,11 +1,11 @@
-//! Invitations and joiners: who may join. The epoch that adds a member also counts the use of its invitation.
+//! Joiners: who may join. The epoch that adds a member also counts the use of its invitation.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::nodes::name::MemberName;
-use crate::proto::context::{AfterSave, Context};
-use crate::proto::event::{Effect, JoinId, RequestId};
+use crate::proto::context::Context;
+use crate::proto::event::{Effect, JoinId};
 use crate::proto::identity::{Fingerprint, InviteId, MemberId};
 use crate::proto::leases::Leases;
 use crate::proto::membership::Membership;
@@ -13,14 +13,11 @@ use crate::proto::membership::changes::Origin;
 use crate::proto::message::{WIRE_MAX, WIRE_MIN};
 use crate::proto::peers::Peers;
 use crate::proto::protocols::invite::{
-    self, ADDRESSES_MAX, Invite, InviteState, InviteTerms, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript,
+    self, ADDRESSES_MAX, Invite, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript,
 };
-use crate::proto::record::Record;
-use crate::proto::request::{
-    ErrorCode, Invited, Invites as Pending, PendingInvite, Refusal, Response, Standing, TokenText,
-};
+use crate::proto::request::Standing;
 use crate::proto::roster::{Change, Role, Roster, RosterError};
-use crate::proto::time::{Instant, time_text};
+use crate::proto::time::Instant;
 
 /// How long a joiner may take from its hello to its proof.
 const PROVE_WITHIN: Duration = Duration::from_secs(10);
@@ -73,92 +70,9 @@ pub(crate) enum JoinOutcome {
 }
 
 impl Membership {
-    /// Creates an invitation. The reply is sent once it is durable.
-    pub(crate) fn invite(
-        &mut self,
-        cx: &mut Context,
-        peers: &Peers,
-        leases: &Leases,
-        request: RequestId,
-        terms: InviteTerms,
-        entropy: &[u8; 40],
-    ) {
-        let present = cx.roster.by_name(&terms.name).map(|member| member.id);
-        // A member with an old disk goes on until the next one takes its place.
-        if let Some(id) = present.filter(|id| *id == cx.me || leases.keeps_its_place(cx, peers, *id)) {
-            let name = cx.name_of(id);
-            let message = format!("{name} is a member and answers");
-            let hint = format!("to replace it, stop its daemon first; to remove it: collective delete {name} --force");
-            cx.reply(request, Refusal::new(ErrorCode::Exists, message, hint));
-            return;
-        }
-        let replaces = present.map(|_| terms.name.clone());
-        let addresses = cx.addresses.clone();
-        match self.invites.create(terms, *entropy, self.fingerprint, &addresses, cx.now.wall) {
-            Ok(created) => {
-                let response = Response::Invited(Invited {
-                    schema: Default::default(),
-                    member: created.invite.name.clone(),
-                    token: TokenText(created.token.reveal().to_string()),
-                    expires: time_text(created.invite.expires),
-                    replaced: created.replaced.is_some(),
-                    replaces,
-                });
-                self.save_invites(cx, vec![AfterSave::Invited(request, Box::new(response))]);
-            }
-            Err(error) => {
-                cx.reply(request, Refusal::new(ErrorCode::Usage, error.to_string(), "collective help invite"));
-            }
-        }
-    }
-
-    pub(crate) fn pending_invites(&self, cx: &Context) -> Pending {
-        Pending {
-            schema: Default::default(),
-            invites: self
-                .invites
-                .list()
-                .into_iter()
-                .filter(|invite| invite.state(cx.now.wall) == InviteState::Open)
-                .map(|invite| PendingInvite {
-                    member: invite.name.clone(),
-                    role: invite.role,
-                    expires: time_text(invite.expires),
-                    uses_left: invite.uses_max.saturating_sub(invite.uses),
-                    attempts_left: u32::from(invite.attempts_left),
-                })
-                .collect(),
-        }
-    }
-
-    pub(crate) fn revoke_invite(&mut self, cx: &mut Context, request: RequestId, name: &MemberName) {
-        if self.invites.revoke(name, cx.now.wall).is_some() {
-            let response = Response::done(format!("the invitation for {name} is revoked"));
-            self.save_invites(cx, vec![AfterSave::Invited(request, Box::new(response))]);
-        } else {
-            let message = format!("there is no pending invitation for {name} on this member");
-            cx.reply(request, Refusal::new(ErrorCode::NotFound, message, "collective invites"));
-        }
-    }
-
-    /// Saves the invitations if they changed.
-    fn save_invites(&mut self, cx: &mut Context, after: Vec<AfterSave>) {
-        if !self.invites.take_changed() && after.is_empty() {
-            return;
-        }
-        let kept: std::collections::BTreeMap<_, _> =
-            self.invites.list().into_iter().map(|invite| (invite.id, invite.clone())).collect();
-        let gone =
-            self.saved_invites.iter().filter(|(id, _)| !kept.contains_key(id)).map(|(id, _)| Record::DropInvite(*id));
-        let new = kept.iter().filter(|(id, invite)| self.saved_invites.get(id) != Some(invite));
-        let records = gone.chain(new.map(|(_, invite)| Record::Invite(invite.clone()))).collect();
-        self.saved_invites = kept;
-        cx.save(records, after);
-    }
-
     pub(crate) fn on_join_hello(&mut self, cx: &mut Context, id: JoinId, hello: JoinHello) {
         let answer = match hello.wire(WIRE_MIN..=WIRE_MAX) {
-            Ok(wire) => self.invites.challenge(&hello, wire, cx.roster.cluster),
+            Ok(wire) => self.invites.challenge(&hello, wire, cx.roster.cluster, self.fingerprint),
             Err(refusal) => refusal.into(),
         };
         if let JoinAnswer::Challenge { role, .. } = answer {

@@ -1,6 +1,7 @@
 //! Membership: the next roster. It decides which members are admitted, which ones vote, and which keys they have.
 
 pub(crate) mod changes;
+pub(crate) mod invitations;
 pub(crate) mod joining;
 mod rotation;
 pub(crate) mod voters;

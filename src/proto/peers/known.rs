@@ -29,6 +29,7 @@ impl Peers {
                     fingerprints: member.fingerprints.clone(),
                     addresses: record.map(PeerRecord::socket_addresses).unwrap_or_default(),
                     names: record.map(PeerRecord::host_names).unwrap_or_default(),
+                    published: self.published_by(cx, member.id).collect(),
                 }
             })
             .collect();
@@ -46,6 +47,12 @@ impl Peers {
             .filter(|(fingerprint, _)| cx.roster.by_fingerprint(*fingerprint).is_none())
             .collect();
         cx.out.push(Effect::Peers { peers, removed });
+    }
+
+    /// Returns the addresses that a member publishes. One that this member has, too, leads to no other.
+    pub(crate) fn published_by(&self, cx: &Context, id: MemberId) -> impl Iterator<Item = SocketAddr> {
+        let addresses = self.facts.get(&id).into_iter().flat_map(|(facts, _)| &facts.addresses);
+        addresses.copied().filter(|address| !cx.addresses.contains(address))
     }
 
     /// Stores a member's addresses, the best first, before the known ones.

@@ -1,6 +1,7 @@
 //! Which members are up, where they are, and what is known of them.
 
 mod known;
+pub(crate) mod networks;
 pub(crate) mod publish;
 
 use std::collections::BTreeMap;
@@ -12,6 +13,7 @@ use crate::proto::facts::{Facts, PeerRecord};
 use crate::proto::identity::{Fingerprint, MemberId};
 use crate::proto::liveness::Liveness;
 use crate::proto::message::{Delivery, Message};
+use crate::proto::peers::networks::Networks;
 use crate::proto::peers::publish::Published;
 use crate::proto::protocols::lease::Stamp;
 use crate::proto::protocols::swim::{Swim, SwimOut};
@@ -33,6 +35,8 @@ pub(crate) struct Peers {
     /// The stored record of each member: its addresses and highest counters.
     pub(crate) known: BTreeMap<MemberId, PeerRecord>,
     pub(crate) published: Option<Published>,
+    /// On which networks the others are heard.
+    pub(crate) networks: Networks,
 }
 
 impl Peers {
@@ -44,6 +48,7 @@ impl Peers {
             suspicions: BTreeMap::new(),
             known,
             published: None,
+            networks: Networks::default(),
         }
     }
 
@@ -86,7 +91,12 @@ impl Peers {
         } else {
             self.refusing.remove(&id);
         }
+        let has_moved = self.facts.get(&id).is_none_or(|(before, _)| before.addresses != facts.addresses);
         self.facts.insert(id, (facts, cx.now.boot));
+        // The link to a member that never had more than one address has none to change to.
+        if has_moved && self.known.get(&id).is_some_and(|record| record.addresses.len() > 1) {
+            self.update_links(cx);
+        }
         cx.changed.members.insert(id);
     }
 

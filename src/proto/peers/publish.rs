@@ -68,6 +68,7 @@ impl Peers {
             names: cx.names.clone(),
             reads_renames: true,
             merges_snapshots: true,
+            uses_networks: true,
             software: cx.software.clone(),
             public_key: Some(cx.public_key),
             wire: (WIRE_MIN, WIRE_MAX),

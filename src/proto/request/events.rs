@@ -53,11 +53,15 @@ pub enum EventKind {
     VersionSkew,
     /// Two daemons run with the same identity.
     DuplicateIdentity,
+    /// No member, or one member, is heard on one of several networks.
+    NetworkDown,
+    /// It is heard there again.
+    NetworkUp,
 }
 
 impl EventKind {
     /// All kinds, in the order in which they are documented.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 19] = [
         Self::MemberJoin,
         Self::MemberLeave,
         Self::MemberSuspect,
@@ -75,7 +79,12 @@ impl EventKind {
         Self::EpochDecided,
         Self::VersionSkew,
         Self::DuplicateIdentity,
+        Self::NetworkDown,
+        Self::NetworkUp,
     ];
+
+    /// The kinds about networks, which older releases do not know.
+    pub const OF_NETWORKS: [Self; 2] = [Self::NetworkDown, Self::NetworkUp];
 
     /// Returns the kind's name, as in its JSON form.
     pub const fn word(self) -> &'static str {
@@ -97,6 +106,8 @@ impl EventKind {
             Self::EpochDecided => "epoch-decided",
             Self::VersionSkew => "version-skew",
             Self::DuplicateIdentity => "duplicate-identity",
+            Self::NetworkDown => "network-down",
+            Self::NetworkUp => "network-up",
         }
     }
 

@@ -217,12 +217,28 @@ pub struct MemberStatus {
     pub lag: Option<usize>,
     /// Its software version.
     pub version: Option<String>,
-    /// Its address.
+    /// Its address; of several, the one in use.
     pub address: Option<String>,
+    /// The address in use, and all that it publishes.
+    #[serde(default)]
+    pub addresses: Vec<MemberAddress>,
     /// The SHA-256 of its public key.
     pub fingerprint: String,
     /// The last problem in reaching it.
     pub trouble: Option<String>,
+}
+
+/// One address of a member, as another member sees it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberAddress {
+    /// The address, with its port.
+    pub address: String,
+    /// Whether packets to the member go there.
+    pub in_use: bool,
+    /// For how many milliseconds nothing came from there; none if nothing is expected from there.
+    pub silent_ms: Option<u64>,
+    /// Whether that is reported as `network-down`.
+    pub down: bool,
 }
 
 impl MemberStatus {
@@ -259,7 +275,7 @@ pub struct Members {
     pub quorum: bool,
     /// The members in natural order.
     pub members: Vec<MemberStatus>,
-    /// Members that this one cannot reach, or only in one direction.
+    /// Members that this one cannot reach, only in one direction, or not on all networks.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
     pub health: Vec<Health>,
 }

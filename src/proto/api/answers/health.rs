@@ -27,7 +27,7 @@ const UNMANAGED_LOOKED_AT: usize = 50;
 const WAYS_NAMED: usize = 3;
 
 const CRITICAL: &str = "critical";
-const WARNING: &str = "warning";
+pub(super) const WARNING: &str = "warning";
 pub(super) const INFO: &str = "info";
 
 pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hint: impl Into<String>) -> Health {
@@ -63,6 +63,8 @@ impl Parts<'_> {
         health.extend(members.iter().filter_map(|member| silence(member, votes)));
         health.extend(self.full_disks());
         health.extend(self.unreachable_members(|_| true));
+        health.extend(self.dead_networks(|_| true));
+        health.extend(self.network_of_controllers());
         health.extend(self.awaited_votes(votes));
         health.extend(self.duplicate_identities());
         health.extend(self.unmanaged(managed));
@@ -201,7 +203,7 @@ impl Parts<'_> {
             if through.is_empty() {
                 return None;
             }
-            let at = self.cx.links.get(&id).map(|link| link.address.to_string());
+            let at = self.address_in_use(id).map(|address| address.to_string());
             let at = at.or_else(|| self.peers.known.get(&id)?.addresses.first().cloned()).unwrap_or_default();
             let cause = match silent_for {
                 Some(ago) => format!("nothing has come straight from it, at {at}, for {} s", ago.as_secs()),

@@ -1,4 +1,7 @@
-//! The inviter's invitations. They check the proofs of joiners.
+//! The invitations that a member knows. They check the proofs of joiners.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,7 +11,7 @@ use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
 use zeroize::Zeroizing;
 
-use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify};
+use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify, voucher};
 use super::token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX};
 use crate::nodes::name::MemberName;
 use crate::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId};
@@ -31,7 +34,7 @@ pub const INVITES_MAX: usize = 1_000;
 /// How long a finished invitation is remembered after its expiry, so that its holder is told why it no longer works.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3_600);
 
-/// The durable record of an invitation at its inviter. It contains nothing that would let anyone join.
+/// The durable record of an invitation. It contains nothing that would let anyone join.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Invite {
@@ -59,9 +62,12 @@ pub struct Invite {
     /// How many members have joined with it.
     #[n(7)]
     pub uses: u32,
-    /// How many more wrong proofs burn it.
+    /// How many more wrong proofs burn it. Each member counts those that it gets.
     #[n(8)]
     pub attempts_left: u8,
+    /// The member that made it and shared it with all. None for one of an older release, which only its maker knows.
+    #[n(9)]
+    pub shared_by: Option<MemberId>,
 }
 
 /// The state of an invitation.
@@ -178,7 +184,7 @@ pub enum InviteError {
     TooMany,
 }
 
-/// All invitations of one inviter.
+/// All invitations that one member knows.
 #[derive(Clone, Debug)]
 pub struct Invites {
     invites: BTreeMap<InviteId, Invite>,
@@ -198,7 +204,8 @@ impl Invites {
 
     /// Creates an invitation. An open one of the same name is revoked.
     ///
-    /// `entropy` contains 40 random bytes; `inviter` and `addresses` are those of this member.
+    /// `entropy` contains 40 random bytes; `maker` and `inviter` are the id and the key of this member, and
+    /// `addresses` are for the token.
     ///
     /// # Errors
     /// [`InviteError`] when the terms are out of bounds or there are too many open invitations.
@@ -206,7 +213,7 @@ impl Invites {
         &mut self,
         terms: InviteTerms,
         entropy: [u8; 40],
-        inviter: Fingerprint,
+        (maker, inviter): (MemberId, Fingerprint),
         addresses: &[SocketAddr],
         wall: WallTime,
     ) -> Result<Created, InviteError> {
@@ -218,7 +225,7 @@ impl Invites {
             return Err(InviteError::Uses);
         }
         self.forget(wall);
-        let replaced = self.open(&terms.name, wall);
+        let replaced = self.revoke(&terms.name, wall);
         if replaced.is_none() {
             self.make_room(wall)?;
         }
@@ -234,6 +241,7 @@ impl Invites {
             uses_max: terms.uses,
             uses: 0,
             attempts_left: ATTEMPTS_MAX,
+            shared_by: Some(maker),
         };
         let token = InviteToken {
             id: invite.id,
@@ -243,7 +251,6 @@ impl Invites {
             name: terms.name,
             addresses: addresses.iter().take(TOKEN_ADDRESSES_MAX).copied().collect(),
         };
-        replaced.and_then(|id| self.invites.remove(&id));
         self.invites.insert(invite.id, invite.clone());
         self.changed = true;
         Ok(Created { invite, token, replaced })
@@ -256,18 +263,37 @@ impl Invites {
         list
     }
 
-    /// Revokes the open invitation of that name and returns its id. From now on its token counts as unknown.
-    pub fn revoke(&mut self, name: &MemberName, wall: WallTime) -> Option<InviteId> {
-        let id = self.open(name, wall)?;
-        self.invites.remove(&id);
-        self.changed = true;
-        Some(id)
+    /// Replaces the shared invitations by those that all members have now. The wrong proofs that came here still count.
+    pub fn take_shared(&mut self, mut shared: BTreeMap<InviteId, Invite>) {
+        let before = self.invites.len();
+        self.invites.retain(|id, invite| shared.remove(id).is_some() || invite.shared_by.is_none());
+        self.changed |= self.invites.len() != before || !shared.is_empty();
+        self.invites.append(&mut shared);
     }
 
-    /// Answers a joiner's first message. The answer does not reveal whether the invitation exists.
-    pub fn challenge(&self, hello: &JoinHello, wire: u16, cluster: ClusterId) -> JoinAnswer {
-        let role = self.invites.get(&hello.id).map_or_else(|| self.decoy_role(hello.id), |invite| invite.role);
-        JoinAnswer::Challenge { wire, cluster, role, knows_both: Some(true) }
+    /// Revokes the open invitations of that name and returns the id of one. From now on their tokens count as unknown.
+    ///
+    /// There are several if members made them at the same moment. A shared one that is burnt here is open elsewhere.
+    pub fn revoke(&mut self, name: &MemberName, wall: WallTime) -> Option<InviteId> {
+        let is_open = |invite: &Invite| match invite.state(wall) {
+            InviteState::Burnt => invite.shared_by.is_some() && wall < invite.expires,
+            state => state == InviteState::Open,
+        };
+        let open = self.invites.values().filter(|invite| invite.name == *name && is_open(invite));
+        let ids: Vec<_> = open.map(|invite| invite.id).collect();
+        self.invites.retain(|id, _| !ids.contains(id));
+        self.changed |= !ids.is_empty();
+        ids.first().copied()
+    }
+
+    /// Answers a joiner's first message. The answer does not reveal whether the invitation exists, except to the holder of
+    /// its token. `server` is the key of this member.
+    pub fn challenge(&self, hello: &JoinHello, wire: u16, cluster: ClusterId, server: Fingerprint) -> JoinAnswer {
+        let invite = self.invites.get(&hello.id);
+        let role = invite.map_or_else(|| self.decoy_role(hello.id), |invite| invite.role);
+        let public = invite.map_or(&self.decoy_public, |invite| &invite.public);
+        let voucher = Some(voucher(public, cluster, hello.id, server));
+        JoinAnswer::Challenge { wire, cluster, role, knows_both: Some(true), voucher }
     }
 
     /// Checks a joiner's proof for the transcript of its connection. `transcript.role` is the role in the challenge,
@@ -333,11 +359,6 @@ impl Invites {
         self.changed |= self.invites.len() != before;
     }
 
-    fn open(&self, name: &MemberName, wall: WallTime) -> Option<InviteId> {
-        let mut open = self.invites.values().filter(|invite| invite.state(wall) == InviteState::Open);
-        open.find(|invite| invite.name == *name).map(|invite| invite.id)
-    }
-
     /// Removes the finished invitation with the earliest expiry if the limit is reached.
     fn make_room(&mut self, wall: WallTime) -> Result<(), InviteError> {
         if self.invites.len() < INVITES_MAX {
@@ -361,293 +382,5 @@ impl Invites {
             Some(16..64) => Role::Nonvoting,
             _ => Role::Voter,
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::proto::protocols::invite::prove;
-    use crate::proto::roster::tests::voters;
-
-    const NOW: WallTime = WallTime(1_800_000_000_000);
-    const INVITER: Fingerprint = Fingerprint([2; 32]);
-    const JOINER: Fingerprint = Fingerprint([33; 32]);
-
-    fn name(text: &str) -> MemberName {
-        MemberName::new(text).expect("valid")
-    }
-
-    fn book() -> Invites {
-        Invites::restore(Seed::new([9; 32]), Vec::new())
-    }
-
-    fn terms(named: &str, uses: u32) -> InviteTerms {
-        InviteTerms { name: name(named), role: Role::Voter, ttl: TTL_DEFAULT, uses }
-    }
-
-    fn create(book: &mut Invites, named: &str, uses: u32, entropy: u8) -> Created {
-        book.create(terms(named, uses), [entropy; 40], INVITER, &[], NOW).expect("can be made")
-    }
-
-    fn transcript(id: InviteId, named: &str) -> Transcript {
-        Transcript {
-            cluster: voters(1).cluster,
-            invite: id,
-            name: name(named),
-            role: Role::Voter,
-            exporter: [4; 32],
-            server: INVITER,
-            joiner: JOINER,
-        }
-    }
-
-    /// Returns the answer to a joiner with this token, name and time.
-    fn join(book: &mut Invites, token: &InviteToken, named: &str, wall: WallTime) -> Result<InviteId, JoinRefusal> {
-        let transcript = transcript(token.id, named);
-        book.check(&transcript, &prove(&token.seed, &transcript), None, wall).map(|invite| invite.id)
-    }
-
-    fn wrong(token: &InviteToken) -> InviteToken {
-        InviteToken { seed: Seed::new([77; 32]), ..token.clone() }
-    }
-
-    fn unknown(token: &InviteToken) -> InviteToken {
-        InviteToken { id: InviteId([77; 8]), ..token.clone() }
-    }
-
-    #[test]
-    fn the_right_secret_opens_the_door_once() {
-        let mut book = book();
-        let Created { invite, token, replaced } = create(&mut book, "mgt2", 1, 1);
-        assert_eq!((replaced, token.inviter, token.id, token.expires), (None, INVITER, invite.id, invite.expires));
-        assert_eq!(join(&mut book, &token, "mgt2", NOW), Ok(invite.id));
-        assert_eq!(join(&mut book, &token, "mgt2", NOW), Ok(invite.id), "only the epoch uses it up");
-        book.consumed(invite.id, 1);
-        assert_eq!(join(&mut book, &token, "mgt2", NOW), Err(JoinRefusal::Used));
-        assert_eq!(join(&mut book, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
-    }
-
-    #[test]
-    fn an_invitation_for_several_lets_each_bring_a_name() {
-        let mut book = book();
-        let Created { invite, token, .. } = create(&mut book, "site", 2, 1);
-        assert!(!invite.may_replace());
-        book.consumed(invite.id, 1);
-        assert_eq!(join(&mut book, &token, "mgt7", NOW), Ok(invite.id));
-        book.consumed(invite.id, 2);
-        assert_eq!(join(&mut book, &token, "mgt8", NOW), Err(JoinRefusal::Used));
-        book.consumed(invite.id, 1);
-        assert_eq!(join(&mut book, &token, "mgt8", NOW), Err(JoinRefusal::Used), "the count never falls");
-    }
-
-    #[test]
-    fn a_joiner_is_called_as_its_invitation_says() {
-        let mut book = book();
-        let [one, several] =
-            [("mgt2", 1), ("site", 9)].map(|(named, uses)| create(&mut book, named, uses, uses as u8).invite);
-        let mut roster = voters(1);
-        let site = name("site");
-        let mut called = |asked: &str, invited: Option<&MemberName>| {
-            let called = several.name_for(&roster, &name(asked), invited);
-            let joiner = Fingerprint([100 + roster.len() as u8; 32]);
-            let joined = roster.next(&several.change(&roster, called.clone(), joiner, None), NOW);
-            if let Ok(joined) = joined {
-                roster = joined;
-            }
-            called.to_string()
-        };
-        // Each joiner brings its own name.
-        assert_eq!(called("mgt7", Some(&site)), "mgt7");
-        assert_eq!(called("mgt8", Some(&site)), "mgt8");
-        assert_eq!(called("mgt7", Some(&site)), "mgt7", "who has it already is for the roster to say");
-        // An older release sends the name in the token.
-        assert_eq!([(); 3].map(|()| called("site", None)), ["site", "site-2", "site-3"]);
-        assert_eq!(one.name_for(&roster, &name("mgt9"), Some(&name("mgt2"))).as_str(), "mgt2");
-        assert!(one.admits(&name("mgt9"), Some(&name("mgt2"))) && !one.admits(&name("mgt9"), None));
-    }
-
-    #[test]
-    fn an_invitation_for_one_is_for_its_own_name_and_role() {
-        let mut book = book();
-        let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 1);
-        assert!(invite.may_replace());
-        assert_eq!(join(&mut book, &token, "mgt3", NOW), Err(JoinRefusal::Invalid));
-        let witness = Transcript { role: Role::Witness, ..transcript(token.id, "mgt2") };
-        let proof = prove(&token.seed, &witness);
-        assert_eq!(book.check(&witness, &proof, None, NOW).map(|invite| invite.id), Err(JoinRefusal::Invalid));
-        assert_eq!(book.list()[0].attempts_left, ATTEMPTS_MAX, "whoever holds the secret cannot burn it by mistake");
-    }
-
-    #[test]
-    fn five_wrong_proofs_burn_an_invitation() {
-        let mut book = book();
-        let Created { token, .. } = create(&mut book, "mgt2", 1, 1);
-        for _ in 1..ATTEMPTS_MAX {
-            assert_eq!(join(&mut book, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
-        }
-        assert!(join(&mut book, &token, "mgt2", NOW).is_ok(), "four are forgiven");
-        assert_eq!(join(&mut book, &wrong(&token), "mgt2", NOW), Err(JoinRefusal::Invalid));
-        assert_eq!(join(&mut book, &token, "mgt2", NOW), Err(JoinRefusal::Invalid));
-        assert_eq!(book.list()[0].state(NOW), InviteState::Burnt);
-    }
-
-    #[test]
-    fn a_proof_for_another_connection_is_wrong() {
-        let mut book = book();
-        let Created { token, .. } = create(&mut book, "mgt2", 1, 1);
-        let here = transcript(token.id, "mgt2");
-        let there = Transcript { exporter: [5; 32], ..here.clone() };
-        assert_eq!(book.check(&here, &prove(&token.seed, &there), None, NOW).err(), Some(JoinRefusal::Invalid));
-    }
-
-    #[test]
-    fn only_the_right_secret_learns_that_it_is_too_late_and_not_for_ever() {
-        let mut book = book();
-        let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 1);
-        let late = invite.expires;
-        assert!(join(&mut book, &token, "mgt2", WallTime(late.0 - 1)).is_ok());
-        assert_eq!(join(&mut book, &token, "mgt2", late), Err(JoinRefusal::Expired));
-        assert_eq!(join(&mut book, &wrong(&token), "mgt2", late), Err(JoinRefusal::Invalid));
-        assert_eq!(join(&mut book, &unknown(&token), "mgt2", late), Err(JoinRefusal::Invalid));
-        let last = WallTime(late.plus(REMEMBERED).0 - 1);
-        assert_eq!(join(&mut book, &token, "mgt2", last), Err(JoinRefusal::Expired));
-        assert_eq!(join(&mut book, &token, "mgt2", late.plus(REMEMBERED)), Err(JoinRefusal::Invalid));
-        assert!(book.list().is_empty());
-    }
-
-    #[test]
-    fn a_new_invitation_revokes_the_open_one_of_that_name() {
-        let mut book = book();
-        let first = create(&mut book, "mgt2", 1, 1);
-        let other = create(&mut book, "mgt3", 1, 2);
-        let second = create(&mut book, "mgt2", 1, 3);
-        assert_eq!(second.replaced, Some(first.invite.id));
-        assert_eq!(join(&mut book, &first.token, "mgt2", NOW), Err(JoinRefusal::Invalid));
-        assert!(join(&mut book, &second.token, "mgt2", NOW).is_ok());
-        assert!(join(&mut book, &other.token, "mgt3", NOW).is_ok());
-    }
-
-    #[test]
-    fn a_used_invitation_is_remembered_beside_a_new_one() {
-        let mut book = book();
-        let first = create(&mut book, "mgt2", 1, 1);
-        book.consumed(first.invite.id, 1);
-        let second = create(&mut book, "mgt2", 1, 2);
-        assert_eq!(second.replaced, None);
-        assert_eq!(join(&mut book, &first.token, "mgt2", NOW), Err(JoinRefusal::Used));
-        assert_eq!(book.list().len(), 2);
-    }
-
-    #[test]
-    fn a_revoked_invitation_is_as_good_as_invented() {
-        let mut book = book();
-        let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 1);
-        assert_eq!(book.revoke(&name("mgt3"), NOW), None);
-        assert_eq!(book.revoke(&name("mgt2"), NOW), Some(invite.id));
-        assert_eq!(book.revoke(&name("mgt2"), NOW), None);
-        assert_eq!(join(&mut book, &token, "mgt2", NOW), Err(JoinRefusal::Invalid));
-    }
-
-    #[test]
-    fn terms_out_of_bounds_are_refused() {
-        let mut book = book();
-        let mut refused =
-            |ttl, uses| book.create(InviteTerms { ttl, ..terms("mgt2", uses) }, [1; 40], INVITER, &[], NOW).err();
-        assert_eq!(refused(TTL_MIN, 1), None);
-        assert_eq!(refused(TTL_MAX, USES_MAX), None);
-        assert_eq!(refused(TTL_MIN - Duration::from_nanos(1), 1), Some(InviteError::Ttl));
-        assert_eq!(refused(TTL_MAX + Duration::from_nanos(1), 1), Some(InviteError::Ttl));
-        assert_eq!(refused(TTL_MIN, 0), Some(InviteError::Uses));
-        assert_eq!(refused(TTL_MIN, USES_MAX + 1), Some(InviteError::Uses));
-    }
-
-    #[test]
-    fn a_full_book_drops_what_is_finished_and_never_what_is_open() {
-        let mut book = book();
-        let mut make = |n: usize| {
-            let mut entropy = [0; 40];
-            entropy[..8].copy_from_slice(&(n as u64).to_be_bytes());
-            let made = book.create(terms(&format!("m{n}"), 1), entropy, INVITER, &[], NOW);
-            (made, book.list().len())
-        };
-        for n in 0..INVITES_MAX {
-            assert!(make(n).0.is_ok());
-        }
-        assert_eq!(make(INVITES_MAX), (Err(InviteError::TooMany), INVITES_MAX));
-        let (again, length) = make(7);
-        assert!(again.is_ok_and(|made| made.replaced.is_some()), "replacing needs no room");
-        assert_eq!(length, INVITES_MAX);
-        let mut book = book;
-        let used = book.list()[3].id;
-        book.consumed(used, 1);
-        assert!(book.create(terms("new", 1), [1; 40], INVITER, &[], NOW).is_ok());
-        assert!(book.list().iter().all(|invite| invite.id != used));
-    }
-
-    #[test]
-    fn an_unknown_invitation_is_challenged_like_a_known_one() {
-        let mut book = book();
-        let token = create(&mut book, "mgt2", 1, 1).token;
-        let cluster = voters(1).cluster;
-        let role = |id| {
-            let hello = JoinHello { wire_min: 1, wire_max: 1, id, name: name("mgt2"), invited: None };
-            match book.challenge(&hello, 1, cluster) {
-                JoinAnswer::Challenge { wire: 1, cluster: told, role, .. } if told == cluster => role,
-                answer => panic!("{answer:?}"),
-            }
-        };
-        assert_eq!(role(token.id), Role::Voter);
-        let roles: Vec<_> = (0..200).map(|n| role(InviteId([n; 8]))).collect();
-        assert_eq!(roles, (0..200).map(|n| role(InviteId([n; 8]))).collect::<Vec<_>>());
-        for kind in [Role::Voter, Role::Nonvoting, Role::Witness] {
-            assert!(roles.contains(&kind), "every role can be made up");
-        }
-    }
-
-    #[test]
-    fn nothing_that_is_kept_lets_anyone_join() {
-        let mut book = book();
-        let Created { invite, token, .. } = create(&mut book, "mgt2", 1, 41);
-        let kept = minicbor::to_vec(&invite).expect("encodes");
-        assert!(!kept.windows(16).any(|window| window == [41; 16]), "the seed is not kept");
-        let forged = InviteToken { seed: Seed::new(invite.public), ..token };
-        assert_eq!(join(&mut book, &forged, "mgt2", NOW), Err(JoinRefusal::Invalid));
-        assert!(!format!("{invite:?}{forged:?}").contains("41, 41"));
-    }
-
-    #[test]
-    fn the_book_survives_a_restart_and_says_when_to_save() {
-        let mut book = book();
-        let token = create(&mut book, "mgt2", 1, 1).token;
-        assert!(book.take_changed());
-        assert!(join(&mut book, &token, "mgt2", NOW).is_ok());
-        assert!(!book.take_changed());
-        assert!(join(&mut book, &wrong(&token), "mgt2", NOW).is_err());
-        assert!(book.take_changed(), "a restart must not give attempts back");
-        let saved: Vec<Vec<u8>> = book.list().iter().map(|kept| minicbor::to_vec(kept).expect("encodes")).collect();
-        let read = saved.iter().map(|bytes| minicbor::decode(bytes).expect("decodes")).collect();
-        let mut book = Invites::restore(Seed::new([9; 32]), read);
-        assert!(!book.take_changed());
-        assert_eq!(book.list()[0].attempts_left, ATTEMPTS_MAX - 1);
-        assert!(join(&mut book, &token, "mgt2", NOW).is_ok());
-        book.consumed(token.id, 1);
-        assert!(book.take_changed());
-    }
-
-    #[test]
-    fn joining_uses_the_invitation_up_in_the_same_epoch() {
-        // I6.
-        let mut book = book();
-        let Created { invite, .. } = create(&mut book, "mgt2", 1, 1);
-        let roster = voters(3);
-        let first = invite.change(&roster, name("mgt2"), JOINER, None);
-        let rival = invite.change(&roster, name("mgt2"), Fingerprint([50; 32]), None);
-        let joined = roster.next(&first, NOW).expect("possible");
-        assert_eq!((joined.uses(invite.id), joined.voters().len()), (1, 3));
-        let lost = joined.next(&rival, NOW).expect_err("one winner");
-        assert_eq!(JoinRefusal::from(lost), JoinRefusal::Used);
-        let again = invite.change(&joined, name("mgt2"), JOINER, None);
-        assert_ne!(again.subject(), first.subject());
     }
 }

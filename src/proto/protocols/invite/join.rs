@@ -8,6 +8,7 @@ use std::ops::RangeInclusive;
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
+use ring::hmac;
 use ring::signature::{ED25519, UnparsedPublicKey};
 
 use super::token::Seed;
@@ -23,6 +24,7 @@ pub const WELCOME_BYTES_MAX: usize = 1 << 20;
 pub const ADDRESSES_MAX: usize = 8;
 
 const PROTOCOL: &[u8] = b"collective-join/1";
+const VOUCHER: &[u8] = b"collective-voucher/1";
 /// Maximum size in bytes of a text in a message.
 const TEXT_BYTES_MAX: usize = 300;
 
@@ -79,6 +81,17 @@ pub fn prove(seed: &Seed, transcript: &Transcript) -> [u8; 64] {
 /// Returns whether `proof` is the signature of this transcript by the seed with that public half.
 pub fn verify(public: &[u8; 32], transcript: &Transcript, proof: &[u8; 64]) -> bool {
     UnparsedPublicKey::new(&ED25519, public).verify(&transcript.bytes(), proof).is_ok()
+}
+
+/// Returns the value with which the member that has the key `server` shows that it knows an invitation.
+///
+/// The public half of the invitation is the key of this hash. Only members and the holder of the token have it: it is in
+/// no message of a join, and no signature reveals it.
+pub(super) fn voucher(public: &[u8; 32], cluster: ClusterId, invite: InviteId, server: Fingerprint) -> [u8; 32] {
+    // Every part has a fixed length, so they need no separators.
+    let parts = [VOUCHER, &cluster.0, &invite.0, &server.0].concat();
+    let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, public), &parts);
+    hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 /// Returns the id of the member that joins by the `use_number`-th use (from 0) of an invitation.
@@ -172,6 +185,9 @@ pub enum JoinAnswer {
         /// this.
         #[n(3)]
         knows_both: Option<bool>,
+        /// What shows that the server knows the invitation, although it may not have made it. Older releases omit this.
+        #[cbor(n(4), with = "minicbor::bytes")]
+        voucher: Option<[u8; 32]>,
     },
     /// The joiner is a member now.
     #[n(1)]
@@ -220,7 +236,7 @@ pub enum JoinRefusal {
     /// A live member has that name, or another member has that key.
     #[error("A member with that name or key exists already; delete it first or choose another name")]
     Exists,
-    /// The inviter cannot change the roster now.
+    /// The member cannot change the roster now.
     #[error("Collective does not have quorum; try again when it has")]
     NoQuorum,
     /// The two releases have no common wire version.
@@ -229,7 +245,7 @@ pub enum JoinRefusal {
     /// The roster is full.
     #[error("The collective is full")]
     Full,
-    /// The inviter is busy with other roster changes.
+    /// The member is busy with other roster changes.
     #[error("The collective is busy with other changes; try again")]
     Busy,
     /// No majority confirmed the change in time. It may still be confirmed later, and the same token can be used again.
@@ -436,7 +452,20 @@ mod tests {
         assert_eq!(minicbor::decode::<JoinProof>(&bytes).expect("decodes"), proof);
         let roster = voters(2);
         for answer in [
-            JoinAnswer::Challenge { wire: 1, cluster: roster.cluster, role: Role::Witness, knows_both: Some(true) },
+            JoinAnswer::Challenge {
+                wire: 1,
+                cluster: roster.cluster,
+                role: Role::Witness,
+                knows_both: Some(true),
+                voucher: Some([3; 32]),
+            },
+            JoinAnswer::Challenge {
+                wire: 1,
+                cluster: roster.cluster,
+                role: Role::Voter,
+                knows_both: None,
+                voucher: None,
+            },
             JoinAnswer::Welcome { roster, member: MemberId([2; 16]), addresses: vec![(MemberId([1; 16]), addresses)] },
             JoinRefusal::Invalid.into(),
         ] {

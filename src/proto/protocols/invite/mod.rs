@@ -1,15 +1,16 @@
 //! Invitations decide who may join. A joiner proves its invitation by a token that is shown once and not stored.
 //!
 //! ```text
-//!   joiner                                    inviter
-//!     |  TLS: accepts only the key in the token  |
+//!   joiner                                   any member
+//!     |  TLS: each side shows its key            |
 //!     | ---- JoinHello(id, name) ------------->  |
-//!     | <--- Challenge(cluster, role) ---------  |  also for unknown ids
+//!     | <--- Challenge(cluster, role, voucher)   |  also for unknown ids
 //!     | ---- JoinProof(signature) ------------>  |  checks the proof, then decides the epoch with the new member
 //!     | <--- Welcome(roster) | Refused --------  |
 //! ```
 //!
-//! The token contains an Ed25519 seed; the inviter's [`Invites`] have only its public half. The joiner signs a
+//! The token contains an Ed25519 seed; the members' [`Invites`] have only its public half. The joiner goes on only if
+//! the server has the key in the token, or its voucher shows that it knows that half. Then the joiner signs a
 //! [`Transcript`] that names both ends of this connection, so a proof is worthless on any other. The epoch that adds
 //! the member ([`Change::Add`](crate::proto::roster::Change::Add)) also uses up the invitation, so of two racing joins
 //! only one succeeds. I6.

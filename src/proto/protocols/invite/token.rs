@@ -22,8 +22,9 @@ use ring::digest::{SHA256, digest};
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
+use super::join::voucher;
 use crate::nodes::name::{MemberName, NameError};
-use crate::proto::identity::{Fingerprint, InviteId};
+use crate::proto::identity::{ClusterId, Fingerprint, InviteId};
 use crate::proto::time::WallTime;
 
 /// Maximum number of addresses in a token.
@@ -65,7 +66,7 @@ impl fmt::Debug for Seed {
     }
 }
 
-/// The token that an invited administrator pastes. With it the joiner finds and authenticates the inviter, and proves
+/// The token that an invited administrator pastes. With it the joiner finds and authenticates a member, and proves
 /// its invitation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InviteToken {
@@ -73,13 +74,14 @@ pub struct InviteToken {
     pub id: InviteId,
     /// When it expires.
     pub expires: WallTime,
-    /// The fingerprint of the inviter, the only server that the joiner may trust.
+    /// The fingerprint of the inviter, the only server that the joiner trusts without a voucher.
     pub inviter: Fingerprint,
     /// The secret half.
     pub seed: Seed,
     /// The name of the invited member; only a suggestion if the invitation has several uses.
     pub name: MemberName,
-    /// The inviter's addresses when the token was written; at most [`TOKEN_ADDRESSES_MAX`] are kept.
+    /// The inviter's addresses when the token was written, then that of another member; at most [`TOKEN_ADDRESSES_MAX`]
+    /// are kept.
     pub addresses: Vec<SocketAddr>,
 }
 
@@ -108,6 +110,14 @@ pub enum TokenError {
 }
 
 impl InviteToken {
+    /// Returns whether the server with that key is the inviter, or has shown that it knows the invitation.
+    pub fn trusts(&self, cluster: ClusterId, server: Fingerprint, shown: Option<[u8; 32]>) -> bool {
+        // Comparing hashes takes a time that says nothing about the right value.
+        let hash = |value: [u8; 32]| digest(&SHA256, &value);
+        let right = hash(voucher(&self.seed.public(), cluster, self.id, server));
+        server == self.inviter || shown.is_some_and(|shown| hash(shown).as_ref() == right.as_ref())
+    }
+
     /// Returns the token as text. There is no `Display`, because the token is secret and such output ends up in logs.
     pub fn reveal(&self) -> Zeroizing<String> {
         let mut bytes = Zeroizing::new(Vec::with_capacity(256)); // Large enough, so that no copy is left behind.

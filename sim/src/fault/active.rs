@@ -1,0 +1,240 @@
+//! The faults that are active now, and what they do to the traffic between two members.
+
+use std::mem::discriminant;
+
+use super::{Kind, MS, Network, are_apart};
+
+/// How long a link takes to change to another network, at a level that has no addresses.
+const CHANGE_TAKES: u64 = 100 * MS;
+
+/// The faults that are active now.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Active(Vec<Holding>);
+
+#[derive(Clone, Debug)]
+struct Holding {
+    number: usize,
+    since: u64,
+    until: Option<u64>,
+    kind: Kind,
+    network: Option<Network>,
+}
+
+impl Holding {
+    fn is_on(&self, network: Network) -> bool {
+        self.network.is_none_or(|only| only == network)
+    }
+}
+
+impl Active {
+    /// Creates the permanent faults of a network in which these pairs of members have no connection.
+    pub(crate) fn without(links: &[(usize, usize)]) -> Self {
+        let holding = |(a, b): &(usize, usize)| Holding {
+            number: usize::MAX,
+            since: 0,
+            until: None,
+            kind: Kind::Link(*a, *b),
+            network: None,
+        };
+        Self(links.iter().map(holding).collect())
+    }
+
+    pub(crate) fn begin(&mut self, number: usize, since: u64, until: Option<u64>, kind: Kind) {
+        self.begin_on(None, number, since, until, kind);
+    }
+
+    /// Begins a fault on one network, or on all.
+    pub(crate) fn begin_on(
+        &mut self,
+        network: Option<Network>,
+        number: usize,
+        since: u64,
+        until: Option<u64>,
+        kind: Kind,
+    ) {
+        self.0.push(Holding { number, since, until, kind, network });
+    }
+
+    pub(crate) fn end(&mut self, number: usize) {
+        self.0.retain(|holding| holding.number != number);
+    }
+
+    /// Returns whether traffic from one member reaches another, whichever way it takes. A cut of one network is a short
+    /// pause, as long as the other one works.
+    pub(crate) fn passes(&self, from: usize, to: usize, now: u64) -> bool {
+        let mut is_cut = [false; 2];
+        for holding in self.0.iter().filter(|holding| holding.kind.cuts(from, to, holding.since, now)) {
+            match holding.network {
+                Some(network) if now >= holding.since + CHANGE_TAKES => is_cut[network as usize] = true,
+                _ => return false,
+            }
+        }
+        is_cut != [true; 2]
+    }
+
+    /// Returns whether a packet from one member reaches another on one network.
+    pub(crate) fn passes_on(&self, network: Network, from: usize, to: usize, now: u64) -> bool {
+        !self.0.iter().any(|holding| holding.is_on(network) && holding.kind.cuts(from, to, holding.since, now))
+    }
+
+    /// Returns how many of a thousand packets are lost on one network.
+    pub(crate) fn loss_on(&self, network: Network) -> u64 {
+        let loss = |holding: &Holding| if let Kind::Loss(share) = holding.kind { share } else { 0 };
+        self.0.iter().filter(|holding| holding.is_on(network)).map(loss).max().unwrap_or(0)
+    }
+
+    /// Returns whether two members can reach each other now or later. Only permanent faults prevent that.
+    pub(crate) fn may_meet(&self, a: usize, b: usize) -> bool {
+        let parts = |it: &Holding| it.until.is_none() && (it.kind.cuts(a, b, 0, 0) || it.kind.cuts(b, a, 0, 0));
+        Network::BOTH.into_iter().any(|network| !self.0.iter().any(|it| it.is_on(network) && parts(it)))
+    }
+
+    /// Returns when traffic from one member to another arrives, if it is jammed.
+    pub(crate) fn jam(&self, from: usize, to: usize) -> Option<u64> {
+        let until = |holding: &Holding| match &holding.kind {
+            Kind::Jam(a, b) if (*a, *b) == (from, to) || (*b, *a) == (from, to) => holding.until,
+            _ => None,
+        };
+        self.0.iter().filter_map(until).max()
+    }
+
+    /// Returns when documents from one member to another arrive, if they are stalled.
+    pub(crate) fn stall(&self, from: usize, to: usize) -> Option<u64> {
+        let until = |holding: &Holding| match &holding.kind {
+            Kind::Stall(groups) if are_apart(groups, from, to) => holding.until,
+            _ => None,
+        };
+        self.0.iter().filter_map(until).max()
+    }
+
+    fn amounts(&self, kind: fn(u64) -> Kind) -> impl Iterator<Item = u64> {
+        let is_it = move |holding: &&Holding| discriminant(&holding.kind) == discriminant(&kind(0));
+        self.0.iter().filter(is_it).filter(|holding| holding.network.is_none()).filter_map(|holding| {
+            match holding.kind {
+                Kind::Loss(amount) | Kind::Duplicate(amount) | Kind::Reorder(amount) | Kind::Corrupt(amount) => {
+                    Some(amount)
+                }
+                Kind::Delay(amount) | Kind::Jitter(amount) | Kind::Bandwidth(amount) | Kind::Mtu(amount) => {
+                    Some(amount)
+                }
+                _ => None,
+            }
+        })
+    }
+
+    /// Returns the amount of the strongest fault of a kind on all networks, such as `Kind::Loss`, or 0 if there is none.
+    pub(crate) fn most(&self, kind: fn(u64) -> Kind) -> u64 {
+        self.amounts(kind).max().unwrap_or(0)
+    }
+
+    /// Returns how many kilobits a second each direction carries, if the bandwidth is limited.
+    pub(crate) fn bandwidth_kbit(&self) -> Option<u64> {
+        self.amounts(Kind::Bandwidth).min()
+    }
+
+    /// Returns whether a datagram of so many bytes exceeds the MTU.
+    pub(crate) fn is_too_large(&self, bytes: usize) -> bool {
+        self.amounts(Kind::Mtu).min().is_some_and(|most| bytes as u64 > most)
+    }
+
+    /// Returns how long a save of a member takes, if its disk is slow.
+    pub(crate) fn fsync_ms(&self, of: usize) -> Option<u64> {
+        let slow = self.0.iter().filter_map(|holding| match holding.kind {
+            Kind::SlowDisk { member, fsync_ms } if member == of => Some(fsync_ms),
+            _ => None,
+        });
+        slow.max()
+    }
+
+    /// Returns how long each event takes a member, if its processor is slow.
+    pub(crate) fn event_ms(&self, of: usize) -> Option<u64> {
+        let slow = self.0.iter().filter_map(|holding| match holding.kind {
+            Kind::SlowCpu { member, event_ms } if member == of => Some(event_ms),
+            _ => None,
+        });
+        slow.max()
+    }
+
+    /// Returns whether no fault is active, apart from members that were taken out for good.
+    pub(crate) fn is_quiet(&self) -> bool {
+        self.0.iter().all(|holding| holding.until.is_none() && holding.kind.takes_out())
+    }
+
+    /// Returns whether exactly this fault is active.
+    pub(crate) fn has(&self, kind: &Kind) -> bool {
+        self.0.iter().any(|holding| holding.kind == *kind)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn active(kind: Kind) -> Active {
+        let mut active = Active::default();
+        active.begin(0, 0, None, kind);
+        active
+    }
+
+    #[test]
+    fn members_may_meet_unless_they_are_apart_for_ever() {
+        let mut active = Active::without(&[(1, 2)]);
+        active.begin(0, 0, Some(5), Kind::Isolate(0));
+        assert!(!active.may_meet(2, 1) && !active.may_meet(1, 2));
+        assert!(active.may_meet(0, 1), "a fault that ends");
+    }
+
+    #[test]
+    fn each_cut_cuts_what_its_name_says() {
+        let split = active(Kind::Split(vec![vec![0], vec![1, 2]]));
+        assert!(!split.passes(0, 1, 5) && !split.passes(2, 0, 5) && split.passes(1, 2, 5));
+        let deaf = active(Kind::Deaf(1));
+        assert!(!deaf.passes(0, 1, 5) && deaf.passes(1, 0, 5));
+        let mute = active(Kind::Mute(1));
+        assert!(mute.passes(0, 1, 5) && !mute.passes(1, 0, 5));
+        let bridge = active(Kind::Bridge { left: vec![0], via: 1, right: vec![2] });
+        assert!(!bridge.passes(0, 2, 5) && bridge.passes(0, 1, 5) && bridge.passes(2, 1, 5));
+        let flap = active(Kind::Flap { member: 0, period_ms: 10 });
+        assert!(!flap.passes(0, 1, 5 * MS) && flap.passes(0, 1, 15 * MS) && !flap.passes(1, 0, 25 * MS));
+    }
+
+    #[test]
+    fn a_stall_holds_up_documents_between_groups_and_nothing_else() {
+        let mut stall = Active::default();
+        stall.begin(0, 0, Some(9), Kind::Stall(vec![vec![0], vec![1, 2]]));
+        assert_eq!([stall.stall(0, 1), stall.stall(2, 0), stall.stall(1, 2)], [Some(9), Some(9), None]);
+        assert!(stall.passes(0, 1, 5) && stall.jam(0, 1).is_none());
+    }
+
+    #[test]
+    fn in_a_ring_each_hears_another_majority() {
+        let ring = active(Kind::Ring(vec![0, 2, 4, 1, 3]));
+        let senders = |at: usize| (0..5).filter(|from| ring.passes(*from, at, 1)).collect::<Vec<_>>();
+        assert_eq!([senders(0), senders(2), senders(4)], [vec![0, 2, 3], vec![0, 2, 4], vec![1, 2, 4]]);
+    }
+
+    #[test]
+    fn where_there_never_was_a_way_nothing_passes() {
+        let active = Active::without(&[(1, 2)]);
+        assert!(!active.passes(1, 2, 0) && !active.passes(2, 1, 9) && active.passes(0, 1, 9) && active.passes(2, 0, 9));
+    }
+
+    #[test]
+    fn a_fault_of_one_network_leaves_the_other_and_costs_a_pause() {
+        let mut active = Active::default();
+        active.begin_on(Some(Network::A), 0, 0, None, Kind::Isolate(0));
+        active.begin_on(Some(Network::B), 1, 0, None, Kind::Loss(300));
+        assert!(!active.passes_on(Network::A, 0, 1, 0) && active.passes_on(Network::B, 0, 1, 0));
+        assert!(!active.passes(0, 1, CHANGE_TAKES - 1) && active.passes(0, 1, CHANGE_TAKES) && active.may_meet(0, 1));
+        assert_eq!([active.loss_on(Network::A), active.loss_on(Network::B), active.most(Kind::Loss)], [0, 300, 0]);
+        active.begin_on(Some(Network::B), 2, 0, None, Kind::Link(0, 1));
+        assert!(!active.passes(0, 1, CHANGE_TAKES) && active.passes(0, 2, CHANGE_TAKES) && !active.may_meet(0, 1));
+    }
+
+    #[test]
+    fn an_ended_fault_cuts_nothing() {
+        let mut active = active(Kind::Isolate(0));
+        active.end(0);
+        assert!(active.passes(0, 1, 1));
+    }
+}

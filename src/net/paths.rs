@@ -1,0 +1,405 @@
+//! The layer between QUIC and its socket, with which a link outlives the network on which it came up.
+//!
+//! ```text
+//!   quinn ── knows the link by the address of its handshake, 10.1.0.2, and never by another
+//!     │
+//!   paths ── sends to the address that answers, and shows quinn what comes from there as from 10.1.0.2
+//!     │
+//!   socket ─┬─ 10.1.0.2
+//!           └─ 10.2.0.2
+//! ```
+//!
+//! So streams, frames under way and leases notice nothing. `route.rs` chooses the address. Handshakes pass unchanged, and
+//! so does everything of a peer with one address. Nothing here may ask a connection anything: quinn holds its lock.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{self, IoSliceMut};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
+
+use quinn::udp::{RecvMeta, Transmit};
+use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
+
+use super::endpoint::canonical;
+use super::ids::{ID_BYTES, Id, SeededIds};
+use super::limits::{CALL_LASTS, SIGN_INTERVAL, SIGNED_PEERS, TURNS_A_LEASE};
+use super::route::{Pace, Route};
+use crate::proto::event::Routes;
+use crate::proto::identity::Fingerprint;
+use crate::proto::roster::Timing;
+
+/// Bytes in a sign of life: a zero, and a connection ID of the receiver. Every packet of QUIC is longer.
+const SIGN_BYTES: usize = 1 + ID_BYTES;
+/// The bit of the first byte that marks the packets of a handshake.
+const LONG_HEADER: u8 = 0x80;
+/// How many connection IDs of a link are remembered. It uses two.
+const IDS_MAX: usize = 8;
+
+/// The routes of all links, by the numbers of their slots.
+pub(crate) struct Paths {
+    table: Mutex<Table>,
+    runtime: Arc<dyn Runtime>,
+    start: Instant,
+}
+
+impl Paths {
+    pub(crate) fn new(ids: SeededIds, runtime: Arc<dyn Runtime>) -> Arc<Self> {
+        Arc::new(Self { table: Mutex::new(Table::new(ids)), start: runtime.now(), runtime })
+    }
+
+    /// Returns a socket whose packets follow these routes.
+    pub(crate) fn wrap(self: &Arc<Self>, inner: Arc<dyn AsyncUdpSocket>) -> Arc<dyn AsyncUdpSocket> {
+        Arc::new(Routed { inner, paths: self.clone() })
+    }
+
+    /// Derives how long an address may take to answer from the length of a lease.
+    pub(crate) fn set_lease(&self, lease: Duration) {
+        self.lock().pace.turn = lease / TURNS_A_LEASE;
+    }
+
+    /// Sets the peers, each with the addresses that it publishes. R8: any other loses its route.
+    pub(crate) fn set_peers(&self, published: BTreeMap<u64, Vec<SocketAddr>>) {
+        let now = self.now();
+        self.lock().set_peers(published, now);
+    }
+
+    /// Begins the route of a new link, at the address of its handshake.
+    pub(crate) fn link_up(&self, slot: u64, peer: Fingerprint, address: SocketAddr, chooses: bool) {
+        let now = self.now();
+        self.lock().link_up(slot, peer, Route::new(canonical(address), chooses, now), now);
+    }
+
+    /// Ends the route of a link.
+    pub(crate) fn link_down(&self, slot: u64) {
+        let now = self.now();
+        let mut table = self.lock();
+        table.links.remove(&slot);
+        table.index(now);
+    }
+
+    /// Returns the address to which the packets of a link go.
+    pub(crate) fn in_use(&self, slot: u64) -> Option<SocketAddr> {
+        self.lock().links.get(&slot).map(|link| link.route.in_use())
+    }
+
+    /// Returns where the peers with several addresses are heard.
+    pub(crate) fn report(&self) -> Routes {
+        let now = self.now();
+        let table = self.lock();
+        let links = table.links.values().filter(|link| link.route.has_choice());
+        Routes { sign_interval: table.pace.sign, links: links.map(|link| link.route.report(link.peer, now)).collect() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn now(&self) -> Duration {
+        self.runtime.now().saturating_duration_since(self.start)
+    }
+}
+
+/// A link with its route.
+struct RoutedLink {
+    peer: Fingerprint,
+    route: Route,
+    /// This member's connection IDs that the link's packets had, the newest last. A handshake shows only the first.
+    ids: Vec<Id>,
+}
+
+/// What the layer knows. Addresses are canonical here.
+struct Table {
+    own_ids: SeededIds,
+    pace: Pace,
+    published: BTreeMap<u64, Vec<SocketAddr>>,
+    links: BTreeMap<u64, RoutedLink>,
+    /// The slot of each address of the routes that have a choice.
+    slots: BTreeMap<SocketAddr, u64>,
+    /// When the last packet of a handshake went to each address. QUIC may know another connection by that one.
+    calls: BTreeMap<SocketAddr, Duration>,
+    /// When old calls are forgotten next.
+    tidy_at: Duration,
+}
+
+impl Table {
+    fn new(own_ids: SeededIds) -> Self {
+        Self {
+            own_ids,
+            pace: Pace { turn: Timing::LAN.lease() / TURNS_A_LEASE, sign: SIGN_INTERVAL },
+            published: BTreeMap::new(),
+            links: BTreeMap::new(),
+            slots: BTreeMap::new(),
+            calls: BTreeMap::new(),
+            tidy_at: Duration::ZERO,
+        }
+    }
+
+    fn set_peers(&mut self, published: BTreeMap<u64, Vec<SocketAddr>>, now: Duration) {
+        let apart = published.len().div_ceil(SIGNED_PEERS).max(1);
+        self.pace.sign = SIGN_INTERVAL * u32::try_from(apart).unwrap_or(u32::MAX);
+        self.links.retain(|slot, _| published.contains_key(slot));
+        self.published = published;
+        self.index(now);
+    }
+
+    fn link_up(&mut self, slot: u64, peer: Fingerprint, route: Route, now: Duration) {
+        self.links.insert(slot, RoutedLink { peer, route, ids: Vec::new() });
+        self.index(now);
+    }
+
+    /// Gives each route its addresses. One that two members have, as on a bridge for containers, belongs to neither.
+    fn index(&mut self, now: Duration) {
+        let published = |slot: &u64| self.published.get(slot).into_iter().flatten().copied().map(canonical);
+        let mut owners: BTreeMap<SocketAddr, Option<u64>> = BTreeMap::new();
+        for (slot, link) in &self.links {
+            for address in published(slot).chain([link.route.known_as()]) {
+                owners.entry(address).or_insert(Some(*slot)).take_if(|owner| owner != slot);
+            }
+        }
+        self.slots.clear();
+        for (slot, link) in &mut self.links {
+            let is_its_own = |address: &SocketAddr| owners.get(address) == Some(&Some(*slot));
+            // If two links are known by one address, it does not say whose a packet is.
+            let is_distinct = is_its_own(&link.route.known_as());
+            let addresses: Vec<_> = published(slot).filter(|address| is_distinct && is_its_own(address)).collect();
+            link.route.publish(&addresses, now);
+            if link.route.has_choice() {
+                self.slots.extend(link.route.addresses().map(|address| (address, *slot)));
+            }
+        }
+    }
+
+    /// Returns where a packet goes instead of `to`, and which addresses get a sign of life; none if it has no route.
+    fn send(&mut self, to: SocketAddr, packet: &[u8], now: Duration) -> Option<(SocketAddr, Vec<SocketAddr>)> {
+        if packet.first()? & LONG_HEADER != 0 {
+            if now >= self.tidy_at {
+                self.calls.retain(|_, called| now < *called + CALL_LASTS);
+                self.tidy_at = now + CALL_LASTS;
+            }
+            self.calls.insert(to, now);
+            return None;
+        }
+        let link = self.links.get_mut(self.slots.get(&to)?).filter(|link| link.route.known_as() == to)?;
+        Some(link.route.target(self.pace, now))
+    }
+
+    /// Notes a packet. Returns the address that quinn must see instead of `from`, if there is one.
+    fn receive(&mut self, from: SocketAddr, packet: &[u8], now: Duration) -> Option<SocketAddr> {
+        let id = short_id(packet)?;
+        let link = self.links.get_mut(self.slots.get(&from)?)?;
+        let known_as = link.route.known_as();
+        let is_of_link = link.ids.contains(&id);
+        let is_own = is_of_link || self.own_ids.is_own(id);
+        if is_sign(packet) {
+            if is_own {
+                link.route.hear_sign(from, self.pace, now);
+            }
+            return None;
+        }
+        // A second dial, a join, or the next link after a restart of the peer.
+        let was_called = || self.calls.get(&from).is_some_and(|called| now < *called + CALL_LASTS);
+        if !is_of_link && from != known_as && was_called() {
+            return None;
+        }
+        // What has no ID of this member changes no route. It may still be the reset of a peer that restarted.
+        if is_own {
+            if !is_of_link {
+                link.ids.push(id);
+                link.ids.drain(..link.ids.len().saturating_sub(IDS_MAX));
+            }
+            link.route.hear(from, self.pace, now);
+        }
+        Some(known_as).filter(|known_as| *known_as != from)
+    }
+}
+
+/// Returns the receiver's connection ID in a packet that is not part of a handshake.
+fn short_id(packet: &[u8]) -> Option<Id> {
+    let (first, rest) = packet.split_first()?;
+    rest.first_chunk().copied().filter(|_| first & LONG_HEADER == 0)
+}
+
+fn is_sign(packet: &[u8]) -> bool {
+    packet.len() == SIGN_BYTES && packet[0] == 0
+}
+
+/// Returns a canonical address in the form that a socket needs which has `other`: one for both families takes
+/// `::ffff:a.b.c.d`.
+fn in_form_of(address: SocketAddr, other: SocketAddr) -> SocketAddr {
+    match address {
+        SocketAddr::V4(four) if other.is_ipv6() => SocketAddr::from((four.ip().to_ipv6_mapped(), four.port())),
+        _ => address,
+    }
+}
+
+struct Routed {
+    inner: Arc<dyn AsyncUdpSocket>,
+    paths: Arc<Paths>,
+}
+
+impl fmt::Debug for Routed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Routed").field("inner", &self.inner).finish_non_exhaustive()
+    }
+}
+
+impl AsyncUdpSocket for Routed {
+    fn create_io_poller(self: Arc<Self>) -> Pin<Box<dyn UdpPoller>> {
+        self.inner.clone().create_io_poller()
+    }
+
+    fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
+        let (known_as, now) = (transmit.destination, self.paths.now());
+        let routed = self.paths.lock().send(canonical(known_as), transmit.contents, now);
+        let (Some((target, signed)), Some(id)) = (routed, short_id(transmit.contents)) else {
+            return self.inner.try_send(transmit);
+        };
+        let to = |address: SocketAddr| {
+            // On another network, the system chooses this machine's address there.
+            let src_ip = transmit.src_ip.filter(|_| address == canonical(known_as));
+            Transmit { destination: in_form_of(address, known_as), src_ip, ..transmit.clone() }
+        };
+        let mut sign = [0; SIGN_BYTES];
+        sign[1..].copy_from_slice(&id);
+        // A socket for IPv4 alone cannot send to IPv6.
+        for address in signed.into_iter().filter(|address| address.is_ipv4() || known_as.is_ipv6()) {
+            // A sign of life may be lost.
+            let _ = self.inner.try_send(&Transmit { contents: &sign, ecn: None, segment_size: None, ..to(address) });
+        }
+        self.inner.try_send(&to(target))
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        bufs: &mut [IoSliceMut<'_>],
+        meta: &mut [RecvMeta],
+    ) -> Poll<io::Result<usize>> {
+        let count = ready!(self.inner.poll_recv(cx, bufs, meta))?;
+        let now = self.paths.now();
+        let mut table = self.paths.lock();
+        for (buffer, meta) in bufs.iter().zip(meta).take(count) {
+            // The system may join several packets of one sender. The first tells whose they are.
+            let packet = &buffer[..meta.stride.min(meta.len)];
+            if let Some(known_as) = table.receive(canonical(meta.addr), packet, now) {
+                meta.addr = in_form_of(known_as, meta.addr);
+            }
+            if is_sign(packet) {
+                meta.len = 0;
+            }
+        }
+        Poll::Ready(Ok(count))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        self.inner.local_addr()
+    }
+
+    fn max_transmit_segments(&self) -> usize {
+        self.inner.max_transmit_segments()
+    }
+
+    fn max_receive_segments(&self) -> usize {
+        self.inner.max_receive_segments()
+    }
+
+    fn may_fragment(&self) -> bool {
+        self.inner.may_fragment()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quinn::ConnectionIdGenerator;
+
+    use super::*;
+
+    const NOW: Duration = Duration::from_secs(100);
+
+    fn at(network: u8, host: u8) -> SocketAddr {
+        SocketAddr::from(([10, network, 0, host], 7461))
+    }
+
+    /// Returns a table with a link that came up at the first of two addresses, and two packets with IDs of this member.
+    fn linked() -> (Table, [Vec<u8>; 2]) {
+        let mut ids = SeededIds::new([1; 32]);
+        let mut table = Table::new(ids.clone());
+        table.set_peers([(2, vec![at(1, 2), at(2, 2)])].into(), NOW);
+        table.link_up(2, Fingerprint([2; 32]), Route::new(at(1, 2), false, NOW), NOW);
+        (table, [(); 2].map(|()| [&[0x40][..], &ids.generate_cid()[..], &[7; 20]].concat()))
+    }
+
+    fn target(table: &mut Table, to: SocketAddr) -> Option<SocketAddr> {
+        table.send(to, &[0x40; 30], NOW).map(|(target, _)| target)
+    }
+
+    #[test]
+    fn quinn_sees_one_address_whichever_way_a_packet_comes() {
+        let (mut table, [packet, _]) = linked();
+        assert_eq!(table.receive(at(1, 2), &packet, NOW), None);
+        assert_eq!(table.receive(at(2, 2), &packet, NOW), Some(at(1, 2)));
+        assert_eq!(target(&mut table, at(1, 2)), Some(at(2, 2)));
+        assert_eq!(table.receive(at(3, 2), &packet, NOW), None, "the peer does not publish it");
+    }
+
+    #[test]
+    fn a_packet_without_an_id_of_this_member_changes_no_route() {
+        let (mut table, _) = linked();
+        assert_eq!(table.receive(at(2, 2), &[0x41; 40], NOW), Some(at(1, 2)), "it may be a reset");
+        assert_eq!(table.receive(at(2, 2), &[0; SIGN_BYTES], NOW), None);
+        assert_eq!(target(&mut table, at(1, 2)), Some(at(1, 2)));
+        assert!(!table.links[&2].route.report(Fingerprint([2; 32]), NOW).addresses[1].was_heard);
+        for length in 0..SIGN_BYTES {
+            assert_eq!(table.receive(at(2, 2), &vec![0; length], NOW), None);
+        }
+    }
+
+    #[test]
+    fn a_second_connection_keeps_its_own_address() {
+        let (mut table, [of_link, of_other]) = linked();
+        table.receive(at(1, 2), &of_link, NOW);
+        assert!(table.send(at(2, 2), &[0xc0; 1_200], NOW).is_none(), "a handshake passes unchanged");
+        assert_eq!(table.receive(at(2, 2), &of_other, NOW), None);
+        assert_eq!([target(&mut table, at(2, 2)), target(&mut table, at(1, 2))], [None, Some(at(1, 2))]);
+        assert_eq!(table.receive(at(2, 2), &of_link, NOW), Some(at(1, 2)));
+        assert_eq!(table.receive(at(2, 2), &of_other, NOW + CALL_LASTS), Some(at(1, 2)), "no other lasts so long");
+    }
+
+    #[test]
+    fn an_address_that_two_members_publish_belongs_to_neither() {
+        let (mut table, [packet, _]) = linked();
+        let published = |host| vec![at(1, host), at(2, host), at(17, 1)];
+        table.set_peers([(2, published(2)), (3, published(3))].into(), NOW);
+        table.link_up(3, Fingerprint([3; 32]), Route::new(at(1, 3), false, NOW), NOW);
+        assert_eq!(table.receive(at(17, 1), &packet, NOW), None);
+        assert_eq!(table.receive(at(2, 3), &packet, NOW), Some(at(1, 3)));
+    }
+
+    #[test]
+    fn a_member_that_is_off_the_roster_has_no_route() {
+        // R8.
+        let (mut table, [packet, _]) = linked();
+        table.set_peers(BTreeMap::new(), NOW);
+        assert_eq!((table.receive(at(2, 2), &packet, NOW), target(&mut table, at(1, 2))), (None, None));
+    }
+
+    #[test]
+    fn signs_of_life_come_less_often_among_many_members() {
+        let (mut table, _) = linked();
+        for (peers, seconds) in [(32, 5), (33, 10), (999, 160)] {
+            table.set_peers((0..peers).map(|slot| (slot, Vec::new())).collect(), NOW);
+            assert_eq!(table.pace.sign, Duration::from_secs(seconds));
+        }
+    }
+
+    #[test]
+    fn an_address_gets_the_form_of_its_socket() {
+        let both: SocketAddr = "[::ffff:10.1.0.2]:7461".parse().expect("an address");
+        assert_eq!(in_form_of(at(2, 2), both).to_string(), "[::ffff:10.2.0.2]:7461");
+        assert_eq!(in_form_of(at(2, 2), at(1, 2)), at(2, 2));
+    }
+}

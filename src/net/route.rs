@@ -1,0 +1,235 @@
+//! The route of one link: to which of the peer's addresses each packet goes. Times come in, so tests can tell any story.
+//!
+//! | rule | |
+//! |---|---|
+//! | one way | A packet goes to one address. Nothing is sent twice. |
+//! | follow | Packets go where the peer was heard last. After a change, the member that chooses ignores for a moment what still arrives the old way; otherwise the two would keep changing each other. |
+//! | doubt | If nothing answers the second packet, the addresses take turns until one answers. The first packet does not count: it is often a receipt. QUIC's repetitions drive the turns, so there is no timer. |
+//! | heard lately | Only an address at which the peer was heard lately has a turn. A release without routes sends from one address, and so is never called elsewhere. |
+//! | sign of life | Now and then the addresses that are not in use get a sign of life, together with a packet that is sent anyway. |
+//! | no way back | No network is declared up or down, and a link stays where it is as long as that works. |
+
+#[cfg(test)]
+mod tests;
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::proto::event::{HeardAt, RouteReport};
+use crate::proto::identity::Fingerprint;
+use crate::proto::safeguards::ADDRESSES_TAKE_TURNS;
+
+/// For how many intervals between signs of life an address counts as heard lately.
+const LATELY_SIGNS: u32 = 3;
+/// The address in use gets only one of so many signs. They show the peer that it can expect signs there later.
+const SIGNS_IN_USE_APART: u32 = 4;
+/// How often a link tries to leave an address that the peer does not publish. Behind a NAT, no other one works.
+const LEAVINGS_MAX: u8 = 3;
+
+/// The durations of all routes of a member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Pace {
+    /// How long an address may take to answer before the next one has its turn.
+    pub(crate) turn: Duration,
+    /// The time between two signs of life.
+    pub(crate) sign: Duration,
+}
+
+/// One address of the peer.
+#[derive(Debug)]
+struct Place {
+    address: SocketAddr,
+    /// Whether the peer publishes it. The address of the handshake counts even if it does not.
+    is_published: bool,
+    /// When the route got this address.
+    since: Duration,
+    heard: Option<Duration>,
+    has_sent_signs: bool,
+}
+
+impl Place {
+    const fn new(address: SocketAddr, now: Duration) -> Self {
+        Self { address, is_published: false, since: now, heard: None, has_sent_signs: false }
+    }
+
+    fn was_heard_lately(&self, pace: Pace, now: Duration) -> bool {
+        self.heard.is_some_and(|heard| now.saturating_sub(heard) < pace.sign * LATELY_SIGNS)
+    }
+}
+
+/// What was sent since the peer was last heard.
+#[derive(Clone, Copy, Debug)]
+enum Unanswered {
+    Nothing,
+    One,
+    /// More. This address has its turn since then.
+    More(SocketAddr, Duration),
+}
+
+/// The addresses of one link, and which of them is in use.
+#[derive(Debug)]
+pub(crate) struct Route {
+    /// The address of the handshake, under which QUIC knows the link for as long as it lasts.
+    known_as: SocketAddr,
+    /// Whether this member chooses the address: the one with the smaller fingerprint does.
+    chooses: bool,
+    places: Vec<Place>,
+    in_use: SocketAddr,
+    /// When the address in use last changed.
+    changed: Option<Duration>,
+    unanswered: Unanswered,
+    signs_due: Duration,
+    /// How often signs of life were sent.
+    rounds: u32,
+    /// How often the link tried to leave an address that the peer does not publish.
+    leavings: u8,
+    /// Whether such a try is under way. It ends with an answer, or with the turn.
+    is_leaving: bool,
+}
+
+impl Route {
+    /// Creates the route of a link that has just come up at an address.
+    pub(crate) fn new(known_as: SocketAddr, chooses: bool, now: Duration) -> Self {
+        Self {
+            known_as,
+            chooses,
+            places: vec![Place { heard: Some(now), ..Place::new(known_as, now) }],
+            in_use: known_as,
+            changed: None,
+            unanswered: Unanswered::Nothing,
+            signs_due: now,
+            rounds: 0,
+            leavings: 0,
+            is_leaving: false,
+        }
+    }
+
+    pub(crate) const fn known_as(&self) -> SocketAddr {
+        self.known_as
+    }
+
+    pub(crate) const fn in_use(&self) -> SocketAddr {
+        self.in_use
+    }
+
+    pub(crate) fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.places.iter().map(|place| place.address)
+    }
+
+    /// Returns whether there is more than one address. Otherwise the packets of the link need no route.
+    pub(crate) const fn has_choice(&self) -> bool {
+        self.places.len() > 1
+    }
+
+    /// Replaces the addresses that the peer publishes. What is known of those that stay is kept.
+    pub(crate) fn publish(&mut self, published: &[SocketAddr], now: Duration) {
+        if !self.has_choice() {
+            // Packets passed unseen so far, and the link is up.
+            self.places[0].heard = Some(now);
+        }
+        self.places.retain(|place| place.address == self.known_as || published.contains(&place.address));
+        for address in published {
+            if self.place(*address).is_none() {
+                self.places.push(Place::new(*address, now));
+                self.signs_due = now;
+            }
+        }
+        self.places.iter_mut().for_each(|place| place.is_published = published.contains(&place.address));
+        if self.place(self.in_use).is_none() {
+            let latest = self.places.iter().max_by_key(|place| place.heard);
+            self.change_to(latest.map_or(self.known_as, |place| place.address), now);
+        }
+    }
+
+    /// Notes a packet of the link.
+    pub(crate) fn hear(&mut self, from: SocketAddr, pace: Pace, now: Duration) {
+        if self.note_heard(from, pace, now).is_none() {
+            return;
+        }
+        let has_just_changed = self.changed.is_some_and(|changed| now.saturating_sub(changed) < pace.turn);
+        if from == self.in_use {
+            (self.unanswered, self.is_leaving) = (Unanswered::Nothing, false);
+        } else if !(self.is_leaving || self.chooses && has_just_changed) {
+            self.change_to(from, now);
+        }
+    }
+
+    /// Notes a sign of life. It answers nothing: the peer sends it whether it hears this member or not.
+    pub(crate) fn hear_sign(&mut self, from: SocketAddr, pace: Pace, now: Duration) {
+        let Some(place) = self.note_heard(from, pace, now) else { return };
+        place.has_sent_signs = true;
+        let is_published = place.is_published;
+        // The link may have come up on a network that the peer's `advertise` rules out.
+        let is_unwanted = self.place(self.in_use).is_some_and(|place| !place.is_published);
+        if is_published && is_unwanted && self.leavings < LEAVINGS_MAX {
+            (self.leavings, self.is_leaving) = (self.leavings + 1, true);
+            self.change_to(from, now);
+        }
+    }
+
+    /// Returns the address for the next packet, and those that get a sign of life with it.
+    pub(crate) fn target(&mut self, pace: Pace, now: Duration) -> (SocketAddr, Vec<SocketAddr>) {
+        self.unanswered = match self.unanswered {
+            Unanswered::Nothing => Unanswered::One,
+            Unanswered::One => Unanswered::More(self.in_use, now),
+            Unanswered::More(tried, since) if ADDRESSES_TAKE_TURNS.forbids(now.saturating_sub(since) >= pace.turn) => {
+                // Another network may have come back a moment ago. Neither side would know until the next regular sign.
+                self.signs_due = now;
+                self.is_leaving = false;
+                Unanswered::More(self.next_after(tried, pace, now), now)
+            }
+            waiting @ Unanswered::More(..) => waiting,
+        };
+        let target = match self.unanswered {
+            Unanswered::More(tried, _) => tried,
+            _ => self.in_use,
+        };
+        if now < self.signs_due {
+            return (target, Vec::new());
+        }
+        self.signs_due = now + pace.sign;
+        let is_for_all = self.rounds.is_multiple_of(SIGNS_IN_USE_APART);
+        self.rounds = self.rounds.wrapping_add(1);
+        let signed = self.places.iter().filter(|place| place.is_published && (is_for_all || place.address != target));
+        (target, signed.map(|place| place.address).collect())
+    }
+
+    /// Returns where the peer was heard, and how long ago.
+    pub(crate) fn report(&self, peer: Fingerprint, now: Duration) -> RouteReport {
+        let heard_at = |place: &Place| HeardAt {
+            address: place.address,
+            silent: now.saturating_sub(place.heard.unwrap_or(place.since)),
+            was_heard: place.heard.is_some(),
+            has_sent_signs: place.has_sent_signs,
+        };
+        let shown = self.places.iter().filter(|place| place.is_published || place.address == self.in_use);
+        RouteReport { peer, in_use: self.in_use, addresses: shown.map(heard_at).collect() }
+    }
+
+    fn place(&self, address: SocketAddr) -> Option<&Place> {
+        self.places.iter().find(|place| place.address == address)
+    }
+
+    fn note_heard(&mut self, from: SocketAddr, pace: Pace, now: Duration) -> Option<&mut Place> {
+        let place = self.places.iter_mut().find(|place| place.address == from)?;
+        if !place.was_heard_lately(pace, now) {
+            // This way is new or back, and the peer should know that as soon.
+            self.signs_due = now;
+        }
+        place.heard = Some(now);
+        Some(place)
+    }
+
+    const fn change_to(&mut self, address: SocketAddr, now: Duration) {
+        (self.in_use, self.changed, self.unanswered) = (address, Some(now), Unanswered::Nothing);
+    }
+
+    /// Returns the address whose turn follows that of another one.
+    fn next_after(&self, tried: SocketAddr, pace: Pace, now: Duration) -> SocketAddr {
+        let has_turn = |place: &&Place| place.address == self.in_use || place.was_heard_lately(pace, now);
+        let mut turns: Vec<_> = self.places.iter().filter(has_turn).map(|place| place.address).collect();
+        // A cable often carries both families, so another address of the same family is more likely on another one.
+        turns.sort_by_key(|address| (*address != self.in_use, address.is_ipv4() != self.in_use.is_ipv4()));
+        turns.into_iter().skip_while(|address| *address != tried).nth(1).unwrap_or(self.in_use)
+    }
+}

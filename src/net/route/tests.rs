@@ -1,0 +1,144 @@
+//! Stories of one route: what is heard and sent when, and where each packet must go.
+
+use super::*;
+
+const PACE: Pace = Pace { turn: Duration::from_millis(80), sign: Duration::from_secs(5) };
+
+/// Returns the address that a letter stands for. `x` and `y` are IPv6.
+fn address(letter: char) -> SocketAddr {
+    let text =
+        if letter < 'x' { format!("10.{}.0.2:1", letter as u8) } else { format!("[fd{}::2]:1", letter as u8 - 100) };
+    text.parse().expect("an address")
+}
+
+fn addresses(letters: &str) -> Vec<SocketAddr> {
+    letters.chars().map(address).collect()
+}
+
+/// Plays a story on a link that came up at `a`. Each step is a time in milliseconds and one of these words:
+///
+/// | word | meaning |
+/// |---|---|
+/// | `=ab` | the peer publishes these addresses |
+/// | `<b`, `~b` | a packet comes from there, or a sign of life |
+/// | `>b` | a packet is sent, and must go there |
+/// | `>a+bc` | the same, and signs of life must go to just these |
+#[track_caller]
+fn play(chooses: bool, story: &str) -> Route {
+    let mut route = Route::new(address('a'), chooses, Duration::ZERO);
+    for step in story.split(',').map(str::trim) {
+        let (ms, word) = step.split_once(' ').expect("a time and a word");
+        let now = Duration::from_millis(ms.parse().expect("a time"));
+        let (kind, letters) = word.split_at(1);
+        let (first, signed) = letters.split_once('+').map_or((letters, None), |(first, rest)| (first, Some(rest)));
+        let first = addresses(first);
+        match kind {
+            "=" => route.publish(&first, now),
+            "<" => route.hear(first[0], PACE, now),
+            "~" => route.hear_sign(first[0], PACE, now),
+            _ => {
+                let (target, signs) = route.target(PACE, now);
+                assert_eq!(target, first[0], "at {step}");
+                assert!(signed.is_none_or(|signed| addresses(signed) == signs), "at {step}: {signs:?}");
+            }
+        }
+    }
+    route
+}
+
+#[test]
+fn a_link_stays_where_it_is_answered() {
+    play(true, "0 =ab, 1 ~b, 10 >a, 20 >a, 99 >a, 99 <a, 500 >a, 510 >a, 520 <a, 9000 ~b, 9001 >a");
+}
+
+#[test]
+fn a_receipt_that_nobody_answers_raises_no_doubt() {
+    play(true, "0 =ab, 1 ~b, 10 >a, 3000 >a, 3079 >a, 3080 >b");
+}
+
+#[test]
+fn a_dead_network_is_left_and_not_returned_to() {
+    for chooses in [true, false] {
+        play(chooses, "0 =ab, 1 ~b, 10 >a, 20 >a, 100 >b, 101 <b, 102 >b, 5000 ~a, 5001 <b, 5002 >b, 5003 >b");
+    }
+}
+
+#[test]
+fn addresses_take_turns_however_seldom_packets_are_sent() {
+    play(true, "0 =ab, 1 ~b, 10 >a, 20 >a, 180 >b, 200 >b, 340 >a, 660 >b, 1300 >a");
+}
+
+#[test]
+fn a_member_that_hears_follows_one_that_is_deaf() {
+    for chooses in [true, false] {
+        play(chooses, "0 =ab, 10 <a, 11 >a, 40 <a, 41 >a, 120 <b, 121 >b");
+    }
+}
+
+#[test]
+fn signs_of_life_are_no_answer() {
+    play(true, "0 =ab, 1 ~b, 10 >a, 20 >a, 90 ~a, 100 >b");
+}
+
+#[test]
+fn a_slow_peer_keeps_its_address() {
+    play(true, "0 =ab, 1 ~b, 10 >a, 20 >a, 100 >b, 150 <a, 151 >a, 152 >a, 200 >a");
+}
+
+#[test]
+fn only_the_member_that_chooses_ignores_what_still_arrives_the_old_way() {
+    play(true, "0 =ab, 100 <b, 179 <a, 179 >b, 180 <a, 180 >a");
+    play(false, "0 =ab, 100 <b, 101 <a, 102 >a");
+}
+
+#[test]
+fn a_peer_that_sends_from_one_address_is_never_called_elsewhere() {
+    play(true, "0 =ab, 10 >a, 20 >a, 100 >a, 1000 >a, 14000 >a");
+}
+
+#[test]
+fn an_address_that_fell_silent_has_no_turn_until_it_is_heard_again() {
+    play(true, "0 =ab, 1 ~b, 15000 <a, 15001 >a, 15002 >a, 15100 >a, 15110 ~b, 15180 >b");
+}
+
+#[test]
+fn of_three_networks_the_one_that_answers_stays() {
+    play(true, "0 =abc, 1 ~b, 1 ~c, 10 >a, 20 >a, 100 >b, 180 >c, 260 >a, 340 >b, 420 >c, 421 <c, 900 >c");
+}
+
+#[test]
+fn addresses_of_the_same_family_have_their_turn_first() {
+    play(true, "0 =axby, 1 ~x, 1 ~b, 1 ~y, 10 >a, 20 >a, 100 >b, 180 >x, 260 >y, 340 >a");
+}
+
+#[test]
+fn signs_of_life_go_out_regularly_in_doubt_and_when_a_way_is_back() {
+    play(true, "0 =ab, 1 >a+ab, 2 <a, 5000 >a+, 5000 <a, 5001 >a+b, 5002 <a");
+    play(true, "0 =ab, 1 >a+ab, 2 >a+, 82 >a+b, 83 >a+");
+    play(true, "0 =ab, 1 >a+ab, 2 <a, 900 ~b, 901 >a+b, 902 <a, 950 ~b, 951 >a+");
+}
+
+#[test]
+fn an_address_that_is_not_published_counts_for_nothing() {
+    play(false, "0 =ab, 10 <c, 11 >a, 20 ~c, 21 >a, 200 >a");
+    play(false, "0 =abc, 5 ~c, 10 <b, 11 >b, 20 =ac, 21 >c");
+}
+
+#[test]
+fn a_link_leaves_an_address_that_the_peer_does_not_publish_but_not_for_ever() {
+    for chooses in [true, false] {
+        // A sign of life comes together with a packet on the old way.
+        play(chooses, "0 =b, 1 >a+b, 10 ~b, 10 <a, 500 <a, 501 >b, 502 <b, 503 >b");
+    }
+    let tries = [1, 2, 3].map(|n| format!("{n}000 ~b, {n}001 >b, {n}002 >b, {n}082 >a, {n}083 <a")).join(", ");
+    play(false, &format!("0 =b, {tries}, 4000 ~b, 4001 >a"));
+}
+
+#[test]
+fn a_report_tells_since_when_each_address_is_silent() {
+    let route = play(true, "1000 =abc, 2000 ~b, 9000 <a");
+    let report = route.report(Fingerprint([1; 32]), Duration::from_secs(10));
+    let told: Vec<_> =
+        report.addresses.iter().map(|at| (at.silent.as_secs(), at.was_heard, at.has_sent_signs)).collect();
+    assert_eq!((report.in_use, told), (address('a'), vec![(1, true, false), (8, true, true), (9, false, false)]));
+}

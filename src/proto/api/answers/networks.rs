@@ -1,0 +1,99 @@
+//! Answers about networks: the addresses of members, dead networks, and one that members should not use.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::health::{WARNING, finding};
+use crate::nodes::attributes;
+use crate::nodes::schema::{CONTROLLER, address};
+use crate::proto::identity::MemberId;
+use crate::proto::parts::Parts;
+use crate::proto::peers::networks::Outage;
+use crate::proto::request::{Health, MemberAddress};
+use crate::proto::roster::Member;
+use crate::proto::time::millis;
+
+/// Maximum number of nodes whose controllers are looked at. The cost of a status request must not grow with the database.
+const CONTROLLERS_LOOKED_AT: usize = 500;
+
+impl Parts<'_> {
+    /// Returns the address to which the packets for a member go; none without a link.
+    pub(super) fn address_in_use(&self, id: MemberId) -> Option<SocketAddr> {
+        let link = self.cx.links.get(&id)?;
+        Some(self.peers.networks.routes.get(&id).map_or(link.address, |route| route.in_use))
+    }
+
+    /// Returns the address of a member that is in use, and all that it publishes.
+    pub(super) fn addresses_of(&self, id: MemberId) -> Vec<MemberAddress> {
+        let (networks, in_use) = (&self.peers.networks, self.address_in_use(id));
+        let mut addresses: Vec<_> =
+            if id == self.cx.me { self.cx.addresses.clone() } else { self.peers.published_by(self.cx, id).collect() };
+        addresses.extend(in_use.filter(|in_use| !addresses.contains(in_use)));
+        let route = networks.routes.get(&id).filter(|_| in_use.is_some());
+        let describe = |address: SocketAddr| {
+            let (is_in_use, is_down) = (in_use == Some(address), route.and_then(|_| networks.is_down(id, address)));
+            let silent = match route {
+                Some(route) => {
+                    let at = route.addresses.iter().find(|at| at.address == address);
+                    at.filter(|at| at.was_heard || is_down == Some(true)).map(|at| at.silent)
+                }
+                None => self.peers.silent_for(self.cx, id).filter(|_| is_in_use),
+            };
+            let (address, down) = (address.to_string(), is_down == Some(true));
+            MemberAddress { address, in_use: is_in_use, silent_ms: silent.map(millis), down }
+        };
+        addresses.into_iter().map(describe).collect()
+    }
+
+    /// Returns findings for networks on which nobody is heard, and for members that are not heard on one. A dead spare must
+    /// be known before it is needed.
+    pub(super) fn dead_networks(&self, is_wanted: impl Fn(&Member) -> bool) -> Vec<Health> {
+        let report = |Outage { member, message }| {
+            let hint = match member {
+                Some(id) => {
+                    let member = self.cx.roster.member(id).filter(|member| is_wanted(member))?;
+                    format!("Check its cable; on {}: ip -br link", member.name)
+                }
+                None => {
+                    "Check this server's cable, the switch, and that firewalls let UDP pass: ip -br link".to_owned()
+                }
+            };
+            Some(finding("network-down", WARNING, message, hint))
+        };
+        self.peers.networks.outages(self.cx).into_iter().filter_map(report).collect()
+    }
+
+    /// Returns the finding that members may talk through the network of the nodes' controllers, although there is another
+    /// one and nobody chose this.
+    pub(super) fn network_of_controllers(&self) -> Option<Health> {
+        let (own, documents) = (&self.peers.networks.own, &self.data.documents);
+        if own.are_chosen || own.subnets.len() < 2 || self.cx.roster.len() == 1 {
+            return None;
+        }
+        let (mut others, mut first) = (own.subnets.clone(), None);
+        let apart = documents.nodes().count() / CONTROLLERS_LOOKED_AT + 1;
+        for node in documents.nodes().step_by(apart) {
+            let ip = attributes::effective(documents, node, CONTROLLER).and_then(|found| ip_of(found.value));
+            if let Some(place) = ip.and_then(|ip| others.iter().position(|subnet| subnet.contains(ip))) {
+                first.get_or_insert((node, others.remove(place)));
+            }
+        }
+        let (node, subnet) = first.filter(|_| !others.is_empty())?;
+        let others: Vec<_> = others.iter().map(ToString::to_string).collect();
+        let message = format!("members may talk through {subnet}, the network of the controller of {node}");
+        let hint = format!("Name the networks for members in collective.toml: advertise = \"{}\"", others.join(", "));
+        Some(finding("controller-network", WARNING, message, hint))
+    }
+}
+
+/// Returns at which of its addresses a linked member is not heard.
+pub(super) fn trouble(addresses: &[MemberAddress]) -> Option<String> {
+    let down: Vec<_> = addresses.iter().filter(|address| address.down).map(|address| &*address.address).collect();
+    (!down.is_empty()).then(|| format!("not heard at {}", down.join(", ")))
+}
+
+/// Returns the address of a controller, which may stand with a prefix or a port, or in a URL; none for a host name.
+fn ip_of(value: &str) -> Option<IpAddr> {
+    let host = address::without_url(value);
+    let with_port = || host.parse().ok().map(|address: SocketAddr| address.ip());
+    address::read(host.trim_matches(['[', ']'])).or_else(with_port)
+}

@@ -1,0 +1,191 @@
+//! Invitations are made, listed and revoked on any member, and work on all.
+//!
+//! Each is a setting of the collective, with the public half of its token. A member brings its own book up to date from the
+//! settings before it uses it. The book adds the wrong proofs that came here, and invitations that an older release made.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use data_encoding::HEXLOWER;
+
+use crate::nodes::name::MemberName;
+use crate::proto::context::{AfterSave, Context, Sharing};
+use crate::proto::data::Data;
+use crate::proto::data::writes::OnConfirmed;
+use crate::proto::document::{Entity, Put};
+use crate::proto::event::RequestId;
+use crate::proto::identity::InviteId;
+use crate::proto::leases::Leases;
+use crate::proto::liveness::Liveness;
+use crate::proto::membership::Membership;
+use crate::proto::peers::Peers;
+use crate::proto::protocols::invite::{Invite, InviteState, InviteTerms, Invites};
+use crate::proto::record::Record;
+use crate::proto::request::{
+    ErrorCode, Invited, Invites as Pending, PendingInvite, Refusal, Response, Standing, TokenText, Wait,
+};
+use crate::proto::time::{Instant, time_text};
+
+/// Begins the setting of an invitation. Its id follows.
+const PREFIX: &str = "!invite/";
+
+/// A request of an administrator, and when they stop waiting.
+pub(crate) type Waiting = (RequestId, Instant);
+
+impl Membership {
+    /// Brings the book up to date with what all members share. Call this before anything that uses it.
+    pub(crate) fn read_invites(&mut self, cx: &Context, data: &Data) {
+        update(&mut self.invites, cx, data);
+    }
+
+    /// Creates an invitation. The reply is sent once a majority has it.
+    pub(crate) fn invite(
+        &mut self,
+        cx: &mut Context,
+        (peers, leases, data): (&Peers, &Leases, &Data),
+        (request, until): Waiting,
+        terms: InviteTerms,
+        entropy: &[u8; 40],
+    ) {
+        let present = cx.roster.by_name(&terms.name).map(|member| member.id);
+        // A member with an old disk goes on until the next one takes its place.
+        if let Some(id) = present.filter(|id| *id == cx.me || leases.keeps_its_place(cx, peers, *id)) {
+            let name = cx.name_of(id);
+            let message = format!("{name} is a member and answers");
+            let hint = format!("to replace it, stop its daemon first; to remove it: collective delete {name} --force");
+            cx.reply(request, Refusal::new(ErrorCode::Exists, message, hint));
+            return;
+        }
+        let replaces = present.map(|_| terms.name.clone());
+        let addresses: Vec<_> = cx.addresses.iter().copied().chain(stand_in(cx, peers, &terms.name)).collect();
+        self.read_invites(cx, data);
+        match self.invites.create(terms, *entropy, (cx.me, self.fingerprint), &addresses, cx.now.wall) {
+            Ok(created) => {
+                let response = Response::Invited(Invited {
+                    schema: Default::default(),
+                    member: created.invite.name.clone(),
+                    token: TokenText(created.token.reveal().to_string()),
+                    expires: time_text(created.invite.expires),
+                    replaced: created.replaced.is_some(),
+                    replaces,
+                });
+                self.save_and_share(cx, data, (request, until), response);
+            }
+            Err(error) => {
+                cx.reply(request, Refusal::new(ErrorCode::Usage, error.to_string(), "collective help invite"));
+            }
+        }
+    }
+
+    pub(crate) fn pending_invites(&self, cx: &Context, data: &Data) -> Pending {
+        let mut invites = self.invites.clone();
+        update(&mut invites, cx, data);
+        let open = invites.list().into_iter().filter(|invite| invite.state(cx.now.wall) == InviteState::Open);
+        let describe = |invite: &Invite| PendingInvite {
+            member: invite.name.clone(),
+            role: invite.role,
+            expires: time_text(invite.expires),
+            uses_left: invite.uses_max.saturating_sub(invite.uses),
+            attempts_left: u32::from(invite.attempts_left),
+        };
+        Pending { schema: Default::default(), invites: open.map(describe).collect() }
+    }
+
+    pub(crate) fn revoke_invite(
+        &mut self,
+        cx: &mut Context,
+        data: &Data,
+        (request, until): Waiting,
+        name: &MemberName,
+    ) {
+        self.read_invites(cx, data);
+        if self.invites.revoke(name, cx.now.wall).is_some() {
+            let response = Response::done(format!("the invitation for {name} is revoked"));
+            self.save_and_share(cx, data, (request, until), response);
+        } else {
+            let message = format!("there is no pending invitation for {name}");
+            cx.reply(request, Refusal::new(ErrorCode::NotFound, message, "collective invites"));
+        }
+    }
+
+    /// Saves the book, and then has the settings follow it.
+    fn save_and_share(&mut self, cx: &mut Context, data: &Data, (request, until): Waiting, response: Response) {
+        let book = self.invites.list().into_iter().filter(|invite| invite.shared_by.is_some());
+        let mut new: BTreeMap<_, _> = book.map(|invite| (invite.id, invite)).collect();
+        let gone: Vec<_> = shared(data).into_keys().filter(|id| new.remove(id).is_none()).collect();
+        let put = |id: InviteId, value| Put::setting(format!("{PREFIX}{id}"), value);
+        let text = |invite: &Invite| minicbor::to_vec(invite).ok().map(|bytes| HEXLOWER.encode(&bytes));
+        let new = new.into_iter().map(|(id, invite)| put(id, text(invite)));
+        let puts = gone.into_iter().map(|id| put(id, None)).chain(new).collect();
+        self.save_invites(cx, vec![AfterSave::Invited(request, Box::new(Sharing { puts, response, until }))]);
+    }
+
+    /// Saves the invitations if they changed.
+    pub(super) fn save_invites(&mut self, cx: &mut Context, after: Vec<AfterSave>) {
+        if !self.invites.take_changed() && after.is_empty() {
+            return;
+        }
+        let kept: BTreeMap<_, _> = self.invites.list().into_iter().map(|invite| (invite.id, invite.clone())).collect();
+        let gone =
+            self.saved_invites.iter().filter(|(id, _)| !kept.contains_key(id)).map(|(id, _)| Record::DropInvite(*id));
+        let new = kept.iter().filter(|(id, invite)| self.saved_invites.get(id) != Some(invite));
+        let records = gone.chain(new.map(|(_, invite)| Record::Invite(invite.clone()))).collect();
+        self.saved_invites = kept;
+        cx.save(records, after);
+    }
+}
+
+/// Writes a change of invitations to the settings, and answers the administrator.
+pub(crate) fn share(cx: &mut Context, leases: &Leases, data: &mut Data, request: RequestId, sharing: Sharing) {
+    let Sharing { puts, mut response, until } = sharing;
+    if puts.is_empty() {
+        return cx.reply(request, response);
+    }
+    let has_quorum = leases.standing != Standing::Isolated;
+    let then = match &mut response {
+        // A revocation needs no quorum: it is better here than nowhere.
+        Response::Done(done) if !has_quorum => {
+            let note = "there is no quorum here: members that this one does not reach accept the token until it does; \
+                        revoke it there, too";
+            done.notes.push(note.to_owned());
+            None
+        }
+        _ => Some(OnConfirmed::Reply(request, Box::new(response.clone()))),
+    };
+    let is_local = then.is_none();
+    match data.write(cx, puts, Wait::Majority, until.since(cx.now.boot), then.unwrap_or(OnConfirmed::Nothing)) {
+        Err(failed) => cx.reply(request, failed.0),
+        // Saves complete in order, so the change is durable by then.
+        Ok(()) if is_local => {
+            let told = Sharing { puts: Vec::new(), response, until };
+            cx.save(Vec::new(), vec![AfterSave::Invited(request, Box::new(told))]);
+        }
+        Ok(()) => {}
+    }
+}
+
+/// Returns the invitations in the settings, including those that are on their way to the disk.
+fn shared(data: &Data) -> BTreeMap<InviteId, Invite> {
+    let read = |(name, text): (&str, &str)| {
+        let id = name.strip_prefix(PREFIX)?;
+        let invite: Invite = minicbor::decode(&HEXLOWER.decode(text.as_bytes()).ok()?).ok()?;
+        (invite.id.to_string() == id).then_some((invite.id, invite))
+    };
+    data.documents.ahead().entity(&Entity::Settings).into_iter().flatten().filter_map(read).collect()
+}
+
+fn update(invites: &mut Invites, cx: &Context, data: &Data) {
+    let mut shared = shared(data);
+    // R8: a member that was removed lets nobody in.
+    shared.retain(|_, invite| invite.shared_by.is_some_and(|maker| cx.roster.member(maker).is_some()));
+    let ids: Vec<_> = shared.keys().copied().collect();
+    invites.take_shared(shared);
+    ids.into_iter().for_each(|id| invites.consumed(id, cx.roster.uses(id)));
+}
+
+/// Returns the address of a member that admits a joiner while this one is down.
+fn stand_in(cx: &Context, peers: &Peers, joiner: &MemberName) -> Option<SocketAddr> {
+    let others = cx.roster.members().filter(|member| member.id != cx.me && member.name != *joiner);
+    let alive = others.filter(|member| peers.state_of(member.id) == Some(Liveness::Alive));
+    alive.flat_map(|member| peers.published_by(cx, member.id)).next()
+}

@@ -1,0 +1,194 @@
+//! Which networks are down, as far as this member can hear. It is only told to people: links find their way by themselves.
+//!
+//! A member is expected on each network in which both publish an address, and wherever its signs of life came from before.
+//! Its silence there counts only for as long as it was heard elsewhere, so a member that is down is no dead network.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use crate::proto::context::{About, Context};
+use crate::proto::event::{HeardAt, OwnNetworks, RouteReport, Routes};
+use crate::proto::identity::MemberId;
+use crate::proto::peers::Peers;
+use crate::proto::request::EventKind;
+use crate::proto::subnet::Subnet;
+use crate::proto::time::Instant;
+
+/// Within so many intervals between signs of life, a member counts as heard on a network.
+const HEARD_SIGNS: u32 = 2;
+/// After so many, it counts as silent. In between it counts as neither: members send their signs at different moments, and
+/// a dead switch must not look like the cable of the one that is missed first.
+const SILENT_SIGNS: u32 = 4;
+/// The bits that the addresses of one machine on one IPv6 network share. It sends from only one of them.
+const IPV6_NETWORK_BITS: u8 = 64;
+
+/// What is known of the networks.
+#[derive(Debug, Default)]
+pub(crate) struct Networks {
+    pub(crate) own: OwnNetworks,
+    /// The latest report about each linked member with several addresses.
+    pub(crate) routes: BTreeMap<MemberId, RouteReport>,
+    /// The members that are expected on each network, by that report.
+    expected: BTreeMap<Subnet, BTreeMap<MemberId, Presence>>,
+    /// The networks on which nobody is heard.
+    down: BTreeSet<Subnet>,
+    /// The members that are not heard on a network that works for others.
+    missed: BTreeSet<(Subnet, MemberId)>,
+    /// Until when single members are not missed on a network that has come back.
+    returning: BTreeMap<Subnet, Instant>,
+}
+
+/// How a member is heard on one network.
+#[derive(Clone, Copy, Debug)]
+struct Presence {
+    /// Its address there that was heard last.
+    at: HeardAt,
+    state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Heard,
+    Unsure,
+    Silent,
+}
+
+/// A network that is down, or a member that is not heard on one.
+#[derive(Debug)]
+pub(crate) struct Outage {
+    /// The member; none if it is the whole network.
+    pub(crate) member: Option<MemberId>,
+    pub(crate) message: String,
+}
+
+impl Networks {
+    /// Returns the network of this member in which an address lies.
+    fn own_with(&self, address: IpAddr) -> Option<Subnet> {
+        self.own.subnets.iter().copied().find(|subnet| subnet.contains(address))
+    }
+
+    /// Returns the network of an address. Of one behind a router, the size is not known.
+    fn subnet_of(&self, address: IpAddr) -> Subnet {
+        self.own_with(address).unwrap_or_else(|| Subnet::of(address, IPV6_NETWORK_BITS))
+    }
+
+    /// Returns whether anything is known about the silence of a member at an address, and if so, whether it is an outage.
+    pub(crate) fn is_down(&self, id: MemberId, address: SocketAddr) -> Option<bool> {
+        let subnet = self.subnet_of(address.ip());
+        let presence = self.expected.get(&subnet)?.get(&id)?;
+        let is_reported = self.down.contains(&subnet) || self.missed.contains(&(subnet, id));
+        Some(is_reported && presence.state != State::Heard)
+    }
+
+    /// Returns the outages that concern linked members.
+    pub(crate) fn outages(&self, cx: &Context) -> Vec<Outage> {
+        let down =
+            self.down.iter().filter_map(|subnet| Some(Outage { member: None, message: self.tell_down(*subnet)? }));
+        let missed = self.missed.iter().filter_map(|(subnet, id)| {
+            Some(Outage { member: Some(*id), message: self.tell_missed(cx, *subnet, *id)? })
+        });
+        down.chain(missed).collect()
+    }
+
+    fn tell_down(&self, subnet: Subnet) -> Option<String> {
+        let members = self.expected.get(&subnet)?;
+        // The link to a member that restarted has been listening only since then.
+        let silent = members.values().filter(|presence| presence.state == State::Silent);
+        let silent = silent.map(|presence| presence.at.silent).min();
+        let silent = silent.or_else(|| members.values().map(|presence| presence.at.silent).max())?;
+        let in_use = members.keys().filter_map(|id| Some(self.routes.get(id)?.in_use.ip()));
+        let way = |ip: IpAddr| self.own_with(ip).map_or_else(|| "a router".to_owned(), |subnet| subnet.to_string());
+        let ways: Vec<_> = in_use.map(way).collect::<BTreeSet<_>>().into_iter().collect();
+        Some(format!(
+            "network {subnet} is down, as seen from here: no member was heard there for {} s; they are reached through {}",
+            silent.as_secs(),
+            ways.join(" and ")
+        ))
+    }
+
+    fn tell_missed(&self, cx: &Context, subnet: Subnet, id: MemberId) -> Option<String> {
+        let (at, in_use) = (self.expected.get(&subnet)?.get(&id)?.at, self.routes.get(&id)?.in_use.ip());
+        let (name, address, seconds) = (cx.name_of(id), at.address.ip(), at.silent.as_secs());
+        Some(format!("{name} was not heard at {address} for {seconds} s; it is reached at {in_use}"))
+    }
+
+    /// Notes on which networks a member is expected, and how it is heard there.
+    fn expect(&mut self, id: MemberId, route: &RouteReport, sign_interval: Duration) {
+        let anywhere = route.addresses.iter().map(|at| at.silent).min().unwrap_or_default();
+        let mut latest_first = route.addresses.clone();
+        latest_first.sort_by_key(|at| (!at.was_heard, at.silent));
+        for at in latest_first {
+            if !at.has_sent_signs && self.own_with(at.address.ip()).is_none() {
+                continue;
+            }
+            let state = match at.silent - anywhere {
+                longer if longer >= sign_interval * SILENT_SIGNS => State::Silent,
+                longer if longer <= sign_interval * HEARD_SIGNS && at.was_heard => State::Heard,
+                _ => State::Unsure,
+            };
+            let subnet = self.subnet_of(at.address.ip());
+            self.expected.entry(subnet).or_default().entry(id).or_insert(Presence { at, state });
+        }
+    }
+
+    /// Notes and logs the outages that begin and end on one network.
+    fn update(&mut self, cx: &mut Context, subnet: Subnet, members: &BTreeMap<MemberId, Presence>, grace: Duration) {
+        let that_are = |state| members.iter().filter(move |(_, presence)| presence.state == state);
+        let works = that_are(State::Heard).next().is_some();
+        if self.down.contains(&subnet) {
+            if works {
+                self.down.remove(&subnet);
+                self.returning.insert(subnet, cx.now.boot + grace);
+                cx.log(EventKind::NetworkUp, About::nothing(), format!("network {subnet} works again"));
+            }
+            return;
+        }
+        for (id, presence) in that_are(State::Heard) {
+            if self.missed.remove(&(subnet, *id)) {
+                let name = cx.name_of(*id);
+                let message = format!("{name} is heard at {} again", presence.at.address.ip());
+                cx.log(EventKind::NetworkUp, About::member(name), message);
+            }
+        }
+        let is_new = |id: &MemberId| !self.missed.contains(&(subnet, *id)) && !self.returning.contains_key(&subnet);
+        let silent: Vec<_> = that_are(State::Silent).map(|(id, _)| *id).filter(is_new).collect();
+        if !silent.is_empty() && !works && self.own.subnets.contains(&subnet) {
+            self.missed.retain(|(of, _)| *of != subnet);
+            self.down.insert(subnet);
+            return cx.log(EventKind::NetworkDown, About::nothing(), self.tell_down(subnet).unwrap_or_default());
+        }
+        for id in silent {
+            self.missed.insert((subnet, id));
+            let message = self.tell_missed(cx, subnet, id).unwrap_or_default();
+            cx.log(EventKind::NetworkDown, About::member(cx.name_of(id)), message);
+        }
+    }
+}
+
+impl Peers {
+    /// Takes in where members are heard, and logs the outages that begin and end.
+    pub(crate) fn on_routes(&mut self, cx: &mut Context, Routes { sign_interval, links }: Routes) {
+        self.networks.routes.clear();
+        self.networks.expected.clear();
+        for route in links {
+            let Some(id) = cx.roster.by_fingerprint(route.peer).map(|member| member.id) else { continue };
+            // An older release sends from one address only.
+            if self.uses_networks(id) {
+                self.networks.expect(id, &route, sign_interval);
+            }
+            self.networks.routes.insert(id, route);
+        }
+        let networks = &mut self.networks;
+        networks.missed.retain(|(_, id)| cx.roster.member(*id).is_some());
+        networks.returning.retain(|_, until| *until > cx.now.boot);
+        for (subnet, members) in networks.expected.clone() {
+            networks.update(cx, subnet, &members, sign_interval * HEARD_SIGNS);
+        }
+    }
+
+    /// Returns whether a member sends signs of life on every network, by its own word.
+    pub(crate) fn uses_networks(&self, id: MemberId) -> bool {
+        self.facts.get(&id).is_some_and(|(facts, _)| facts.uses_networks)
+    }
+}

@@ -1,0 +1,97 @@
+//! Members that are joined by two networks, in network namespaces.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::lab::Lab;
+use crate::site::{PATIENCE, Site, assemble, wait_for, wait_until};
+
+/// How long it may take until a dead network is reported: 20 s of silence, and a busy machine.
+const REPORTED_WITHIN: Duration = Duration::from_secs(60);
+
+/// Returns the addresses of the other members, as one member sees them.
+fn addresses(site: &Site) -> Vec<Value> {
+    let members = site.json(&["members"])["members"].as_array().cloned().unwrap_or_default();
+    let others = members.into_iter().filter(|member| member["name"] != site.name());
+    others.flat_map(|member| member["addresses"].as_array().cloned().unwrap_or_default()).collect()
+}
+
+fn in_use(site: &Site) -> Vec<String> {
+    let used = addresses(site).into_iter().filter(|address| address["in_use"] == true);
+    used.filter_map(|address| address["address"].as_str().map(str::to_owned)).collect()
+}
+
+fn findings(site: &Site, code: &str) -> Vec<String> {
+    let health = site.json(&["status"])["health"].as_array().cloned().unwrap_or_default();
+    let wanted = health.into_iter().filter(|finding| finding["code"] == code);
+    wanted.map(|finding| format!("{} {}", finding["message"], finding["hint"])).collect()
+}
+
+fn events(site: &Site, kind: &str) -> usize {
+    site.json(&["events", "--kind", kind])["events"].as_array().map_or(0, Vec::len)
+}
+
+/// Starts three members with leases that outlast a busy machine, and waits until they hear each other on both networks.
+fn three_on_both(lab: &Lab) -> [Site; 3] {
+    let sites = [1, 2, 3].map(|member| lab.plan_on_both(member).wan().start());
+    assemble(&sites);
+    for site in &sites {
+        let heard = || addresses(site).iter().filter(|address| address["silent_ms"].is_u64()).count();
+        wait_until("both others are heard at both addresses", PATIENCE, || heard() == 4);
+    }
+    sites
+}
+
+#[test]
+fn a_dead_switch_costs_no_quorum_and_is_reported_until_it_is_back() {
+    let Some(lab) = Lab::build_two(3) else { return };
+    let sites = three_on_both(&lab);
+    sites[0].ok(&["node", "define", "n1"]);
+    let lost = || sites.each_ref().map(|site| events(site, "quorum-lost"));
+    let before = lost();
+
+    lab.unplug(0, &[1, 2, 3]);
+    let mut writes = 0;
+    let found = wait_for("the network is reported", REPORTED_WITHIN, || {
+        writes += 1;
+        sites[0].ok(&["attrib", "n1", &format!("custom.x={writes}")]);
+        std::thread::sleep(Duration::from_millis(200));
+        findings(&sites[0], "network-down").pop()
+    });
+
+    assert!(found.contains("network 10.78.0.0/16 is down") && found.contains("through 10.79.0.0/16"), "{found}");
+    assert_eq!(in_use(&sites[0]), ["10.79.0.2:7461", "10.79.0.3:7461"]);
+    assert_eq!(sites[0].run(&["check"]).code, 1);
+    let members = sites[0].ok(&["members", "-o", "wide"]);
+    assert!(members.contains("not heard at 10.78.0.2:7461") && members.contains("! network 10.78."), "{members}");
+
+    lab.unplug(0, &[]);
+    wait_until("it is back", PATIENCE, || findings(&sites[0], "network-down").is_empty());
+    assert_eq!([events(&sites[0], "network-down"), events(&sites[0], "network-up")], [1, 1]);
+    assert_eq!(lost(), before);
+}
+
+#[test]
+fn a_dead_cable_of_the_spare_network_is_reported_with_its_member() {
+    let Some(lab) = Lab::build_two(3) else { return };
+    let sites = three_on_both(&lab);
+    lab.unplug(1, &[2]);
+    let found = wait_for("the cable is reported", REPORTED_WITHIN, || findings(&sites[0], "network-down").pop());
+    assert!(found.contains("mgt2 was not heard at 10.79.0.2 for ") && found.contains("its cable"), "{found}");
+}
+
+#[test]
+fn the_network_of_the_controllers_is_reported_unless_the_networks_are_chosen() {
+    let Some(lab) = Lab::build_two(2) else { return };
+    let sites = [lab.plan_on_both(1).wan().start(), lab.plan_on_both(2).wan().advertising("10.79.0.0/16").start()];
+    assemble(&sites);
+    assert_eq!(findings(&sites[0], "controller-network"), [""; 0]);
+
+    sites[0].ok(&["node", "define", "n1", "bmc=https://10.78.9.1:8443"]);
+
+    let found = findings(&sites[0], "controller-network").concat();
+    assert!(found.contains("10.78.0.0/16") && found.contains(r#"advertise = \"10.79.0.0/16\""#), "{found}");
+    assert_eq!(findings(&sites[1], "controller-network"), [""; 0]);
+    wait_until("the link is on the chosen network", PATIENCE, || in_use(&sites[0]) == ["10.79.0.2:7461"]);
+}
