@@ -477,7 +477,10 @@ mod tests {
 
     #[test]
     fn a_margin_that_is_smaller_than_the_drift_is_caught() {
-        let sound = three("[[fault]]\nat = \"2s\"\nfor = \"6s\"\nisolate = \"m0\"\n");
+        // The holder's clock is the slowest, and the others take over quickly. With random ones, few seeds show it.
+        let clocks = "[clock]\ndrift-ppm = [-20000, 20000, 20000]\n";
+        let quick = "[net]\ndelay = \"100us..200us\"\n[disk]\nfsync = \"100us..200us\"\n";
+        let sound = three(&format!("{clocks}{quick}[[fault]]\nat = \"2s\"\nfor = \"6s\"\nisolate = \"m0\"\n"));
         assert_eq!(first_violation(&sound, 4), None);
         let mesh = Mesh { margin: Some(0), ..sound.mesh.clone() };
         assert_eq!(first_violation(&Scenario { mesh, ..sound }, 40), Some(Rule::OneManager));
