@@ -1,4 +1,4 @@
-//! The checkers: what must never happen (I1, I2, I3, I5, I6), what must hold when nothing happens (I7), and what must
+//! The checkers: what must never happen (I1, I2, I3, I5, I6, I10, I11), what must hold when nothing happens (I7), and what must
 //! hold at the end of a run (I4).
 //!
 //! They know nothing about how the core makes its decisions: observations go in, violations come out. So the self-test
@@ -34,6 +34,10 @@ pub(crate) enum Rule {
     LaterCounts,
     /// I9: a node that was put into a group stays there until somebody takes it out.
     GroupsStay,
+    /// I10: one action at a time changes a machine, and none while somebody else has reserved it.
+    Reserved,
+    /// I11: one member at a time has a service.
+    OneService,
     /// A refused write never appears.
     RefusedStaysOut,
     /// An incarnation is durable before other members see it, and is never used twice.
@@ -61,6 +65,8 @@ impl Rule {
             Self::Once => ("I6 once", 2),
             Self::LaterCounts => ("I8 later counts", 2),
             Self::GroupsStay => ("I9 groups stay", 2),
+            Self::Reserved => ("I10 reserved", 2),
+            Self::OneService => ("I11 one service", 2),
             Self::RefusedStaysOut => ("refused stays out", 2),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),

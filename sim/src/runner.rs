@@ -13,6 +13,7 @@ mod joins;
 mod load;
 mod quiet;
 pub(crate) mod run;
+pub(crate) mod services;
 mod shared;
 mod steps;
 pub(crate) mod view;

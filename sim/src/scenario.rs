@@ -334,7 +334,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "topology-redundant-hierarchy" "topology-segmented" "deaf-forever" "flapping" "jam" "votes-and-writes"
     "two-networks" "rough-network" "narrow-lines" "mtu-black-hole" "burnt-site" "two-part" "backup-takes-tokens" "cold-start" "thousands-power-cut" "thousands-one-by-one"
     "clean-stop" "rolling-upgrade" "pause" "slow-cpu" "wall-clock" "vm-freeze" "slow-disks" "torn-write" "disk-full"
-    "disk-full-manager"
+    "disk-full-manager" "reservations" "services"
     "fsync-error" "disk-lost" "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands"

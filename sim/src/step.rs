@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective::nodes::name::{MemberName, NodeName};
+use collective::proto::document::Requester;
 use collective::proto::request::{ErrorCode, Request, Response, Target, Wait};
 use collective::proto::roster::Role;
 use serde::{Deserialize, Serialize};
@@ -209,6 +210,16 @@ pub(crate) enum What {
     Run {
         nodes: String,
     },
+    /// Reserves nodes, for another user than the one who runs actions.
+    Reserve {
+        nodes: String,
+        #[serde(rename = "for", with = "As::<Ms>")]
+        for_ms: u64,
+    },
+    /// Ends that user's reservations.
+    Release {
+        nodes: String,
+    },
     /// Saves a backup, optionally with the keys to its secrets. It replaces the previous backup.
     Backup {
         #[serde(default)]
@@ -281,6 +292,10 @@ impl What {
             Self::Move { node, to } => Request::Move { nodes: node.clone(), to: named(*to)?, dry_run: false },
             Self::Drain { member, drain } => Request::Drain { member: named(*member)?, drain: *drain, now: false },
             Self::Run { nodes } => run_action(nodes),
+            Self::Reserve { nodes, for_ms } => {
+                Request::Reserve { nodes: nodes.clone(), for_ms: *for_ms, reason: "a scenario says so".to_owned() }
+            }
+            Self::Release { nodes } => Request::Release { nodes: nodes.clone(), anyway: false },
         })
     }
 
@@ -359,5 +374,15 @@ pub(crate) fn clear(nodes: &str, attribute: &str) -> Request {
 
 /// Returns a request that runs an action on nodes.
 pub(crate) fn run_action(nodes: &str) -> Request {
-    Request::Run { nodes: nodes.to_owned(), action: "power-cycle".to_owned(), arguments: Vec::new(), number: None }
+    Request::run(nodes, "power-cycle", Vec::new())
+}
+
+/// Returns who sends a request, if that matters: reservations belong to one user, and actions are nobody's.
+pub(crate) fn requester_of(request: &Request) -> Option<Requester> {
+    let (user, command) = ("anna".to_owned(), request.kind().to_owned());
+    matches!(request, Request::Reserve { .. } | Request::Release { .. }).then_some(Requester {
+        user,
+        command,
+        request: None,
+    })
 }

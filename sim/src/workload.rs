@@ -63,9 +63,18 @@ impl Turn {
     pub(crate) fn draw_action(mix: Mix, awake: &[usize], nodes: &[(NodeName, Vec<usize>)]) -> Option<(usize, Request)> {
         let draw = |index, of: usize| (mix.bits(Purpose::Job, index) as usize).checked_rem(of);
         let (at, (node, _)) = (*awake.get(draw(0, awake.len())?)?, nodes.get(draw(1, nodes.len())?)?);
-        Some((at, crate::step::run_action(node.as_str())))
+        let mut request = crate::step::run_action(node.as_str());
+        if let (Request::Run { anyway, arguments, .. }, Some(0)) = (&mut request, draw(2, ONE_INSISTS_IN)) {
+            (*anyway, *arguments) = (true, vec![ANYWAY.to_owned()]);
+        }
+        Some((at, request))
     }
 }
+
+/// Of how many actions one is asked for with `--anyway`.
+const ONE_INSISTS_IN: usize = 16;
+/// The argument of such an action, by which the checker knows it.
+pub(crate) const ANYWAY: &str = "anyway";
 
 /// How many groups clients put nodes into.
 pub(crate) const GROUPS: u64 = 48;

@@ -18,8 +18,6 @@ use crate::proto::request::CONSOLE_ACTION;
 
 /// The longest timeout that a definition may set.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
-/// How often monitoring may repeat an action at most.
-const MONITOR_MIN: Duration = Duration::from_secs(5);
 /// The maximum size of a definition in bytes.
 const FILE_BYTES_MAX: u64 = 64 * 1024;
 
@@ -72,6 +70,12 @@ pub enum ActionError {
         given: String,
         /// What it may be.
         choices: String,
+    },
+    /// It was to run as a monitor, but needs arguments or changes the machine.
+    #[error("action {action:?} cannot be a monitor: without arguments it must run, and only read")]
+    NoMonitor {
+        /// The action.
+        action: String,
     },
     /// A value contains a NUL byte, which the arguments of a program cannot.
     #[error("a value for action {action:?} contains a NUL byte")]
@@ -275,13 +279,31 @@ impl Actions {
 impl Action {
     /// Returns whether it may change the machine when it is run with these arguments. With wrong ones it does not run.
     pub fn changes_with(&self, arguments: &[String]) -> bool {
-        let first = arguments.first().map_or("", String::as_str);
-        self.changes && !self.reads.iter().any(|word| word == first) && self.complete(arguments).is_ok()
+        let reads = |arguments: &[String]| self.reads.contains(arguments.first().unwrap_or(&String::new()));
+        self.changes && !reads(arguments) && self.complete(arguments).is_ok_and(|complete| !reads(&complete))
+    }
+
+    /// Returns the first arguments with which it only reads; the empty one stands for none.
+    pub fn reading_words(&self) -> Vec<String> {
+        let is_default = self.defaults.get("0").is_some_and(|word| !word.is_empty() && self.reads.contains(word));
+        let none = (is_default && !self.reads.contains(&String::new())).then(String::new);
+        self.reads.iter().cloned().chain(none).collect()
     }
 
     /// Returns whether it never waits behind long actions: it is `power`, or another short call of a controller.
     pub fn is_urgent_with(&self, arguments: &[String]) -> bool {
         self.name == POWER_ACTION || self.queue_with(arguments).is_some_and(|queue| queue != Queue::Surveys)
+    }
+
+    /// Returns whether it is a call of a management controller, which mostly waits for answers.
+    pub fn is_light_with(&self, arguments: &[String]) -> bool {
+        self.queue_with(arguments).is_some()
+    }
+
+    /// Returns whether it can be a monitor: without arguments it runs, and only reads.
+    pub fn may_monitor(&self) -> bool {
+        // The light does no harm and counts as no change, but `identify` switches it.
+        self.complete(&[]).is_ok() && !self.changes_with(&[]) && !self.terminal && self.name != "identify"
     }
 
     /// Returns the queue in which it waits for a controller; none if it does not.
@@ -363,23 +385,10 @@ impl Action {
         })
     }
 
-    /// Finds the program and checks that no other user can change it. A name without a directory is looked up in the
-    /// daemon's PATH, and then beside the daemon.
+    /// Finds the program and checks that no other user can change it.
     fn find_program(&self) -> Result<String, ActionError> {
-        let fails =
-            |reason: String| ActionError::Program { action: self.name.clone(), program: self.program.clone(), reason };
-        let path = if self.program.contains('/') {
-            PathBuf::from(&self.program)
-        } else {
-            let dirs = std::env::var_os("PATH").unwrap_or_default();
-            let own = std::env::current_exe().ok().and_then(|program| program.parent().map(Path::to_owned));
-            let dirs = std::env::split_paths(&dirs).filter(|dir| dir.is_absolute()).chain(own);
-            let mut found = dirs.map(|dir| dir.join(&self.program));
-            found.find(|path| path.is_file()).ok_or_else(|| fails("is not in PATH: install it".to_owned()))?
-        };
-        trust::executable(&path).map_err(fails)?;
-        // The path is used as it was found, because a program may behave differently under another name.
-        path.into_os_string().into_string().map_err(|_| fails("has a path that is not text".to_owned()))
+        let fails = |reason| ActionError::Program { action: self.name.clone(), program: self.program.clone(), reason };
+        trust::program(&self.program).map_err(fails)
     }
 }
 
@@ -466,7 +475,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Action, (Option<usize>, St
     };
     if let Some(value) = &definition.monitor {
         let wrong = |reason: &str| Err((Some(value.span().start), reason.to_owned()));
-        if action.monitor.is_some_and(|every| every < MONITOR_MIN) {
+        if action.monitor.is_some_and(|every| every < schema::MONITOR_EVERY_MIN) {
             return wrong("monitor is too often: at least \"5s\"");
         }
         if action.complete(&[]).is_err() {

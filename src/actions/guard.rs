@@ -3,11 +3,12 @@
 //! A daemon that is killed, or stopped in the middle of a job, cannot enforce the job's deadline, and another member
 //! takes the node over when the lease ends. So a second process watches the jobs too. The daemon writes the running
 //! jobs and their deadlines to the guard's standard input. The guard kills a job at its deadline, and all jobs when
-//! that pipe closes.
+//! that pipe closes. It stops services at the same moments.
 //!
 //! ```text
 //! until ID DEADLINE GROUP      ID may run until DEADLINE (CLOCK_BOOTTIME, nanoseconds); GROUP is 0 until ID has started
 //! done ID                      no process of ID is left
+//! stop DEADLINE FILE           the service of FILE (`stops.rs`) is stopped after DEADLINE, if the file is still there
 //! ```
 
 use std::collections::BTreeMap;
@@ -21,15 +22,19 @@ use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncWriteExt;
 use tokio::process::{ChildStdin, Command};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
-use super::{clock, sweep};
+use super::{clock, stops, sweep};
 use crate::proto::time::Instant;
 
 /// The flag that runs the daemon's program as a guard.
 pub const GUARD_FLAG: &str = "--guard";
 /// How long before a deadline the guard kills a job. The daemon should have killed it by then.
 const KILL_BEFORE: Duration = Duration::from_millis(50);
+/// How long after a deadline it stops a service. The daemon should have begun with that by then.
+const STOP_AFTER: Duration = Duration::from_millis(50);
+/// The name of its process. `pkill collectived` must leave it, as it cleans up after that.
+const NAME: &str = "collective-grd";
 /// The longest sleep of the guard, so that it soon notices that the machine was suspended.
 const NAP: Duration = Duration::from_millis(20);
 /// How often a start is tried again while the program is still open for writing, and the pause before each.
@@ -38,11 +43,14 @@ const BUSY_PAUSE: Duration = Duration::from_millis(2);
 /// The maximum number of bytes that are read at once, and that are kept of an incomplete line.
 const CHUNK: usize = 4_096;
 
+/// A line for the guard, and whom to tell when it is written.
+type Line = (String, Option<oneshot::Sender<()>>);
+
 /// The daemon's side of the guard.
 #[derive(Debug)]
 pub(super) struct Guard {
     program: PathBuf,
-    lines: Mutex<Option<mpsc::UnboundedSender<String>>>,
+    lines: Mutex<Option<mpsc::UnboundedSender<Line>>>,
 }
 
 impl Guard {
@@ -56,16 +64,26 @@ impl Guard {
     /// When the guard cannot be started. The job must not be started then.
     pub(super) fn watch(&self, id: &str, group: Option<Pid>, deadline: Instant) -> io::Result<()> {
         let group = group.map_or(0, |group| group.as_raw_nonzero().get());
-        self.send(format!("until {id} {} {group}\n", deadline.as_nanos()))
+        self.send((format!("until {id} {} {group}\n", deadline.as_nanos()), None))
+    }
+
+    /// Sends the deadline of a service, and waits until the guard gets it whatever becomes of the daemon.
+    ///
+    /// # Errors
+    /// When the guard cannot be started. The service must not be started then.
+    pub(super) async fn stop_at(&self, file: &Path, deadline: Instant) -> io::Result<()> {
+        let (tell, written) = oneshot::channel();
+        self.send((format!("stop {} {}\n", deadline.as_nanos(), file.display()), Some(tell)))?;
+        written.await.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 
     /// Notifies the guard that no process of a job is left.
     pub(super) fn done(&self, id: &str) {
         // On an error there is no guard, so nothing watches the job any more.
-        let _ = self.send(format!("done {id}\n"));
+        let _ = self.send((format!("done {id}\n"), None));
     }
 
-    fn send(&self, line: String) -> io::Result<()> {
+    fn send(&self, line: Line) -> io::Result<()> {
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         let unsent = match lines.as_ref() {
             Some(guard) => match guard.send(line) {
@@ -80,8 +98,8 @@ impl Guard {
 
     fn start<'a>(
         &self,
-        lines: &'a mut Option<mpsc::UnboundedSender<String>>,
-    ) -> io::Result<&'a mpsc::UnboundedSender<String>> {
+        lines: &'a mut Option<mpsc::UnboundedSender<Line>>,
+    ) -> io::Result<&'a mpsc::UnboundedSender<Line>> {
         let mut command = Command::new(&self.program);
         command.arg(GUARD_FLAG).arg(std::process::id().to_string()).env_clear().current_dir("/").process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
@@ -107,10 +125,13 @@ impl Guard {
 }
 
 /// Writes the lines to the guard until the daemon or the guard ends.
-async fn write(mut pipe: ChildStdin, mut lines: mpsc::UnboundedReceiver<String>) {
-    while let Some(line) = lines.recv().await {
+async fn write(mut pipe: ChildStdin, mut lines: mpsc::UnboundedReceiver<Line>) {
+    while let Some((line, tell)) = lines.recv().await {
         if pipe.write_all(line.as_bytes()).await.is_err() {
             return;
+        }
+        if let Some(tell) = tell {
+            let _ = tell.send(());
         }
     }
 }
@@ -122,16 +143,27 @@ struct Watched {
     group: Option<Pid>,
 }
 
+/// All that the guard watches.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Charges {
+    jobs: BTreeMap<String, Watched>,
+    /// The deadline of each service, by its file.
+    services: BTreeMap<PathBuf, Instant>,
+}
+
 /// Watches the jobs of the daemon with that process id, which are read from standard input, until the input ends.
 ///
 /// This is the main function of a guard process. At the end of the input, it kills everything that the daemon started.
 pub fn keep_watch(daemon: u32) {
-    let mut watched = BTreeMap::new();
+    // Without it, the guard only has the daemon's name.
+    let _ = std::fs::write("/proc/self/comm", NAME);
+    let mut watched = Charges::default();
+    let mut stopping: Vec<std::thread::JoinHandle<_>> = Vec::new();
     let mut text = Vec::new();
     let stdin = rustix::stdio::stdin();
     loop {
         let wait = rustix::event::Timespec { tv_sec: 0, tv_nsec: NAP.subsec_nanos().into() };
-        let timeout = (!watched.is_empty()).then_some(&wait);
+        let timeout = (watched != Charges::default()).then_some(&wait);
         let ready = poll(&mut [PollFd::new(&stdin, PollFlags::IN)], timeout);
         if ready.is_ok_and(|ready| ready > 0) {
             let mut chunk = [0; CHUNK];
@@ -140,26 +172,39 @@ pub fn keep_watch(daemon: u32) {
                 Ok(length) => {
                     text.extend_from_slice(&chunk[..length]);
                     take_lines(&mut text, &mut watched);
+                    // A guard that was kept from running finds the renewals behind the old deadlines.
+                    if length == CHUNK {
+                        continue;
+                    }
                 }
             }
         }
         let now = clock::now();
         let late: Vec<String> = watched
+            .jobs
             .iter()
             .filter(|(_, job): &(&String, &Watched)| now + KILL_BEFORE >= job.deadline)
             .map(|(id, _)| id.clone())
             .collect();
         for id in late {
-            if let Some(job) = watched.remove(&id) {
+            if let Some(job) = watched.jobs.remove(&id) {
                 kill(&id, job);
             }
         }
+        watched.services.retain(|file, deadline| {
+            let is_late = now >= *deadline + STOP_AFTER;
+            stopping.extend(is_late.then(|| file.clone()).map(|file| std::thread::spawn(move || stops::stop(&file))));
+            !is_late
+        });
+        stopping.retain(|thread| !thread.is_finished());
     }
-    for (id, job) in watched {
+    for (id, job) in watched.jobs {
         kill(&id, job);
     }
     // A job may have been started that the guard has not received yet.
     sweep::kill_marked_by(daemon);
+    stops::stop_each(watched.services.into_keys());
+    stopping.into_iter().for_each(|thread| drop(thread.join()));
 }
 
 fn kill(id: &str, job: Watched) {
@@ -172,7 +217,7 @@ fn kill(id: &str, job: Watched) {
 }
 
 /// Processes the complete lines at the start of the buffer and removes them.
-fn take_lines(text: &mut Vec<u8>, watched: &mut BTreeMap<String, Watched>) {
+fn take_lines(text: &mut Vec<u8>, watched: &mut Charges) {
     while let Some(end) = text.iter().position(|byte| *byte == b'\n') {
         let line: Vec<u8> = text.drain(..=end).collect();
         take_line(&String::from_utf8_lossy(&line), watched);
@@ -182,15 +227,19 @@ fn take_lines(text: &mut Vec<u8>, watched: &mut BTreeMap<String, Watched>) {
     }
 }
 
-fn take_line(line: &str, watched: &mut BTreeMap<String, Watched>) {
+fn take_line(line: &str, watched: &mut Charges) {
     let words: Vec<_> = line.split_whitespace().collect();
     match words[..] {
         ["until", id, deadline, group] => {
             let (Ok(deadline), Ok(group)) = (deadline.parse(), group.parse()) else { return };
             let job = Watched { deadline: Instant::from_nanos(deadline), group: Pid::from_raw(group) };
-            watched.insert(id.to_owned(), job);
+            watched.jobs.insert(id.to_owned(), job);
         }
-        ["done", id] => drop(watched.remove(id)),
+        ["done", id] => drop(watched.jobs.remove(id)),
+        ["stop", deadline, ..] => {
+            let (Ok(deadline), Some(file)) = (deadline.parse(), line.splitn(3, ' ').nth(2)) else { return };
+            watched.services.insert(file.trim_end_matches('\n').into(), Instant::from_nanos(deadline));
+        }
         _ => {}
     }
 }
@@ -201,11 +250,12 @@ mod tests {
 
     #[test]
     fn lines_are_taken_whole_and_odd_ones_are_passed_over() {
-        let mut watched = BTreeMap::new();
-        let mut text = b"until a 5 0\nuntil b 7 42\nnonsense\nuntil c x 1\ndone a\nuntil d 9".to_vec();
+        let mut watched = Charges::default();
+        let mut text = b"stop 8 /run/a b\nuntil a 5 0\nuntil b 7 42\nnonsense\nuntil c x 1\ndone a\nuntil d 9".to_vec();
         take_lines(&mut text, &mut watched);
         let job = Watched { deadline: Instant::from_nanos(7), group: Pid::from_raw(42) };
-        assert_eq!(watched, BTreeMap::from([("b".to_owned(), job)]));
+        assert_eq!(watched.jobs, BTreeMap::from([("b".to_owned(), job)]));
+        assert_eq!(watched.services, BTreeMap::from([("/run/a b".into(), Instant::from_nanos(8))]));
         assert_eq!(text, b"until d 9");
     }
 }

@@ -1,7 +1,6 @@
 //! Runs hooks: performs what [`HookQueue`] decides.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use super::runner::extend;
 use super::watchdog::{Control, GRACE};
 use super::{Hooks, Outcome, Runner, Status, Stop, clock};
 use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::hooks::{End, HookQueue, Start, StartId, Summary};
+use crate::proto::hooks::{End, HookQueue, Source, Start, StartId, Summary};
 use crate::proto::request::LoggedEvent;
 use crate::proto::time::Instant;
 
@@ -45,20 +44,29 @@ struct State {
 }
 
 impl HookRunner {
-    /// Creates a runner for the hooks of a directory. It shares the guard of another runner.
-    pub fn new(dir: &Path, beside: &Runner) -> Self {
-        let (hooks, guard) = (Hooks::new(dir), beside.guard());
+    /// Creates a runner for hooks. It shares the guard of another runner.
+    pub fn new(hooks: Hooks, beside: &Runner) -> Self {
+        let guard = beside.guard();
         Self(Arc::new(Shared { hooks, guard, state: Mutex::default(), changed: Notify::new() }))
     }
 
     /// Runs the hooks for an event. `until` is the end of the right to act for its node, if this member began to manage
     /// one.
     pub fn happened(&self, member: MemberName, event: LoggedEvent, until: Option<Instant>) {
+        self.add(|queue| queue.happened(member, event, until, clock::now()));
+    }
+
+    /// Runs some of the hooks for an event about another member.
+    pub fn happened_for(&self, source: Source, member: MemberName, event: LoggedEvent) {
+        self.add(|queue| queue.happened_for(source, member, event, clock::now()));
+    }
+
+    fn add(&self, event: impl FnOnce(&mut HookQueue)) {
         let mut state = self.0.state();
         if state.is_closed {
             return;
         }
-        state.queue.happened(member, event, until, clock::now());
+        event(&mut state.queue);
         if !std::mem::replace(&mut state.is_started, true) {
             tokio::spawn(start_hooks(self.0.clone()));
         }
@@ -137,7 +145,8 @@ impl Shared {
     async fn run(&self, start: Start, mut control: watch::Receiver<Control>) {
         let mut said = String::new();
         let job = self.hooks.job(&start);
-        let outcome = supervise(job, &mut control, self.guard.as_deref(), |_, line| line.clone_into(&mut said)).await;
+        let outcome =
+            supervise(job, &mut control, self.guard.as_deref(), None, |_, line| line.clone_into(&mut said)).await;
         let (name, now) = (&start.hook.name, clock::now());
         let event = start.events.first().map_or("", |told| told.event.kind.word());
         let end = end_of(&outcome);

@@ -1,20 +1,65 @@
 //! Hooks: executables in a directory, run for events.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, trust};
-use crate::proto::hooks::{BATCH_DIR, Hook, Start, is_hook_file};
+use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, script, trust};
+use crate::proto::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 
-/// The hooks of one directory.
+/// The hooks of one directory, and those that all members share. Clones have the same.
 #[derive(Clone, Debug)]
 pub struct Hooks {
     dir: PathBuf,
+    /// The shared scripts, by name. A file of the same name goes first.
+    shared: Arc<Mutex<BTreeMap<String, Arc<str>>>>,
+}
+
+/// Checks the script of a hook that is to be shared.
+///
+/// # Errors
+/// Why it cannot run, in words for whoever wrote it.
+pub fn check_script(hook: &str, text: &str) -> Result<(), String> {
+    script::command(hook, text).map(drop).map_err(|reason| format!("the hook {hook} {reason}"))
 }
 
 impl Hooks {
     /// Creates the hooks of a directory, which is read again when something has happened.
     pub fn new(dir: &Path) -> Self {
-        Self { dir: dir.to_owned() }
+        Self { dir: dir.to_owned(), shared: Arc::default() }
+    }
+
+    /// Replaces the scripts that all members share.
+    pub fn share(&self, scripts: &BTreeMap<&str, &str>) {
+        *self.shared() = scripts.iter().map(|(name, text)| ((*name).to_owned(), Arc::from(*text))).collect();
+    }
+
+    /// Returns these scripts, by name.
+    pub fn scripts(&self) -> BTreeMap<String, String> {
+        self.shared().iter().map(|(name, text)| (name.clone(), text.to_string())).collect()
+    }
+
+    fn shared(&self) -> MutexGuard<'_, BTreeMap<String, Arc<str>>> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn has_file(&self, name: &str) -> bool {
+        self.dir.join(name).symlink_metadata().is_ok()
+    }
+
+    /// Returns the command that runs the hook of a service.
+    ///
+    /// # Errors
+    /// Why there is none.
+    pub(super) fn of_service(&self, service: &str) -> Result<Vec<String>, String> {
+        let name = format!("{SERVICE_DIR}/{service}");
+        if self.has_file(&name) {
+            let path = self.dir.join(&name);
+            trust::executable(&path).map_err(|reason| format!("{} {reason}", path.display()))?;
+            return Ok(vec![path.to_string_lossy().into_owned()]);
+        }
+        let text = self.shared().get(&name).cloned();
+        command_of(&name, &text.ok_or_else(|| format!("there is no hook {name}: collective hooks list"))?)
     }
 
     /// Returns the hooks that may run, sorted by name, and for each other hook the reason why it may not. Those in the
@@ -24,18 +69,27 @@ impl Hooks {
     pub fn scan(&self) -> (Vec<Hook>, Vec<String>) {
         let (mut hooks, mut skipped) = (Vec::new(), Vec::new());
         let batch_dir = self.dir.join(BATCH_DIR);
+        let is_subdirectory = |path: &Path| (path == batch_dir || path == self.dir.join(SERVICE_DIR)) && path.is_dir();
         for (dir, takes_batches) in [(&self.dir, false), (&batch_dir, true)] {
             // A missing directory has no hooks.
             let Ok(entries) = std::fs::read_dir(dir) else { continue };
             let paths = entries.flatten().map(|entry| entry.path());
-            let mut paths: Vec<_> =
-                paths.filter(|path| is_hook_file(path) && !(*path == batch_dir && path.is_dir())).collect();
+            let mut paths: Vec<_> = paths.filter(|path| is_hook_file(path) && !is_subdirectory(path)).collect();
             paths.sort();
             for path in paths {
                 match trust::executable(&path) {
-                    Ok(_) => hooks.push(Hook { name: self.name_of(&path), takes_batches }),
+                    Ok(_) => hooks.push(Hook { name: self.name_of(&path), takes_batches, script: None }),
                     Err(reason) => skipped.push(format!("hook {} skipped: it {reason}", path.display())),
                 }
+            }
+        }
+        let shared = self.shared().clone();
+        for (name, text) in shared.into_iter().filter(|(name, _)| !self.has_file(name)) {
+            let dir = name.split_once('/').map(|(dir, _)| dir);
+            match command_of(&name, &text) {
+                _ if dir == Some(SERVICE_DIR) => {}
+                Ok(_) => hooks.push(Hook { takes_batches: dir == Some(BATCH_DIR), name, script: Some(text) }),
+                Err(reason) => skipped.push(format!("shared hook skipped: {reason}")),
             }
         }
         (hooks, skipped)
@@ -60,12 +114,21 @@ impl Hooks {
             env.remove("COLLECTIVE_TOKEN");
         }
         env.insert("COLLECTIVE_EVENT".to_owned(), first.map_or("", |told| told.event.kind.word()).to_owned());
+        if let Some(change) = first.and_then(|told| told.event.change.as_ref()).filter(|_| !start.hook.takes_batches) {
+            env.insert("COLLECTIVE_MONITOR".to_owned(), change.monitor.clone());
+            env.insert("COLLECTIVE_STATE".to_owned(), change.state.replace('\0', ""));
+        }
+        let argv = match &start.hook.script {
+            // Without a program, the job tells that it was not started.
+            Some(text) => command_of(&start.hook.name, text).unwrap_or_default(),
+            None => vec![self.dir.join(&start.hook.name).to_string_lossy().into_owned()],
+        };
         let lines = start.events.iter().filter_map(|told| serde_json::to_string(&told.event).ok());
         Job {
             node,
             device: None,
             is_urgent: false,
-            argv: vec![self.dir.join(&start.hook.name).to_string_lossy().into_owned()],
+            argv,
             env,
             stdin: lines.map(|line| line + "\n").collect(),
             deadline: start.deadline,
@@ -74,4 +137,11 @@ impl Hooks {
             terminal: None,
         }
     }
+}
+
+/// Returns the command that runs a shared script.
+fn command_of(name: &str, text: &str) -> Result<Vec<String>, String> {
+    let (program, arguments) = script::command(name, text).map_err(|reason| format!("{name} {reason}"))?;
+    let program = trust::program(&program).map_err(|reason| format!("{program} of {name} {reason}"))?;
+    Ok([program].into_iter().chain(arguments).collect())
 }

@@ -12,7 +12,7 @@ use rustix::process::{
 };
 use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdin, Command};
-use tokio::sync::watch;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::clock;
@@ -31,17 +31,21 @@ const DRAIN: Duration = Duration::from_millis(200);
 /// How much lower the priority of a job is than that of the daemon, as `nice` counts. A daemon without processor time
 /// loses its leases, and with them the right to run the job.
 const NICER: i32 = 5;
+/// How long a start takes at most on a machine with processor time to spare, and the longest pause after a slower one.
+const QUICK_START: Duration = Duration::from_millis(3);
+const PAUSE_MAX: Duration = Duration::from_millis(500);
 /// The pause between two searches for processes that left the group.
 const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
 /// Runs a job to its end. None of its processes is left when this returns, unless the outcome says so.
 ///
 /// The job ends with its first process. Background processes would outlive the deadline, so they are killed. Dropping
-/// the future kills the group.
+/// the future kills the group. `turn` keeps the next job from starting, and is returned when the machine bears that.
 pub(super) async fn supervise(
     job: Job,
     control: &mut watch::Receiver<Control>,
     guard: Option<&Guard>,
+    turn: Option<OwnedSemaphorePermit>,
     on_line: impl FnMut(Stream, &str),
 ) -> Outcome {
     let current = *control.borrow();
@@ -55,7 +59,10 @@ pub(super) async fn supervise(
     if let Err(error) = watch.until(None, current.deadline) {
         return Outcome::not_started(format!("the guard cannot be started: {error}"), None);
     }
-    match Running::start(&job, &id, control).await {
+    let began = clock::now();
+    let started = Running::start(&job, &id, control).await;
+    return_later(turn, clock::now().since(began));
+    match started {
         Ok(running) => running.follow(&job, &watch, control, on_line).await,
         Err(Start::Stopped(stop)) => too_late(stop),
         Err(Start::Failed(error)) => {
@@ -67,6 +74,17 @@ pub(super) async fn supervise(
             };
             Outcome::not_started(format!("{program}: {error}{hint}"), None)
         }
+    }
+}
+
+/// Returns the turn to start after a pause. A start takes long on a machine whose processors are busy, and the next one then
+/// waits even longer: more processes would only keep the daemon from renewing its leases.
+fn return_later(turn: Option<OwnedSemaphorePermit>, start_took: Duration) {
+    if let Some(turn) = turn.filter(|_| start_took > QUICK_START) {
+        tokio::spawn(async move {
+            tokio::time::sleep((start_took * 2).min(PAUSE_MAX)).await;
+            drop(turn);
+        });
     }
 }
 
@@ -148,12 +166,10 @@ struct Running {
 
 impl Running {
     async fn start(job: &Job, id: &str, control: &watch::Receiver<Control>) -> Result<Self, Start> {
-        let child = spawn(job, id, control).await?;
-        let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
-        let group = Group(pid);
-        // If it fails, the job has ended already.
-        let _ = getpriority_process(None).and_then(|own| setpriority_pgrp(pid, own + NICER));
-        let pid = pid.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
+        let (command, control) = (command_of(job, id)?, control.clone());
+        // A start waits until the new process gets a processor. The thread that renews the leases must not.
+        let (group, child) = spawn_blocking(move || spawn(command, &control)).await.map_err(io::Error::other)??;
+        let pid = group.0.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         Ok(Self { group, exit: spawn_blocking(move || wait_for_end(pid)), child })
     }
 
@@ -246,7 +262,7 @@ async fn sweep_up(id: &str, deadline: Instant) -> bool {
     }
 }
 
-async fn spawn(job: &Job, id: &str, control: &watch::Receiver<Control>) -> Result<Child, Start> {
+fn command_of(job: &Job, id: &str) -> io::Result<Command> {
     let (program, arguments) = job.argv.split_first().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
     let mut command = Command::new(program);
     command.args(arguments).env_clear().envs(&job.env).env(sweep::MARK, id).current_dir("/").process_group(0);
@@ -255,8 +271,13 @@ async fn spawn(job: &Job, id: &str, control: &watch::Receiver<Control>) -> Resul
         None => command.stdin(Stdio::piped()).stdout(Stdio::piped()),
     };
     command.stderr(Stdio::piped()).kill_on_drop(true);
+    Ok(command)
+}
+
+/// Starts the first process of a job. This blocks.
+fn spawn(mut command: Command, control: &watch::Receiver<Control>) -> Result<(Group, Child), Start> {
     let mut tries = 0;
-    loop {
+    let child = loop {
         // Checked here and not earlier: R5 requires the check at the moment of every action.
         if let Some(stop) = control.borrow().stop(clock::now()) {
             return Err(Start::Stopped(stop));
@@ -265,11 +286,15 @@ async fn spawn(job: &Job, id: &str, control: &watch::Receiver<Control>) -> Resul
             // The file is about to be closed by an editor, or by a forked process that has not called exec yet.
             Err(error) if error.kind() == io::ErrorKind::ExecutableFileBusy && tries < BUSY_TRIES => {
                 tries += 1;
-                tokio::time::sleep(BUSY_PAUSE).await;
+                std::thread::sleep(BUSY_PAUSE);
             }
-            result => return Ok(result?),
+            result => break result?,
         }
-    }
+    };
+    let pid = child.id().and_then(|pid| Pid::from_raw(pid.cast_signed()));
+    // If it fails, the job has ended already.
+    let _ = getpriority_process(None).and_then(|own| setpriority_pgrp(pid, own + NICER));
+    Ok((Group(pid), child))
 }
 
 /// The data for the standard input.

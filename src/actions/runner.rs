@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::sync::{Semaphore, SemaphorePermit, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 
 use super::clock;
 use super::guard::Guard;
@@ -56,21 +56,18 @@ struct Lane {
     /// One for each call of a management controller that may run. Any other job takes as many as stand in its place.
     permits: Semaphore,
     /// Held by the job that starts next.
-    start: Semaphore,
+    start: Arc<Semaphore>,
 }
 
 impl Lane {
     fn new(permits: usize) -> Self {
-        Self { permits: Semaphore::new(permits), start: Semaphore::new(1) }
+        Self { permits: Semaphore::new(permits), start: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits until a job may start. Starting a process blocks the thread that renews the leases, so that gets its turn
-    /// between any two starts.
-    async fn enter(&self, share: u32) -> Option<SemaphorePermit<'_>> {
-        let permit = self.permits.acquire_many(share).await.ok();
-        let _start = self.start.acquire().await;
-        tokio::task::yield_now().await;
-        permit
+    /// Waits until a job has its places, and the turn to start.
+    async fn enter(&self, share: u32) -> (Option<SemaphorePermit<'_>>, Option<OwnedSemaphorePermit>) {
+        let places = self.permits.acquire_many(share).await.ok();
+        (places, Arc::clone(&self.start).acquire_owned().await.ok())
     }
 }
 
@@ -114,25 +111,28 @@ impl Runner {
     /// # Errors
     /// [`Busy`] when too many jobs are queued already.
     pub async fn run(&self, job: Job, on_line: impl FnMut(Stream, &str)) -> Result<Outcome, Busy> {
-        self.run_unless(job, pending(), on_line).await
+        self.run_unless(job, pending(), pending(), on_line).await
     }
 
-    /// Runs a job as [`Self::run`] does, and cancels it when `unwanted` completes.
+    /// Runs a job as [`Self::run`] does, and cancels it when `unwanted` completes. Once `withdrawn` has
+    /// completed, it does not start any more.
     ///
     /// # Errors
     /// [`Busy`] when too many jobs are queued already.
     pub async fn run_unless(
         &self,
         job: Job,
+        withdrawn: impl Future<Output = ()>,
         unwanted: impl Future<Output = ()>,
         on_line: impl FnMut(Stream, &str),
     ) -> Result<Outcome, Busy> {
         let (ticket, mut control) = self.enter(&job)?;
         let mut work = pin!(async {
             let device = job.device.as_ref().map(|device| self.0.turns_of(device));
-            let _turn = tokio::select! {
+            let ((_places, turn), _device) = tokio::select! {
                 biased;
                 stop = ended(&mut control) => return too_late(stop),
+                () = withdrawn => return too_late(Stop::Cancelled),
                 turn = async {
                     // Whoever waits for a device keeps no others from running.
                     let turn = match &device {
@@ -149,7 +149,7 @@ impl Runner {
                     (lane.enter(share).await, turn)
                 } => turn,
             };
-            supervise(job, &mut control, self.0.guard.as_deref(), on_line).await
+            supervise(job, &mut control, self.0.guard.as_deref(), turn, on_line).await
         });
         tokio::select! {
             biased;

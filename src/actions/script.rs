@@ -1,4 +1,4 @@
-//! Scripts in definitions of actions. The interpreter gets the text as an argument, so an action needs no other file.
+//! Scripts in definitions of actions, and shared hooks. The interpreter gets the text as an argument, so they need no file.
 
 /// Returns the program for a script, and the arguments before those of the action. `name` is what the script is called.
 ///

@@ -338,6 +338,7 @@ fn start(hook: &str, nodes: &[&str]) -> Start {
     let (mut queue, now) = (HookQueue::default(), now());
     for (place, node) in nodes.iter().enumerate() {
         let event = LoggedEvent {
+            change: None,
             seen_by: None,
             schema: Default::default(),
             seq: place as u64 + 1,
@@ -350,7 +351,7 @@ fn start(hook: &str, nodes: &[&str]) -> Start {
         };
         queue.happened(authority(now).member, event, Some(now + LONG), now);
     }
-    let hook = Hook { name: hook.to_owned(), takes_batches: hook.starts_with("batch.d/") };
+    let hook = Hook { name: hook.to_owned(), takes_batches: hook.starts_with("batch.d/"), script: None };
     let events = queue.take_arrived();
     queue.place(&events, &[hook], now);
     queue.next(now + Duration::from_secs(2)).expect("one is due")
@@ -419,7 +420,7 @@ fn hooks_that_others_can_change_are_skipped_and_said_so() {
 
     let (hooks, skipped) = Hooks::new(dir.path()).scan();
 
-    let found = |name: &str, takes_batches| Hook { name: name.to_owned(), takes_batches };
+    let found = |name: &str, takes_batches| Hook { name: name.to_owned(), takes_batches, script: None };
     assert_eq!(hooks, [found("good", false), found("batch.d/good", true)]);
     let words = [
         "dangling",

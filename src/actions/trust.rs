@@ -28,6 +28,21 @@ pub(super) fn executable(path: &Path) -> Result<PathBuf, Distrust> {
     }
 }
 
+/// Finds a program and checks it. A name without a directory is looked up in the daemon's PATH, and then beside the daemon.
+pub(super) fn program(name: &str) -> Result<String, Distrust> {
+    let path = if name.contains('/') {
+        PathBuf::from(name)
+    } else {
+        let dirs = std::env::var_os("PATH").unwrap_or_default();
+        let own = std::env::current_exe().ok().and_then(|program| program.parent().map(Path::to_owned));
+        let dirs = std::env::split_paths(&dirs).filter(|dir| dir.is_absolute()).chain(own);
+        dirs.map(|dir| dir.join(name)).find(|path| path.is_file()).ok_or("is not in PATH: install it")?
+    };
+    executable(&path)?;
+    // The path is used as it was found, because a program may behave differently under another name.
+    path.into_os_string().into_string().map_err(|_| "has a path that is not text".to_owned())
+}
+
 fn first_line(path: &Path) -> Vec<u8> {
     let mut start = Vec::new();
     // An executable may be unreadable, and a program that is not a script has no such line.

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::Counts;
 use super::caller::{Caller, RequestOrigin};
 use crate::proto::core::Answer;
-use crate::proto::request::{ErrorCode, Refusal, Request, Response};
+use crate::proto::request::{ErrorCode, MachineSummary, Refusal, Request, Response};
 
 /// How many event streams one socket serves at once: fewer than clients, so that streams never block requests.
 pub(super) const STREAMS_MAX: usize = 32;
@@ -63,6 +63,14 @@ impl Api {
             let hint = "see the daemon's log and report it";
             Refusal::new(ErrorCode::Internal, "the daemon failed while answering", hint).into()
         })
+    }
+
+    /// Returns the states and reservations of all machines.
+    pub(super) async fn machines(&self, caller: &Caller) -> MachineSummary {
+        match self.ask(Request::Machines { nodes: None, each: false }, caller).await.whole() {
+            Response::Machines(found) => found.summary,
+            _ => MachineSummary::default(),
+        }
     }
 
     /// Checks a request against the access of its socket, logs it, and returns an answer in time.

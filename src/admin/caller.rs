@@ -9,7 +9,7 @@ use nix::unistd::{Uid, User};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
-use super::{COMMAND_HEADER, DEADLINE_HEADER};
+use super::{COMMAND_HEADER, DEADLINE_HEADER, USER_HEADER};
 use crate::proto::document::Requester;
 use crate::proto::request::{Needs, Request};
 
@@ -102,13 +102,18 @@ pub(super) struct Caller {
     pub(super) deadline: Duration,
     /// The command, as the client names it.
     command: Option<String>,
+    /// The person for whom it asks, if it is root.
+    person: Option<String>,
 }
 
 impl Caller {
     /// Reads what the headers of a request say about its sender.
     pub(super) fn new<'a>(process: Arc<Process>, header: impl Fn(&str) -> Option<&'a str>) -> Self {
         let deadline = header(DEADLINE_HEADER).and_then(|value| value.parse().ok());
+        // Root could become that user anyway. Nobody else may speak for others.
+        let person = header(USER_HEADER).filter(|_| process.peer.uid == Some(0)).map(plain);
         Self {
+            person: person.filter(|person| !person.is_empty()),
             process,
             deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
             command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
@@ -135,7 +140,10 @@ impl Caller {
         let Some(uid) = peer.uid.filter(|_| !request.is_read_only()) else {
             return RequestOrigin { peer, requester: None };
         };
-        let user = self.process.user.get_or_init(|| name_of(uid)).await.clone();
+        let user = match &self.person {
+            Some(person) => person.clone(),
+            None => self.process.user.get_or_init(|| name_of(uid)).await.clone(),
+        };
         let command = self.command.clone().unwrap_or_else(|| request.kind().to_owned());
         RequestOrigin { peer, requester: Some(Requester { user, command, request: None }) }
     }

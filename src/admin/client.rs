@@ -13,7 +13,9 @@ use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{ADMIN_SOCKET, COMMAND_HEADER, DEADLINE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET};
+use super::{
+    ADMIN_SOCKET, COMMAND_HEADER, DEADLINE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER,
+};
 use crate::proto::request::{ErrorCode, Refusal, Request, Response};
 
 /// Bytes in the largest answer. Even a dump of a database far beyond its limits fits.
@@ -119,6 +121,8 @@ pub struct Client {
     read_only: bool,
     /// The user's command, for the history of changes.
     command: Option<HeaderValue>,
+    /// The person for whom root asks.
+    user: Option<HeaderValue>,
     sender: SendRequest<Full<Bytes>>,
 }
 
@@ -141,12 +145,17 @@ impl Client {
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| foreign(path, &error))?;
         // This task ends when the sender is dropped or the daemon closes the connection. A request reports the error.
         tokio::spawn(connection);
-        Ok(Self { path: path.to_owned(), read_only, command: None, sender })
+        Ok(Self { path: path.to_owned(), read_only, command: None, user: None, sender })
     }
 
     /// Sets the command of further requests, which the history of their changes shows.
     pub fn set_command(&mut self, command: &str) {
         self.command = HeaderValue::from_str(command).ok();
+    }
+
+    /// Names the person for whom root sends further requests. From any other user, the daemon ignores it.
+    pub fn set_user(&mut self, user: &str) {
+        self.user = HeaderValue::from_str(user).ok();
     }
 
     /// Sends a request and waits for the answer. A refusal is an answer, too.
@@ -164,9 +173,9 @@ impl Client {
             .header(DEADLINE_HEADER, u64::try_from(limit.as_millis()).unwrap_or(u64::MAX))
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| ClientError::Broken(error.to_string()))?;
-        message
-            .headers_mut()
-            .extend(self.command.clone().map(|command| (HeaderName::from_static(COMMAND_HEADER), command)));
+        for (name, value) in [(COMMAND_HEADER, &self.command), (USER_HEADER, &self.user)] {
+            message.headers_mut().extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
+        }
         timeout(limit + GRACE, self.exchange(message)).await.unwrap_or(Err(ClientError::Timeout(limit)))
     }
 

@@ -1,6 +1,6 @@
 //! `GET /metrics`: what this member knows, for Prometheus.
 //!
-//! The states come from the same answer as `collective status`, so a scrape costs no more than that. No label has the name of
+//! The states come from the same answers as `collective status`, so a scrape costs no more than that. No label has the name of
 //! a node, however many there are.
 
 mod counts;
@@ -14,10 +14,14 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 pub use self::counts::Counts;
-use crate::proto::request::{Standing, Status};
+use crate::proto::request::{STATE_UNKNOWN, Standing, Status};
 
 /// The content type of the text.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The states of machines that are values of a label.
+const USUAL_STATES: [&str; 10] =
+    ["on", "off", "ok", "warning", "critical", "ping", "no_ping", "started", "failed", STATE_UNKNOWN];
 
 type Value = Gauge<f64, AtomicU64>;
 type Labels = Vec<(&'static str, String)>;
@@ -71,6 +75,24 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     families.one("nodes_managed", "The nodes that this member manages", own.map_or(0, |own| own.manages) as f64);
     let unmanaged = status.data.nodes.saturating_sub(status.managed + status.unknown_managers);
     families.one("nodes_unmanaged", "The nodes without a manager", unmanaged as f64);
+    let states = status.machines.states.iter().map(|found| {
+        // Own monitors may print anything, and each value of a label is a series.
+        let is_usual = USUAL_STATES.contains(&&*found.state);
+        let state = match &found.since {
+            Some(_) if found.watched => {
+                if is_usual {
+                    &found.state
+                } else {
+                    "other"
+                }
+            }
+            _ => STATE_UNKNOWN,
+        };
+        (vec![("monitor", found.monitor.clone()), ("state", state.to_owned())], found.nodes as f64)
+    });
+    families.each("machines", "The machines by monitor and last known state", states);
+    let reserved = status.machines.reserved.iter().map(|found| found.nodes).sum::<usize>();
+    families.one("reservations", "The reservations of nodes that people have made", reserved as f64);
     families.one("data_converged", "Whether all live members have the same data", truth(status.data.converged));
     // Several members may have the same trouble.
     let findings: BTreeSet<_> = status.health.iter().map(|finding| (&finding.code, &finding.severity)).collect();

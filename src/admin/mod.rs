@@ -41,6 +41,8 @@ pub const STATUS_SOCKET: &str = "status.sock";
 const DEADLINE_HEADER: &str = "collective-deadline-ms";
 /// The header with the client's command, for the history of changes.
 const COMMAND_HEADER: &str = "collective-command";
+/// The header with the person for whom root asks, as sudo names it.
+const USER_HEADER: &str = "collective-user";
 /// The beginning of the `server` header in every answer; the version follows.
 const SERVER_PREFIX: &str = "collective/";
 /// The `server` header.

@@ -4,6 +4,7 @@
 //! address may read it, so it contains no attributes and no names of users.
 
 mod html;
+mod machines;
 
 use std::time::Duration;
 
@@ -18,7 +19,9 @@ use super::api::Api;
 use super::caller::Caller;
 use super::server::answer;
 use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{EventKind, LoggedEvent, ManagerStatus, Managers, Request, Response, Status, View};
+use crate::proto::request::{
+    EventKind, LoggedEvent, MachineStatus, ManagerStatus, Managers, Request, Response, Status, View,
+};
 
 /// How long the page waits for the events of other members. One that is about to fail would hold it up.
 const EVENTS_WITHIN: Duration = Duration::from_millis(60);
@@ -60,6 +63,8 @@ struct Content {
     /// The events of all members that answer, the latest first.
     events: Vec<LoggedEvent>,
     search: Option<Found>,
+    /// What is known about the machine that was found.
+    machine: Option<MachineStatus>,
 }
 
 /// The result of a search.
@@ -78,7 +83,7 @@ pub(super) async fn page(
 ) -> HttpResponse {
     let text = search.map(|Query(search)| search.node.trim().to_owned()).unwrap_or_default();
     let status = match api.ask(Request::Status, &caller).await.whole() {
-        Response::Status(status) => *status,
+        Response::Status(status) => Status { machines: api.machines(&caller).await, ..*status },
         other => return answer(other),
     };
     let mut content = Content { events: events(&api, &caller, &status).await, status, ..Content::default() };
@@ -89,7 +94,14 @@ pub(super) async fn page(
         content.managers = found;
     }
     if !text.is_empty() {
-        content.search = Some(Found { node: node(&api, &caller, &text).await, text });
+        let node = node(&api, &caller, &text).await;
+        let each = Request::Machines { nodes: Some(text.clone()), each: true };
+        if node.is_some()
+            && let Response::Machines(found) = api.ask(each, &caller).await.whole()
+        {
+            content.machine = found.nodes.into_iter().next();
+        }
+        content.search = Some(Found { node, text });
     }
     let headers = [(CACHE_CONTROL, "no-store"), (CONTENT_SECURITY_POLICY, POLICY), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
     (headers, Html(html::page(&content))).into_response()

@@ -338,7 +338,8 @@ async fn wrong_method(uri: Uri) -> HttpResponse {
 /// `GET /metrics`: returns what this member knows, for Prometheus.
 async fn metrics(State(api): State<Api>, caller: Caller) -> HttpResponse {
     match api.ask(Request::Status, &caller).await.whole() {
-        Response::Status(status) => {
+        Response::Status(mut status) => {
+            status.machines = api.machines(&caller).await;
             ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], metrics::text(&status, &api.counts)).into_response()
         }
         other => answer(other),

@@ -41,6 +41,7 @@ impl Handler for Fake {
             Request::Events { after, kinds, .. } => {
                 let seq = after.unwrap_or(0) + 1;
                 let event = LoggedEvent {
+                    change: None,
                     seen_by: None,
                     schema: EventSchema::V1,
                     seq,

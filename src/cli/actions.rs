@@ -77,14 +77,18 @@ pub(super) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
     }
 }
 
-/// Reads a definition from a file.
+/// Returns the request that shares the action of a file.
 fn share(file: &Path, dry_run: bool) -> Result<Request, Failure> {
-    let unreadable = |why: String| refuse(ErrorCode::BadData, format!("{}: {why}", file.display()), "");
     let action = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
+    Ok(Request::ShareAction { action, definition: Some(read_definition(file)?), dry_run })
+}
+
+/// Reads the text of an action or a hook that is to be shared.
+pub(super) fn read_definition(file: &Path) -> Result<String, Failure> {
+    let unreadable = |why: String| refuse(ErrorCode::BadData, format!("{}: {why}", file.display()), "");
     if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() > BYTES_MAX) {
         return Err(unreadable(format!("it is longer than {BYTES_MAX} bytes")));
     }
     let bytes = std::fs::read(file).map_err(|error| unreadable(error.to_string()))?;
-    let text = String::from_utf8(bytes).map_err(|_| unreadable("it is not UTF-8: save it as UTF-8".to_owned()))?;
-    Ok(Request::ShareAction { action, definition: Some(text), dry_run })
+    String::from_utf8(bytes).map_err(|_| unreadable("it is not UTF-8: save it as UTF-8".to_owned()))
 }

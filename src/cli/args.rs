@@ -11,15 +11,18 @@ use super::backup::{BackupArgs, RestoreArgs};
 use super::console::ConsoleArgs;
 use super::data::RangeAction;
 use super::export::ExportArgs;
+use super::hooks::HooksAction;
 use super::import::ImportArgs;
 use super::log::LogArgs;
 use super::machines::{
     AliveArgs, EventlogArgs, InventoryArgs, MachineArgs, PowerArgs, SensorsArgs, SetbootArgs, ShellArgs,
 };
 use super::members::{InviteArgs, JoinArgs};
+use super::monitor::{MonitorArgs, StateArgs};
 use super::offline::{DemoArgs, InitArgs, RecoverArgs};
 use super::options::{Global, duration};
 use super::rebalance::RebalanceArgs;
+use super::reserve::ReserveArgs;
 use super::run::RunArgs;
 use super::watch::{EventsArgs, WaitArgs};
 use super::what_if::WhatIfArgs;
@@ -228,6 +231,18 @@ pub(super) enum Command {
     Console(ConsoleArgs),
     /// Restart the management controllers of machines; the machines go on
     Bmcreset(MachineArgs),
+    /// Keep others from switching or changing machines for a while, or list the reservations
+    Reserve(ReserveArgs),
+    /// End your reservations
+    Release {
+        /// The nodes
+        noderange: String,
+        /// End those of others, too
+        #[arg(long)]
+        anyway: bool,
+    },
+    /// Show the last known states of machines, or have them watched: power, health
+    Monitor(MonitorArgs),
     /// Show what happened on this member
     Events(EventsArgs),
     /// Show what would happen if servers failed; the exit code is 0 if nothing would be lost
@@ -254,7 +269,7 @@ pub(super) enum Command {
     Log(LogArgs),
     /// Show the actions that are under way on all members
     Jobs,
-    /// List the hooks of this machine
+    /// List, show and share hooks
     Hooks {
         #[command(subcommand)]
         action: HooksAction,
@@ -281,7 +296,7 @@ pub(super) enum Command {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum InvitesAction {
-    /// List pending invitations made on this member
+    /// List pending invitations
     List,
     /// Revoke an invitation
     Revoke {
@@ -323,6 +338,8 @@ pub(super) enum NodeAction {
         /// Without quorum, read this member's own copy, which may be out of date
         #[arg(long)]
         stale: bool,
+        #[command(flatten)]
+        states: StateArgs,
     },
     /// Create nodes
     #[command(aliases = ["add", "create"])]
@@ -393,16 +410,6 @@ pub(super) enum GroupAction {
         /// Only show what would change
         #[arg(long)]
         dry_run: bool,
-    },
-}
-
-#[derive(Debug, Subcommand)]
-pub(super) enum HooksAction {
-    /// List the hooks, and the reason if one cannot run
-    List {
-        /// Read this configuration file
-        #[arg(long, value_name = "FILE")]
-        config: Option<PathBuf>,
     },
 }
 

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
+use nix::unistd::{Uid, User};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
@@ -59,6 +60,8 @@ pub struct Io<'a> {
     pub stderr: &'a mut dyn Write,
     /// Whether stdin is a terminal, so that questions can be asked.
     pub stdin_is_terminal: bool,
+    /// Whether somebody would see a question and can answer it: stderr is a terminal, too, and this is no background job.
+    pub is_attended: bool,
     /// Whether stdout is a terminal, so that words may be coloured.
     pub stdout_is_terminal: bool,
     /// Prints a prompt on the terminal and reads a line without echo.
@@ -73,6 +76,24 @@ pub(super) fn refuse(code: ErrorCode, message: impl Into<String>, hint: impl Int
 /// Parses a member's name.
 pub(super) fn member(text: &str) -> Result<MemberName, Failure> {
     MemberName::new(text).map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "collective members"))
+}
+
+/// Opens connections to the daemon, in the name of the command and the user.
+#[derive(Clone, Debug)]
+pub(super) struct Dialer {
+    socket: PathBuf,
+    command: String,
+    /// The person who called sudo.
+    user: Option<String>,
+}
+
+impl Dialer {
+    pub(super) async fn connect(&self) -> Result<Client, ClientError> {
+        let mut client = Client::connect(&self.socket).await?;
+        client.set_command(&self.command);
+        self.user.iter().for_each(|user| client.set_user(user));
+        Ok(client)
+    }
 }
 
 /// The connection to the daemon, which is opened at the first request.
@@ -94,6 +115,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) is_confluent: bool,
     /// The command as it was called, without its arguments.
     pub(super) command: String,
+    /// All words of the command line, as they were typed.
+    pub(super) typed: Vec<String>,
     /// The member that is asked in place of this one.
     at: Option<MemberName>,
     header: bool,
@@ -133,6 +156,7 @@ impl<'a, 'io> Context<'a, 'io> {
             timeout,
             is_confluent: false,
             command: String::new(),
+            typed: Vec::new(),
             at: None,
             header: !global.no_header,
             colored: match color {
@@ -164,6 +188,23 @@ impl<'a, 'io> Context<'a, 'io> {
         &self.socket
     }
 
+    /// Returns what opens further connections to the daemon.
+    pub(super) fn dialer(&self) -> Dialer {
+        let user = self.environment.get("SUDO_USER").cloned();
+        Dialer { socket: self.socket.clone(), command: self.command.clone(), user }
+    }
+
+    /// Returns the name under which the daemon knows the user: `user@member`.
+    pub(super) fn signature(&mut self) -> String {
+        let uid = Uid::effective();
+        let own = || User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
+        let user = self.dialer().user.filter(|user| uid.is_root() && !user.is_empty()).unwrap_or_else(own);
+        match self.ask_besides(&Request::Status, ANSWER_TIMEOUT) {
+            Some(Response::Status(status)) => status.me.map_or_else(|| user.clone(), |me| format!("{user}@{me}")),
+            _ => user,
+        }
+    }
+
     /// Changes the command that the history shows for further changes.
     pub(super) fn set_command(&mut self, command: &str) {
         self.command = command.to_owned();
@@ -181,8 +222,7 @@ impl<'a, 'io> Context<'a, 'io> {
         if self.session.is_none() {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let runtime = runtime.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?;
-            let mut client = runtime.block_on(Client::connect(&self.socket))?;
-            client.set_command(&self.command);
+            let client = runtime.block_on(self.dialer().connect())?;
             self.session = Some(Session { runtime, client });
         }
         let Some(Session { runtime, client }) = &mut self.session else {
@@ -199,6 +239,14 @@ impl<'a, 'io> Context<'a, 'io> {
         }
     }
 
+    /// Sends a request whose answer only adds to what is shown, with a timeout of its own. Returns nothing if it fails.
+    pub(super) fn ask_besides(&mut self, request: &Request, limit: Duration) -> Option<Response> {
+        let usual = self.timeout.replace(limit);
+        let answer = self.ask(request, limit);
+        self.timeout = usual;
+        answer.ok()
+    }
+
     /// Sends a request as [`Self::ask`] does. After a while, and then again and again until it is answered, `look` may ask
     /// something else on a connection of its own, and print it.
     pub(super) fn ask_and_look(
@@ -212,8 +260,7 @@ impl<'a, 'io> Context<'a, 'io> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?;
         let answer = runtime.block_on(async {
-            let mut client = Client::connect(&self.socket).await?;
-            client.set_command(&self.command);
+            let mut client = self.dialer().connect().await?;
             let mut answer = std::pin::pin!(client.request(request, limit));
             let mut other = None;
             loop {
@@ -415,6 +462,7 @@ fn json_lines(response: &Response) -> Result<String, Failure> {
         Response::Balance(found) => lines(&found.moves),
         Response::Events(found) => lines(&found.events),
         Response::Actions(found) => lines(&found.actions),
+        Response::Machines(found) if !found.nodes.is_empty() => lines(&found.nodes),
         Response::Ran(found) => lines(&found.results),
         Response::ConsoleLog(found) => lines(&found.lines),
         Response::Log(found) => lines(&found.entries),

@@ -44,11 +44,16 @@ pub(super) fn list_nodes(
     stale: bool,
 ) -> Result<u8, Failure> {
     let request = Request::ListNodes { nodes, stale };
-    let Some(delimiter) = delimiter else { return cx.ask_and_print(&request, Form::Plain) };
     let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    let names: Vec<_> = found.nodes.iter().map(NodeName::as_str).collect();
-    cx.print_text(&format!("{}\n", names.join(&delimiter)))?;
+    print_nodes(cx, found, delimiter)?;
     Ok(0)
+}
+
+/// Prints the names of nodes; on one line if there is a delimiter.
+pub(super) fn print_nodes(cx: &mut Context<'_, '_>, found: Nodes, delimiter: Option<String>) -> Result<(), Failure> {
+    let Some(delimiter) = delimiter else { return cx.print(&Response::Nodes(found), Form::Plain) };
+    let names: Vec<_> = found.nodes.iter().map(NodeName::as_str).collect();
+    cx.print_text(&format!("{}\n", names.join(&delimiter)))
 }
 
 /// Defines nodes.

@@ -4,6 +4,7 @@ use comfy_table::{Table, presets};
 
 use super::text::shown;
 use crate::nodes::name::natural_cmp;
+use crate::proto::time::millis;
 
 /// Formats a duration in at most two units, such as `2d4h`, `4m12s` or `0s`.
 pub(super) fn age(ms: u64) -> String {
@@ -19,6 +20,12 @@ pub(super) fn age(ms: u64) -> String {
 /// Formats an age that may be unknown.
 pub(super) fn maybe_age(ms: Option<u64>) -> String {
     ms.map_or_else(|| "-".to_owned(), age)
+}
+
+/// Formats how long ago a time in RFC 3339 was.
+pub(super) fn age_since(time: &str) -> String {
+    let since = humantime::parse_rfc3339_weak(time).ok();
+    maybe_age(since.map(|since| millis(since.elapsed().unwrap_or_default())))
 }
 
 /// Formats a round-trip time.

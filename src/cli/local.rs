@@ -1,24 +1,22 @@
-//! Commands that need no daemon: configuration, hooks, completions, man pages, links.
+//! Commands that need no daemon: configuration, completions, man pages, links.
 
 mod pages;
 
 use std::collections::BTreeMap;
-use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::args::{Cli, ConfigAction, GenAction, HooksAction};
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use super::args::{Cli, ConfigAction, GenAction};
+use super::context::{Context, Failure, refuse};
 use super::format::table;
 use super::render::Form;
 use super::{aliases, completion, topics};
 use crate::config::{self, Config, ConfigError, DaemonArgs, KEYS, Origins, Overrides};
-use crate::proto::hooks::{BATCH_DIR, is_hook_file};
-use crate::proto::request::{ErrorCode, Request, Response};
+use crate::proto::request::{ErrorCode, Request};
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
@@ -27,7 +25,7 @@ impl From<ConfigError> for Failure {
 }
 
 /// Loads the configuration: the given file, that of `COLLECTIVE_CONFIG`, or the default one.
-fn load(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(Config, Origins), Failure> {
+pub(super) fn load(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(Config, Origins), Failure> {
     let file = file.or_else(|| cx.environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
     let overrides = Overrides { environment: cx.environment.clone(), ..Overrides::default() };
     Ok(Config::load(file.as_deref(), overrides)?)
@@ -84,97 +82,6 @@ fn show_config(cx: &mut Context<'_, '_>, config: &Config, origins: &Origins, ori
     cx.print_document(&ShownConfig { schema: "collective.config/1", values }, &table(None, rows))
 }
 
-#[derive(Serialize)]
-struct Hooks {
-    schema: &'static str,
-    directory: PathBuf,
-    hooks: Vec<Hook>,
-}
-
-#[derive(Serialize)]
-struct Hook {
-    hook: String,
-    /// Whether one start takes many events.
-    batches: bool,
-    /// Why it cannot run.
-    problem: Option<&'static str>,
-}
-
-/// Lists the hooks.
-pub(super) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, Failure> {
-    let HooksAction::List { config } = action;
-    // The daemon may have been told another directory than the configuration says.
-    let running = match cx.ask(&Request::Actions, ANSWER_TIMEOUT) {
-        Ok(Response::Actions(found)) if config.is_none() => found.hooks_dir,
-        _ => None,
-    };
-    let directory = match running {
-        Some(directory) => directory,
-        None => load(cx, config)?.0.hooks_dir,
-    };
-    let hooks = match list_hooks(&directory) {
-        Ok(hooks) => hooks,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            cx.note(&format!("there is no {}: no hooks", directory.display()))?;
-            Vec::new()
-        }
-        Err(error) => {
-            let message = format!("cannot read {}: {error}", directory.display());
-            return Err(refuse(ErrorCode::Permission, message, "use sudo"));
-        }
-    };
-    let rows = hooks.iter().map(|hook| {
-        let starts = if hook.batches { "for a batch" } else { "for each event" };
-        vec![hook.hook.clone(), hook.problem.unwrap_or("ok").to_owned(), starts.to_owned()]
-    });
-    let text = table(Some(&["HOOK", "STATE", "STARTS"]), rows.collect());
-    cx.print_document(&Hooks { schema: "collective.hooks/1", directory, hooks }, &text)?;
-    Ok(0)
-}
-
-fn list_hooks(directory: &Path) -> io::Result<Vec<Hook>> {
-    let mut hooks = list_hooks_in(directory, "")?;
-    let batch_dir = directory.join(BATCH_DIR);
-    if batch_dir.is_dir() {
-        hooks.retain(|hook| hook.hook != BATCH_DIR);
-        hooks.extend(list_hooks_in(&batch_dir, &format!("{BATCH_DIR}/"))?);
-    }
-    Ok(hooks)
-}
-
-fn list_hooks_in(directory: &Path, prefix: &str) -> io::Result<Vec<Hook>> {
-    let mut hooks = Vec::new();
-    for entry in std::fs::read_dir(directory)? {
-        let entry = entry?;
-        let found = std::fs::metadata(entry.path());
-        let problem = match found {
-            Err(_) => Some("cannot be read"),
-            Ok(found) if !found.is_file() => Some("not a file"),
-            Ok(found) if found.mode() & 0o111 == 0 => Some("not executable"),
-            Ok(found) if found.mode() & 0o022 != 0 => Some("others may write it: chmod go-w"),
-            Ok(found) if found.uid() != 0 => Some("not owned by root"),
-            Ok(_) if !is_hook_file(&entry.path()) => Some("a copy, which never runs"),
-            Ok(_) => wrong_beginning(&entry.path()),
-        };
-        let hook = format!("{prefix}{}", entry.file_name().to_string_lossy());
-        hooks.push(Hook { hook, batches: !prefix.is_empty(), problem });
-    }
-    hooks.sort_by(|left, right| left.hook.cmp(&right.hook));
-    Ok(hooks)
-}
-
-/// Returns why the kernel cannot start a program, according to its first line.
-fn wrong_beginning(path: &Path) -> Option<&'static str> {
-    let mut start = Vec::new();
-    // A file that this user may not read is not checked.
-    std::fs::File::open(path).and_then(|file| file.take(256).read_to_end(&mut start)).ok()?;
-    let first = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
-    if !first.starts_with(b"#!") {
-        return (!start.starts_with(b"\x7fELF")).then_some("its first line is no #! line, such as #!/bin/sh");
-    }
-    first.ends_with(b"\r").then_some("it has Windows line endings: sed -i 's/\\r$//' FILE")
-}
-
 /// Generates the files that packages ship.
 pub(super) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Failure> {
     match action {
@@ -216,25 +123,4 @@ fn daemon_command() -> clap::Command {
 
 fn cannot_write(path: &Path, error: &io::Error) -> Failure {
     refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_hook_that_the_kernel_would_not_start_is_told_by_its_first_line() {
-        let folder = tempfile::tempdir().expect("writable");
-        let beginning = |text: &[u8]| {
-            let hook = folder.path().join("hook");
-            std::fs::write(&hook, text).expect("writable");
-            wrong_beginning(&hook)
-        };
-        assert_eq!(beginning(b"#!/bin/sh\necho\r\n"), None);
-        assert_eq!(beginning(b"\x7fELF\x02\x01"), None);
-        assert!(beginning(b"#!/bin/sh\r\necho\r\n").expect("wrong").contains("Windows line endings"));
-        for text in [&b"echo\n"[..], b"", b"\xEF\xBB\xBF#!/bin/sh\n"] {
-            assert!(beginning(text).expect("wrong").contains("no #! line"), "{text:?}");
-        }
-    }
 }

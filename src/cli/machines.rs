@@ -17,7 +17,7 @@ use clap::Args;
 pub(super) use self::eventlog::{EventlogArgs, eventlog};
 pub(super) use self::inventory::{InventoryArgs, inventory};
 pub(super) use self::sensors::{SensorsArgs, sensors};
-pub(super) use self::shell::{ShellArgs, shell};
+pub(super) use self::shell::{ShellArgs, quoted, shell};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::run::{Manner, Order, Run, trouble};
 use crate::nodes::name::NodeName;
@@ -89,7 +89,7 @@ pub(super) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> 
     let MachineArgs { mut manner, noderange, word } = args;
     manner.is_verdict = action == "health";
     let order = Order::new(&noderange, action, word);
-    let mut run = Run::allow(cx, manner, &order)?;
+    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
 }
@@ -98,8 +98,8 @@ pub(super) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> 
 pub(super) fn alive(cx: &mut Context<'_, '_>, args: AliveArgs) -> Result<u8, Failure> {
     let AliveArgs { machines, count: count @ Some(_) } = args else { return act(cx, "alive", args.machines) };
     let order = Order::new(&machines.noderange, "alive", machines.word);
-    let mut run = Run::allow(cx, machines.manner, &order)?;
-    let orders = nodes_of(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone()))).collect();
+    let Some(mut run) = Run::allow(cx, machines.manner, &order)? else { return Ok(0) };
+    let orders = run.nodes(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone()))).collect();
     let ran = run.ask_each(cx, &order.action, orders, count)?;
     run.finish(cx, &ran)
 }
@@ -109,11 +109,11 @@ pub(super) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     let PowerArgs { machines: MachineArgs { manner, noderange, word }, showprevious } = args;
     let switches = !matches!(word.as_deref(), None | Some("status" | "stat" | "state"));
     let order = Order::new(&noderange, "power", word);
-    let mut run = Run::allow(cx, manner, &order)?;
+    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     let mut before = Ran::default();
     if showprevious && switches {
         run.hold_back();
-        before = run.ask(cx, &Order::new(&noderange, "power", ["status"]))?;
+        before = run.ask_at_once(cx, &Order::new(&noderange, "power", ["status"]))?;
     }
     let mut ran = ask_in_any_words(cx, &mut run, &order)?;
     let states = before.results.iter().filter(|result| trouble(result).is_none());
@@ -145,7 +145,8 @@ pub(super) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     let options = [(persistent, "persistent"), (bios, "bios"), (uefi && word.is_some(), "uefi")];
     let options = options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option.to_owned());
     let order = Order::new(&noderange, "setboot", word.into_iter().chain(options));
-    let mut run = Run::allow(cx, manner, if now { &boot } else { &order })?;
+    let manner = manner.preceded_by(now.then(|| order.clone()));
+    let Some(mut run) = Run::allow(cx, manner, if now { &boot } else { &order })? else { return Ok(0) };
     if now {
         run.hold_back();
     }
@@ -183,7 +184,7 @@ fn ask_in_any_words(cx: &mut Context<'_, '_>, run: &mut Run, order: &Order) -> R
 }
 
 /// Returns the nodes of a noderange.
-fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+pub(super) fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
     match cx.ask(&Request::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)? {
         Response::Nodes(found) => Ok(found.nodes),
         _ => Err(unexpected()),

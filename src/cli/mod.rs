@@ -15,17 +15,20 @@ mod data;
 mod export;
 mod format;
 mod history;
+mod hooks;
 mod import;
 mod input;
 mod local;
 mod log;
 mod machines;
 mod members;
+mod monitor;
 mod offline;
 mod options;
 mod rebalance;
 mod renaming;
 mod render;
+mod reserve;
 mod run;
 mod shared;
 mod text;
@@ -74,6 +77,7 @@ pub fn run(
         return print_group_usage(args.iter().any(|word| word == "-h" || word == "--help"), io);
     }
     let confluents = aliases::confluent_name(&args);
+    let typed = args.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     // There, `@` belongs to a noderange.
     let (args, other) = if confluents.is_some() { (args, None) } else { without_member(args) };
     let args = match aliases::options::translate(confluents.as_deref().unwrap_or_default(), &args) {
@@ -96,6 +100,7 @@ pub fn run(
     let done = Context::new(cli.global, environment, io, offline).and_then(|mut cx| {
         cx.is_confluent = confluents.is_some() && !json;
         cx.command = confluents.unwrap_or_else(|| name_of(&words));
+        cx.typed = typed;
         if let Some(other) = other {
             cx.turn_to(&other)?;
         }
@@ -205,7 +210,10 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
             None => attributes::attrib(cx, args),
         },
         Command::Node { action } => match action {
-            NodeAction::List { noderange, delimiter, stale } => data::list_nodes(cx, noderange, delimiter, stale),
+            NodeAction::List { noderange, delimiter, stale, states } if states.are_wanted() => {
+                monitor::list_nodes(cx, noderange, delimiter, stale, &states)
+            }
+            NodeAction::List { noderange, delimiter, stale, .. } => data::list_nodes(cx, noderange, delimiter, stale),
             NodeAction::Define { nodes, assignments } => data::define_nodes(cx, nodes, assignments),
             NodeAction::Remove { noderange, dry_run, yes, maxnodes } => {
                 data::remove_nodes(cx, noderange, dry_run, yes, maxnodes)
@@ -245,7 +253,10 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::MayDeploy { node } => claim::may_deploy(cx, &node),
         Command::Log(args) => log::log(cx, &args),
         Command::Jobs => log::jobs(cx),
-        Command::Hooks { action } => local::hooks(cx, action),
+        Command::Reserve(args) => reserve::reserve(cx, args),
+        Command::Release { noderange, anyway } => reserve::release(cx, noderange, anyway),
+        Command::Monitor(args) => monitor::monitor(cx, args),
+        Command::Hooks { action } => hooks::hooks(cx, action),
         Command::Config { action } => local::config(cx, action),
         Command::Gen { action } => local::generate(cx, action),
         Command::Demo(args) => Ok((cx.offline.demo)(args)),

@@ -1,11 +1,14 @@
 //! Formats responses as text for users. Every text is tested, because scripts rely on some of them.
 
+pub(super) mod machines;
+
 use std::collections::BTreeMap;
 
 use super::format::{age, fold_for_people, maybe_age, rtt, table, yes_no};
 use super::text::Text;
 use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
+use crate::nodes::noderange;
 use crate::proto::request::{
     ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, Events, Groups, Health, History,
     Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves, QuorumReport, Response,
@@ -75,6 +78,7 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         Response::Forecast(found) => Text::of_lines(found.moves.iter().map(|moves| &moves.folded)),
         Response::Events(found) => events(found),
         Response::Actions(found) => actions(found, style),
+        Response::Machines(found) => machines::tables(&found.summary, style),
         Response::Log(found) => {
             Text::of_lines(found.entries.iter().map(|entry| format!("{} {}: {}", entry.time, entry.node, entry.action)))
         }
@@ -144,6 +148,11 @@ pub(super) fn names(response: &Response) -> Vec<String> {
         }
         Response::Events(found) => all(&found.events, |event| event.kind.word().to_owned()),
         Response::Actions(found) => all(&found.actions, |action| action.action.clone()),
+        Response::Machines(found) if found.nodes.is_empty() => {
+            let spelt = |folded: &str| noderange::parse(folded).and_then(|parsed| noderange::expand_names(&parsed));
+            found.summary.reserved.iter().flat_map(|one| spelt(&one.folded).unwrap_or_default()).collect()
+        }
+        Response::Machines(found) => all(&found.nodes, |machine| machine.node.to_string()),
         Response::Log(found) => all(&found.entries, |entry| entry.node.to_string()),
         Response::Ran(found) => all(&found.results, |result| result.node.to_string()),
         Response::Documents(found) => all(&found.documents, |one| one.document.to_string()),
@@ -224,6 +233,7 @@ fn status(status: &Status, style: Style) -> String {
     let history = if data.history_mb > 0 { format!(", {} MB of history", data.history_mb) } else { String::new() };
     text.line(format!("Data      {converged}, {nodes}, {groups}{history}"));
     text.line(format!("Managers  {}", managed(status, &nodes)));
+    machines::in_status(&mut text, &status.machines);
     let has_quorum = status.quorum.quorate;
     text.lines(&members_table(&status.members, status.me.as_ref().map(|me| me.as_str()), has_quorum, style));
     findings(&mut text, status.health.iter().filter(|finding| !is_removal(finding)));

@@ -1,28 +1,32 @@
 //! `run`: runs an action on nodes, each through its manager.
 
 mod each;
+mod failures;
+mod preview;
+mod question;
 mod so_far;
 mod takeover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
+use std::num::NonZeroUsize;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
 
+use self::failures::Causes;
+use self::preview::Preview;
 use self::so_far::SoFar;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::data;
-use super::format::fold_for_people;
-use super::options::Format;
-use super::options::Global;
+use super::machines::nodes_of;
+use super::options::{Format, Global, duration};
 use super::render::{self, Form};
-use super::shared::{SIGNALED, ask_above, interrupted};
+use super::shared::{SIGNALED, interrupted};
 use super::text::shown;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{
-    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, NODES_UNASKED_MAX, Ran, Refusal, Request, Response,
+    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response,
 };
 
 /// How long the command may take. Each action has a deadline of its own.
@@ -43,15 +47,42 @@ pub(super) struct Manner {
     /// Ask before acting on more nodes than this
     #[arg(short, long, value_name = "N")]
     maxnodes: Option<usize>,
-    /// Act on more than 500 nodes without asking
+    /// Ask no question, not even for more than 500 nodes
     #[arg(short, long)]
     yes: bool,
+    /// Only show what it would hit: how many machines, where, how many are on, what is reserved
+    #[arg(long)]
+    pub(super) dry_run: bool,
+    /// Change machines although they are reserved, or another action changes them
+    #[arg(long)]
+    anyway: bool,
+    /// Act on at most this many machines at a time
+    #[arg(long, value_name = "N")]
+    at_once: Option<NonZeroUsize>,
+    /// Wait this long after each group of --at-once machines, such as 2s
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    every: Option<Duration>,
     /// Print equal answers of several nodes once, with all their names
     #[arg(short, long)]
     fold: bool,
     /// Whether the exit status of the action is its verdict on the machine: 0 good, 1 warning, 2 critical, 3 unknown.
     #[arg(skip)]
     pub(super) is_verdict: bool,
+    /// The action that comes before the one which the user is asked about.
+    #[arg(skip)]
+    after: Option<Order>,
+}
+
+impl Manner {
+    /// Names the action that comes first, for the question.
+    pub(super) fn preceded_by(self, after: Option<Order>) -> Self {
+        Self { after, ..self }
+    }
+
+    /// Returns what the user is asked about.
+    fn words_for(&self, order: &Order) -> String {
+        self.after.iter().chain([order]).map(Order::words).collect::<Vec<_>>().join(" and then ")
+    }
 }
 
 /// What `collective run` is told.
@@ -62,7 +93,7 @@ of `collective`: collective run n1 where -- -o
 
 Exit codes: 0 it went well on every node; 1 it failed on some; 64 the action takes more or
 fewer arguments; 75 no member acts for the nodes; 78 the action has a mistake; 105 there is
-no such action or attribute; 107 more nodes are meant than -m allows; 109 the manager was
+no such action or attribute; 107 nobody said yes, or the nodes are reserved; 109 the manager was
 stopped or lost meanwhile; 124 it took longer than the action's timeout, or than --timeout,
 after which the action may go on; 130 Ctrl-C, which ends the action on its managers.")]
 pub(super) struct RunArgs {
@@ -90,7 +121,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
         return list_actions(cx, nodes);
     }
     let order = Order { nodes, action: action.unwrap_or_default(), arguments };
-    let mut run = Run::allow(cx, manner, &order)?;
+    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     run.meant = with_options_first(&order.nodes, &order.action, &order.arguments);
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
@@ -111,29 +142,74 @@ impl Order {
         Self { nodes: nodes.to_owned(), action: action.to_owned(), arguments }
     }
 
-    fn request(&self, nodes: String, number: Option<u64>) -> Request {
-        Request::Run { nodes, action: self.action.clone(), arguments: self.arguments.clone(), number }
+    /// Returns the action with its arguments.
+    fn words(&self) -> String {
+        [std::slice::from_ref(&self.action), &self.arguments].concat().join(" ")
+    }
+
+    /// Returns whether it changes machines, if its action is among the known ones.
+    fn changes(&self, known: &[ActionSummary]) -> Option<bool> {
+        let first = self.arguments.first().map_or("", String::as_str);
+        let known = known.iter().find(|known| known.action == self.action);
+        known.map(|known| known.changes && !known.reads.iter().any(|word| word == first))
     }
 }
 
 /// One command that runs actions, from the question whether it may to the exit code.
 pub(super) struct Run {
     manner: Manner,
+    /// The order that the user was asked about.
+    order: Order,
+    /// What the user saw before the yes. No other node is hit, whatever the noderange means by then.
+    agreed: Option<Preview>,
+    /// When `--timeout` ends a command that goes at the user's pace.
+    deadline: Option<Instant>,
+    /// The node whose action runs this command.
+    part_of: Option<NodeName>,
     so_far: Option<SoFar>,
     /// The command that was probably meant, if the action refuses its arguments.
     meant: Option<String>,
 }
 
 impl Run {
-    /// Asks the user if the order is for too many nodes.
-    pub(super) fn allow(cx: &mut Context<'_, '_>, manner: Manner, order: &Order) -> Result<Self, Failure> {
-        let Order { nodes, action, arguments } = order;
-        if !manner.yes && !ask_above(cx, manner.maxnodes, nodes)? {
-            ask_if_many(cx, nodes, action, arguments.first().map_or("", String::as_str))?;
+    /// Asks the user if the order changes several machines, or is for too many. Returns none after a dry run.
+    pub(super) fn allow(cx: &mut Context<'_, '_>, manner: Manner, order: &Order) -> Result<Option<Self>, Failure> {
+        if manner.dry_run {
+            let (nodes, known) = (nodes_of(cx, &order.nodes)?, known_actions(cx));
+            let preview = Preview::of(cx, order, nodes, &known, manner.anyway)?;
+            cx.print_document(&preview, &preview.text(&manner.words_for(order)))?;
+            return Ok(None);
         }
-        data::note_expansion(cx, nodes, "means")?;
-        exit_on_signal(action.clone());
-        Ok(Self { so_far: SoFar::new(cx, manner.fold), manner, meant: None })
+        let agreed = question::ask_first(cx, order, &manner)?;
+        let is_paced = manner.at_once.is_some() || manner.every.is_some();
+        let deadline = cx.timeout.filter(|_| is_paced).map(|timeout| Instant::now() + timeout);
+        exit_on_signal(order.action.clone());
+        let is_in_action = cx.environment.contains_key("COLLECTIVE_ACTION");
+        let part_of =
+            cx.environment.get("COLLECTIVE_NODE").filter(|_| is_in_action).and_then(|it| NodeName::new(it).ok());
+        let (so_far, order) = (SoFar::new(cx, manner.fold), order.clone());
+        Ok(Some(Self { manner, order, agreed, deadline, part_of, so_far, meant: None }))
+    }
+
+    /// Returns the nodes that the user has said yes to, if this is the noderange of the question.
+    fn agreed_nodes(&self, noderange: &str) -> Option<&[NodeName]> {
+        self.agreed.as_ref().filter(|_| noderange == self.order.nodes).map(|agreed| &agreed.nodes[..])
+    }
+
+    /// Returns the nodes of a noderange that are to be hit.
+    pub(super) fn nodes(&self, cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+        self.agreed_nodes(noderange).map_or_else(|| nodes_of(cx, noderange), |nodes| Ok(nodes.to_vec()))
+    }
+
+    /// Adds the results of the nodes that the question has shown as left out.
+    fn with_left_out(&self, mut ran: Ran) -> Ran {
+        self.agreed.iter().for_each(|agreed| takeover::replace(&mut ran, agreed.refusals.clone()));
+        ran
+    }
+
+    fn request(&self, order: &Order, nodes: String, number: Option<u64>) -> Request {
+        let (action, arguments) = (order.action.clone(), order.arguments.clone());
+        Request::Run { nodes, action, arguments, number, anyway: self.manner.anyway, part_of: self.part_of.clone() }
     }
 
     /// Prints no results as they come, because the caller has yet to work on them.
@@ -143,11 +219,21 @@ impl Run {
         }
     }
 
-    /// Has an order carried out, and returns a result for each node.
+    /// Has an order carried out at the user's pace, and returns a result for each node.
     pub(super) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
+        if self.manner.at_once.is_none() && self.manner.every.is_none() {
+            return self.ask_at_once(cx, order);
+        }
+        let orders = self.nodes(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone())));
+        self.ask_each(cx, &order.action, orders.collect(), None)
+    }
+
+    /// Has an order carried out as fast as the managers can, and returns a result for each node.
+    pub(super) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
         let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
         let number = self.so_far.as_mut().map(SoFar::begin);
-        let request = order.request(order.nodes.clone(), number);
+        let nodes = self.agreed_nodes(&order.nodes).map_or_else(|| order.nodes.clone(), takeover::fold);
+        let request = self.request(order, nodes, number);
         let answer = match &mut self.so_far {
             Some(so_far) => so_far.ask(cx, &request, RUN_TIMEOUT),
             None => cx.ask(&request, RUN_TIMEOUT),
@@ -169,8 +255,8 @@ impl Run {
             Ok(_) => return Err(unexpected()),
         };
         let left = limit.saturating_sub(start.elapsed());
-        takeover::run_on_late_nodes(cx, &mut ran, left, |nodes| order.request(nodes, number))?;
-        Ok(ran)
+        takeover::run_on_late_nodes(cx, &mut ran, left, |nodes| self.request(order, nodes, number))?;
+        Ok(self.with_left_out(ran))
     }
 
     /// Has another action carried out on those nodes whose results are chosen, and takes its results in their place.
@@ -203,39 +289,56 @@ impl Run {
         if ran.results.is_empty() {
             return Err(refuse(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));
         }
-        let mut hints: BTreeMap<String, String> = BTreeMap::new();
-        // What keeps an action from running is mostly the same for many nodes.
-        let mut troubles: BTreeMap<String, (String, Vec<&str>)> = BTreeMap::new();
-        let results = ran.results.iter().filter(|_| matches!(cx.format, Format::Table | Format::Wide));
-        let results: Vec<_> = results.collect();
-        if fold {
-            cx.io.stderr.write_all(render::folded(&results, true).as_bytes())?;
+        if !matches!(cx.format, Format::Table | Format::Wide) {
+            return Ok(if is_verdict { verdict(ran) } else { exit_code(ran) });
         }
-        for result in results {
-            for line in result.lines(true).filter(|_| !fold) {
-                writeln!(cx.io.stderr, "{}: {line}", result.node)?;
-            }
-            if let Some(trouble) = trouble(result).filter(|_| !is_verdict || result.error.is_some()) {
-                let same = without_name(&trouble, &result.node);
-                troubles.entry(same).or_insert((trouble, Vec::new())).1.push(result.node.as_str());
-                let hint = result.error.as_ref().map(|error| match meant {
-                    Some(meant) if error.code == ErrorCode::Usage => {
-                        format!("options of collective stand before the action: {meant}")
-                    }
-                    _ => error.hint.clone(),
-                });
-                // One example is enough for thousands of nodes.
-                if let Some(hint) = hint.filter(|hint| !hint.is_empty()) {
-                    hints.entry(without_name(&hint, &result.node)).or_insert(hint);
+        // What goes wrong is mostly the same for many nodes.
+        let (mut said, mut troubles, mut hints) = (Causes::default(), Causes::default(), BTreeMap::new());
+        let has_trouble = ran.results.iter().any(|result| trouble(result).is_some());
+        let changes = has_trouble && self.order.changes(&known_actions(cx)) == Some(true);
+        for result in &ran.results {
+            // The one line of an action that has failed is its cause. What a command of the user prints stays as it is.
+            let has_failed = result.status.is_some_and(|status| status != 0) && self.order.action != "shell";
+            let lines: Vec<_> = result.lines(true).collect();
+            let cause = lines.first().filter(|_| has_failed && lines.len() == 1);
+            match (cause, trouble(result).filter(|_| !is_verdict || result.error.is_some())) {
+                (Some(cause), Some(trouble)) if changes => said.add(&result.node, format!("{cause} ({trouble})")),
+                (cause, trouble) => {
+                    cause.into_iter().for_each(|cause| said.add(&result.node, (*cause).to_owned()));
+                    trouble.into_iter().for_each(|trouble| troubles.add(&result.node, trouble));
                 }
             }
+            let hint = result.error.as_ref().map(|error| match meant {
+                Some(meant) if error.code == ErrorCode::Usage => {
+                    format!("options of collective stand before the action: {meant}")
+                }
+                _ => error.hint.clone(),
+            });
+            // One example is enough for thousands of nodes.
+            if let Some(hint) = hint.filter(|hint| !hint.is_empty()) {
+                hints.entry(without_name(&hint, &result.node)).or_insert(hint);
+            }
         }
-        for (same, (first, nodes)) in troubles {
-            let trouble = if nodes.len() == 1 { first } else { same };
-            writeln!(cx.io.stderr, "{}: {}", fold_for_people(nodes), shown(&trouble))?;
+        let common: Vec<_> = said.into_lines().filter(|(nodes, _)| changes || nodes.len() > 1).collect();
+        let told: BTreeSet<_> = common.iter().flat_map(|(nodes, _)| nodes).copied().collect();
+        let others: Vec<_> = ran.results.iter().filter(|result| !told.contains(&result.node)).collect();
+        if fold {
+            cx.io.stderr.write_all(render::folded(&others, true).as_bytes())?;
+        }
+        for result in others.iter().filter(|_| !fold) {
+            result.lines(true).try_for_each(|line| writeln!(cx.io.stderr, "{}: {line}", result.node))?;
+        }
+        for (nodes, cause) in common.into_iter().chain(troubles.into_lines()) {
+            writeln!(cx.io.stderr, "{}: {}", failures::named(&nodes), shown(&cause))?;
         }
         for hint in hints.into_values() {
             cx.note(&format!("hint: {hint}"))?;
+        }
+        let left = failures::what_is_left(ran, &self.order.action, &cx.typed, &self.order.nodes);
+        // The same words would be refused again.
+        let is_mistyped = exit_code(ran) == ErrorCode::Usage.exit();
+        if changes && !is_mistyped {
+            left.iter().try_for_each(|line| cx.note(line))?;
         }
         Ok(if is_verdict { verdict(ran) } else { exit_code(ran) })
     }
@@ -312,34 +415,17 @@ fn exit_code(ran: &Ran) -> u8 {
     }
 }
 
-/// Asks for confirmation before an action runs on many nodes, unless its file says that it only reads, always or with this
-/// first argument.
-fn ask_if_many(cx: &mut Context<'_, '_>, nodes: &str, action: &str, first: &str) -> Result<(), Failure> {
-    // Most actions are for one node. What is wrong with the noderange, the answer to the action says.
-    let request = Request::Expand { expression: nodes.to_owned(), stale: false };
-    let found = match cx.ask(&request, ANSWER_TIMEOUT) {
-        Ok(Response::Nodes(found)) => found.nodes.len(),
-        _ => return Ok(()),
-    };
-    if found <= NODES_UNASKED_MAX {
-        return Ok(());
+/// Returns the actions of this member; none if it does not say.
+fn known_actions(cx: &mut Context<'_, '_>) -> Vec<ActionSummary> {
+    match cx.ask_besides(&Request::Actions, ANSWER_TIMEOUT) {
+        Some(Response::Actions(found)) => found.actions,
+        _ => Vec::new(),
     }
-    if let Ok(Response::Actions(known)) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)
-        && let Some(known) = known.actions.iter().find(|known| known.action == action)
-        && (!known.changes || known.reads.iter().any(|word| word == first))
-    {
-        return Ok(());
-    }
-    let message = format!("this would run {action} on {found} nodes");
-    if cx.confirm(&format!("{message}. Go on?"))? {
-        return Ok(());
-    }
-    Err(refuse(ErrorCode::NeedsForce, message, "look with `collective range expand`, then insist with --yes"))
 }
 
 /// Lists the actions, and the errors in definitions.
 fn list_actions(cx: &mut Context<'_, '_>, nodes: String) -> Result<u8, Failure> {
-    let request = Request::Run { nodes, action: LIST_ACTIONS.to_owned(), arguments: Vec::new(), number: None };
+    let request = Request::run(nodes, LIST_ACTIONS, Vec::new());
     let response = cx.ask(&request, RUN_TIMEOUT)?;
     let Response::Ran(ran) = &response else { return Err(unexpected()) };
     if matches!(cx.format, Format::Json | Format::Jsonl) {
@@ -383,6 +469,7 @@ fn exit_on_signal(action: String) {
         if let Some(signal) = interrupted() {
             // `eprint!` would panic if the terminal is closed.
             let word = format!("\ncollective: interrupted; `{action}` is being stopped on the managers of its nodes\n");
+            let word = word + "what was done: collective log --since 1h\n";
             let _ = io::stderr().write_all(word.as_bytes());
             std::process::exit(SIGNALED + signal.as_raw_value());
         }
@@ -394,7 +481,6 @@ fn exit_on_signal(action: String) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nodes::name::NodeName;
 
     fn result(status: Option<i32>, error: Option<ErrorCode>) -> ActionResult {
         let error = error.map(|code| Refusal::new(code, "no", ""));

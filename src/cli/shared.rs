@@ -21,6 +21,9 @@ pub(super) const MANY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a search through all changes may take.
 pub(super) const PAST_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// How long another member may take with an answer that only adds to what is shown.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// What a shell adds to the number of the signal that ended a command, for the exit code.
 pub(super) const SIGNALED: i32 = 128;
 
@@ -89,6 +92,28 @@ pub(super) fn live_members(cx: &mut Context<'_, '_>) -> Result<Vec<Option<Member
         return Err(unexpected());
     };
     Ok(found.members.into_iter().filter(|member| member.state == "alive").map(|member| Some(member.name)).collect())
+}
+
+/// Asks each live member about itself. One that does not answer gets a note, which ends with `missing`.
+pub(super) fn ask_members(
+    cx: &mut Context<'_, '_>,
+    question: &Request,
+    missing: &str,
+) -> Result<Vec<Response>, Failure> {
+    if cx.asks_other_member() {
+        return Ok(vec![cx.ask(question, ANSWER_TIMEOUT)?]);
+    }
+    let mut answers = Vec::new();
+    for member in live_members(cx)?.into_iter().flatten() {
+        match cx.ask(&Request::At { member: member.clone(), question: Box::new(question.clone()) }, MEMBER_TIMEOUT) {
+            Ok(answer) => answers.push(answer),
+            // Who may not ask one member may ask none.
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => break,
+            Err(Failure::Refused(_)) => cx.note(&format!("{member} did not answer; {missing}"))?,
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(answers)
 }
 
 /// Waits for a signal to end; none if the system does not allow it.

@@ -61,7 +61,7 @@ An action is a command that runs for a node, on the member that manages it. Each
   command = [\"ipmitool\", \"-I\", \"lanplus\", \"-H\", \"{bmc}\", \"-U\", \"admin\", \"-E\", \"chassis\", \"power\", \"{0}\"]
   env = { IPMI_PASSWORD = \"{bmcpass}\" }      secrets may only stand here
   timeout = \"1m\"                            30s if it is left out
-  changes = false                           it only reads: many nodes need no confirmation
+  reads = [\"status\"]                        with any other word it changes the machine: it asks, and heeds reservations
 
   {node}         the name of the node
   {0} {1}        the words after the action's name
@@ -151,6 +151,7 @@ A flag overrides its variable, a variable overrides the configuration files, and
   COLLECTIVE_TIMEOUT   such as 5s, as --timeout
   COLLECTIVE_TOKEN     the token for join, as -i
   COLLECTIVE_CONFIG    the configuration file
+  SUDO_USER            for root: the person whom the log names, and who owns a reservation
 
 The keys of the configuration, for the daemon: COLLECTIVE_NAME, _LISTEN, _ADVERTISE, _SEEDS, _STATE_DIR,
 _RUNTIME_DIR, _HTTP, _PROFILE, _TOKEN_FILE, _HOOKS_DIR, _ACTIONS_DIR, _LOG, _IDEAL_VOTERS, _VOLUNTEER.

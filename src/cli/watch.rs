@@ -73,10 +73,12 @@ pub(super) struct EventsArgs {
 /// Prints the state, once or until interrupted.
 pub(super) fn status(cx: &mut Context<'_, '_>, watch: bool) -> Result<u8, Failure> {
     if !watch {
-        return cx.ask_and_print(&Request::Status, Form::Plain);
+        let status = status_with_machines(cx)?;
+        cx.print(&status, Form::Plain)?;
+        return Ok(0);
     }
     loop {
-        let answer = cx.ask(&Request::Status, ANSWER_TIMEOUT);
+        let answer = status_with_machines(cx);
         if cx.io.stdout_is_terminal {
             // Move the cursor to the start and clear the rest of the screen, which avoids flicker.
             cx.io.stdout.write_all(b"\x1b[H\x1b[J")?;
@@ -90,6 +92,23 @@ pub(super) fn status(cx: &mut Context<'_, '_>, watch: bool) -> Result<u8, Failur
         cx.io.stdout.flush()?;
         pause(WATCH_INTERVAL)?;
     }
+}
+
+/// Returns the status, with the states and reservations of machines unless the member's release has none.
+fn status_with_machines(cx: &mut Context<'_, '_>) -> Result<Response, Failure> {
+    let mut response = cx.ask(&Request::Status, ANSWER_TIMEOUT)?;
+    if let Response::Status(status) = &mut response
+        && status.data.nodes > 0
+    {
+        match cx.ask(&Request::Machines { nodes: None, each: false }, ANSWER_TIMEOUT) {
+            Ok(Response::Machines(found)) => status.machines = found.summary,
+            Err(Failure::Refused(refusal)) if may_pass(&refusal) => {
+                cx.note(&format!("! states and reservations are missing: {}", refusal.message))?;
+            }
+            _ => {}
+        }
+    }
+    Ok(response)
 }
 
 /// Waits until all conditions hold. The exit code is 124 if they do not hold in time.

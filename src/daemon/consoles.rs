@@ -156,7 +156,7 @@ impl Consoles {
                 Ok(stream) => {
                     let relay = tokio::spawn(console.clone().relay(stream, keys, log));
                     let on_line = |_, line: &str| errors.push(line.to_owned());
-                    let outcome = runner.run_unless(command, console.closed(), on_line).await;
+                    let outcome = runner.run_unless(command, std::future::pending(), console.closed(), on_line).await;
                     // The last text is still on its way.
                     let _ = relay.await;
                     outcome

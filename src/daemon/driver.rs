@@ -1,6 +1,7 @@
 //! One session of a daemon: the loop that passes events to the core and performs the core's effects in order.
 
 mod addresses;
+mod hooks;
 mod joining;
 mod network;
 mod past;
@@ -18,6 +19,7 @@ use anyhow::Context;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::hooks::Undecided;
 use self::network::RouteWatch;
 use self::past::PastWatch;
 use self::turns::Turns;
@@ -100,6 +102,9 @@ pub(super) struct Driver {
     /// Document frames, which wait until nothing more urgent is left. The network bounds their total size.
     bulk: VecDeque<(Fingerprint, Bytes)>,
     jobs: Box<dyn Jobs>,
+    /// The digest of the settings from which the jobs have the shared actions and hooks.
+    shared_digest: Option<[u8; 8]>,
+    undecided: Vec<Undecided>,
     /// The facts to publish through gossip.
     facts: watch::Sender<Facts>,
     publisher: tokio::task::JoinHandle<()>,
@@ -248,6 +253,8 @@ impl Driver {
             gossip_events,
             bulk: VecDeque::new(),
             jobs,
+            shared_digest: None,
+            undecided: Vec::new(),
             facts,
             publisher,
             address_watch,
@@ -362,6 +369,7 @@ impl Driver {
 
     /// Performs effects in the order given.
     fn perform(&mut self, effects: Vec<Effect>) {
+        self.share_definitions();
         for effect in effects {
             match effect {
                 Effect::Save { ticket, records } => self.save(ticket, records),
@@ -389,9 +397,15 @@ impl Driver {
                     let to_loop = self.to_loop.clone();
                     // Only a member on the roster runs actions, so it has a name.
                     let Some(me) = self.core.name() else { continue };
-                    self.jobs.share(&self.core.parts().shared_actions());
                     let done = move |result| drop(to_loop.send(LoopEvent::JobDone(id, result)));
                     self.jobs.run(id, job, me, until, Box::new(done));
+                }
+                Effect::Withdraw { id } => self.jobs.withdraw(id),
+                Effect::Serve { id, service, until } => {
+                    let to_loop = self.to_loop.clone();
+                    let Some(me) = self.core.name() else { continue };
+                    let tell = move |news| drop(to_loop.send(LoopEvent::Happened(Event::Service { id, news })));
+                    self.jobs.serve(id, service, me, until, Box::new(tell));
                 }
                 Effect::Extend { id: Core::EVERY_HOOK, .. } => {
                     self.jobs.extend_hooks(&|node| self.core.acts_until(node));
@@ -400,12 +414,16 @@ impl Driver {
                 Effect::Cease { node } => self.jobs.cease(&node),
                 Effect::Happened { event, until } => {
                     log(&event);
+                    if event.kind.is_about_member() {
+                        self.await_hook_duty(&event);
+                    }
                     self.jobs.happened(&event, self.core.name(), until);
                 }
                 Effect::SwitchIdentity { fingerprint } => self.switch_identity(fingerprint),
                 Effect::Halt => self.halted = true,
             }
         }
+        self.do_hook_duty();
         *self.hello.write().unwrap_or_else(PoisonError::into_inner) = Some(self.core.hello());
     }
 

@@ -11,22 +11,26 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
 use super::consoles::Consoles;
-use super::machine::{Done, Jobs};
+use super::machine::{Done, Jobs, TellService};
+use super::monitoring::Monitors;
 use super::notes::Notes;
-use crate::actions::{self, ActionError, Actions, Authority, Definitions, HookRunner, Outcome, Runner, Status, Stream};
-use crate::admin::Counts;
+use crate::actions::{
+    self, ActionError, Actions, Authority, Definitions, HookRunner, Hooks, Outcome, Runner, ServiceRunner, Status,
+    Stops, Stream,
+};
+use crate::admin::{ADMIN_SOCKET, Counts};
+use crate::config::Config;
 use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::event::{Job, JobId, Work};
+use crate::proto::event::{Job, JobId, Service, Work};
+use crate::proto::hooks::Source;
 use crate::proto::request::{
     self, ActionResult, ActionSummary, ErrorCode, EventKind, LoggedEvent, ReceiptLine, Refusal,
 };
 use crate::proto::time::{Instant, millis};
-use crate::store::Receipts;
+use crate::store::{ReceiptLimits, Receipts};
 
 /// How many actions may run at the same time, and how many may wait.
 const ACTIONS: (usize, usize) = (32, 4_000);
-/// How many characters of the state that monitoring finds are noted.
-const STATE_CHARS_MAX: usize = 200;
 /// How long a stopping daemon waits for the processes it killed.
 const STOP_WITHIN: Duration = Duration::from_millis(500);
 
@@ -38,7 +42,10 @@ pub(super) struct Commands {
     /// This member's socket, for actions that ask or change something.
     socket: PathBuf,
     runner: Runner,
-    hooks: HookRunner,
+    hooks: Hooks,
+    hook_runner: HookRunner,
+    services: ServiceRunner,
+    monitors: Arc<Monitors>,
     running: BTreeMap<JobId, Running>,
     notes: Arc<Notes>,
     consoles: Arc<Consoles>,
@@ -55,47 +62,46 @@ struct Running {
     node: NodeName,
     /// Notified when nobody waits for the result any more.
     unwanted: Arc<Notify>,
+    /// Notified when it must not begin any more.
+    withdrawn: Arc<Notify>,
 }
 
 impl Commands {
-    pub(super) fn new(
-        (actions_dir, hooks_dir): (&Path, &Path),
-        socket: PathBuf,
-        guard: Option<&Path>,
-        receipts: Receipts,
-        (consoles, counts): (Arc<Consoles>, Arc<Counts>),
-    ) -> Self {
+    pub(super) fn new(config: &Config, guard: Option<&Path>, counts: Arc<Counts>, monitors: Arc<Monitors>) -> Self {
         let runner = match guard {
             Some(program) => Runner::guarded(ACTIONS.0, ACTIONS.1, program),
             None => Runner::new(ACTIONS.0, ACTIONS.1),
         };
-        let (actions_dir, hooks) = (actions_dir.to_owned(), HookRunner::new(hooks_dir, &runner));
+        let hooks = Hooks::new(&config.hooks_dir);
         Self {
-            actions_dir,
-            hooks_dir: hooks_dir.to_owned(),
-            socket,
-            runner,
+            actions_dir: config.actions_dir.clone(),
+            hooks_dir: config.hooks_dir.clone(),
+            socket: config.runtime_dir.join(ADMIN_SOCKET),
+            hook_runner: HookRunner::new(hooks.clone(), &runner),
+            services: ServiceRunner::new(hooks.clone(), Stops::in_runtime_dir(&config.runtime_dir), &runner),
             hooks,
+            runner,
+            monitors,
             running: BTreeMap::new(),
-            notes: Notes::new(receipts),
-            consoles,
+            notes: Notes::new(Receipts::in_state_dir(&config.state_dir, ReceiptLimits::default())),
+            consoles: Consoles::new(&config.state_dir),
             counts,
             shared: Definitions::new(),
             stops: Arc::default(),
         }
     }
-}
 
-impl Commands {
-    /// Notes that this member begins or ceases to manage a node.
-    fn note_manager(&self, event: &LoggedEvent, manager: &MemberName, acts: bool) {
-        let Some(node) = event.node.clone().filter(|_| event.kind == EventKind::ManagerChanged) else { return };
-        self.counts.manager_changed(acts);
-        if !acts {
-            self.notes.forget(&node);
+    /// Notes that this member begins or ceases to manage a node, or has found it in another state.
+    fn note(&self, event: &LoggedEvent, manager: MemberName, acts: bool) {
+        let Some(node) = event.node.clone() else { return };
+        if let Some(change) = &event.change {
+            let (action, state) = (change.monitor.clone(), change.words());
+            self.notes.add(|at_ms| ReceiptLine::State { at_ms, node, manager, action, state });
+        } else if event.kind == EventKind::ManagerChanged {
+            self.counts.manager_changed(acts);
+            let token = event.token.clone().filter(|_| acts);
+            self.notes.add(|at_ms| ReceiptLine::Manager { at_ms, node, manager, token });
         }
-        let (manager, token) = (manager.clone(), event.token.clone().filter(|_| acts));
-        self.notes.add(|at_ms| ReceiptLine::Manager { at_ms, node, manager, token });
     }
 
     /// Works on this member's receipts, beside the loop.
@@ -125,37 +131,51 @@ impl Jobs for Commands {
         let attribute = |name: &str| job.attributes.get(name).cloned();
         let (action, arguments) = match &job.work {
             Work::Run { action, arguments } => (action.clone(), arguments.clone()),
+            Work::Monitor { action } => (action.clone(), Vec::new()),
             Work::ListActions => return done(listed(job, member, &Actions::load(&self.actions_dir, &self.shared))),
             Work::Weigh { action, arguments } => {
                 // An action that cannot run is refused when it is to begin.
                 let action = Actions::find(&self.actions_dir, &self.shared, action);
                 let changes = action.as_ref().is_ok_and(|action| action.changes_with(arguments));
-                let is_urgent = action.is_ok_and(|action| action.is_urgent_with(arguments));
-                let output = is_urgent.then(|| Work::URGENT.to_owned()).into_iter().collect();
+                let words = action.iter().flat_map(|action| {
+                    [(Work::URGENT, action.is_urgent_with(arguments)), (Work::LIGHT, action.is_light_with(arguments))]
+                });
+                let output = words.filter(|(_, applies)| *applies).map(|(word, _)| word.to_owned()).collect();
                 return done(ActionResult { status: Some(i32::from(changes)), output, ..result_of(job, member) });
             }
             Work::Answer { .. } | Work::Keep { .. } | Work::ReadReceipts(_) => {
                 return self.keep_or_read(job, member, done);
             }
         };
+        let is_monitor = matches!(job.work, Work::Monitor { .. });
         // Read again each time, so that a corrected action needs no restart.
-        let prepared = Actions::find(&self.actions_dir, &self.shared, &action).and_then(|action| {
-            let is_monitored = action.monitor.is_some() && arguments.is_empty();
-            Ok((action.prepare(&job.node, &arguments, &authority, &attribute)?, is_monitored, action.terminal))
+        let prepared = Actions::find(&self.actions_dir, &self.shared, &action).and_then(|found| {
+            if is_monitor && !found.may_monitor() {
+                return Err(ActionError::NoMonitor { action: found.name });
+            }
+            let command = found.prepare(&job.node, &arguments, &authority, &attribute)?;
+            Ok((command, found.changes_with(&arguments), found.terminal))
         });
-        let (mut command, is_monitored, has_terminal) = match prepared {
+        let (mut command, changes, has_terminal) = match prepared {
             Ok(prepared) => prepared,
-            Err(error) => return done(refused(job, member, &error)),
+            Err(error) => {
+                if is_monitor {
+                    self.monitors.on_looked(&action, &job.node);
+                }
+                return done(refused(job, member, &error));
+            }
         };
+        command.is_urgent &= !is_monitor;
         command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.to_string_lossy().into_owned());
-        let unwanted = Arc::new(Notify::new());
-        self.running.insert(id, Running { node: job.node.clone(), unwanted: unwanted.clone() });
+        let (unwanted, withdrawn) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
+        let running = Running { node: job.node.clone(), unwanted: unwanted.clone(), withdrawn: withdrawn.clone() };
+        self.running.insert(id, running);
         // What is repeated every few seconds would hide all else in the log.
-        if !is_monitored {
+        if !is_monitor {
             tracing::info!(node = %job.node, action, token = job.token, "action started");
         }
         let (runner, stops, counts) = (self.runner.clone(), self.stops.clone(), self.counts.clone());
-        let notes = Arc::clone(&self.notes);
+        let monitors = self.monitors.clone();
         let consoles = has_terminal.then(|| self.consoles.clone());
         let is_recorded = !matches!(attribute("console.logging").as_deref(), Some("none" | "memory"));
         counts.action_begins();
@@ -176,7 +196,7 @@ impl Jobs for Commands {
                 Some(consoles) => {
                     consoles.hold(&runner, (&job.node, command), is_recorded, until_unwanted, on_line).await
                 }
-                None => runner.run_unless(command, until_unwanted, on_line).await,
+                None => runner.run_unless(command, withdrawn.notified(), until_unwanted, on_line).await,
             };
             let (status, error) = match outcome {
                 Ok(outcome) => {
@@ -192,17 +212,26 @@ impl Jobs for Commands {
                 Err(busy) => (None, Some(Refusal::new(ErrorCode::TryAgain, busy.to_string(), "try again in a moment"))),
             };
             let trouble = error.as_ref().map(|error| error.message.as_str());
-            if !is_monitored {
+            if !is_monitor {
                 tracing::info!(node = %job.node, action, token = job.token, status, trouble, "action ended");
             }
             counts.action_ended(&action, status == Some(0));
-            let (manager, token) = (Some(member), Some(job.token));
-            let result = ActionResult { node: job.node, manager, token, status, output, stderr, error };
-            if is_monitored {
-                note_state(&notes, &action, &result);
+            if is_monitor && error.as_ref().is_none_or(|error| error.code == ErrorCode::TimedOut) {
+                monitors.on_looked(&action, &job.node);
+            } else if changes {
+                monitors.look_again(&action, &job.node);
             }
-            done(result);
+            let (manager, token) = (Some(member), Some(job.token));
+            done(ActionResult { node: job.node, manager, token, status, output, stderr, error });
         });
+    }
+
+    fn withdraw(&self, id: JobId) {
+        self.running.get(&id).into_iter().for_each(|running| running.withdrawn.notify_one());
+    }
+
+    fn serve(&mut self, id: JobId, service: Service, member: MemberName, until: Instant, tell: TellService) {
+        self.services.serve((id, service), member, until, tell);
     }
 
     fn actions(&self) -> request::Actions {
@@ -212,24 +241,24 @@ impl Jobs for Commands {
             action: action.name.clone(),
             description: action.description.clone(),
             changes: action.changes,
-            reads: action.reads.clone(),
+            reads: action.reading_words(),
             monitor_ms: action.monitor.map(millis),
+            may_monitor: action.may_monitor(),
+            looked_ms: self.monitors.oldest_look(&action.name).map(millis),
             shared: self.shared.get(&action.name).filter(|_| !has_file(&action.name)).cloned(),
         };
         request::Actions {
             actions: found.list().map(summary).collect(),
             problems: found.problems().iter().map(ToString::to_string).collect(),
             hooks_dir: Some(self.hooks_dir.clone()),
+            shared_hooks: self.hooks.scripts(),
             ..request::Actions::default()
         }
     }
 
-    fn share(&mut self, definitions: &BTreeMap<&str, &str>) {
-        let known = self.shared.iter().map(|(name, text)| (name.as_str(), text.as_str()));
-        if !known.eq(definitions.iter().map(|(name, text)| (*name, *text))) {
-            let copy = |(name, text): (&&str, &&str)| ((*name).to_owned(), (*text).to_owned());
-            self.shared = definitions.iter().map(copy).collect();
-        }
+    fn share(&mut self, actions: &BTreeMap<&str, &str>, hooks: &BTreeMap<&str, &str>) {
+        self.shared = actions.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
+        self.hooks.share(hooks);
     }
 
     fn check(&self, action: &str, definition: &str) -> Result<(), String> {
@@ -251,16 +280,19 @@ impl Jobs for Commands {
             } else {
                 self.runner.renew(&running.node, until);
             }
+        } else {
+            self.services.extend(id, until);
         }
     }
 
     fn extend_hooks(&self, until: &dyn Fn(&NodeName) -> Option<Instant>) {
-        self.hooks.renew(until);
+        self.hook_runner.renew(until);
     }
 
     fn cease(&self, node: &NodeName) {
         self.runner.cancel(node);
-        self.hooks.cease(node);
+        self.hook_runner.cease(node);
+        self.services.cease(Some(node));
     }
 
     fn member_stops(&self) {
@@ -268,38 +300,29 @@ impl Jobs for Commands {
     }
 
     fn happened(&self, event: &LoggedEvent, member: Option<MemberName>, until: Option<Instant>) {
-        if let Some(member) = member {
-            self.note_manager(event, &member, until.is_some());
-            self.hooks.happened(member, event.clone(), until);
+        if let Some(member) = member.filter(|_| !event.kind.is_about_member()) {
+            self.note(event, member.clone(), until.is_some());
+            self.hook_runner.happened(member, event.clone(), until);
         }
+    }
+
+    fn run_hooks(&self, source: Source, event: &LoggedEvent, member: MemberName) {
+        self.hook_runner.happened_for(source, member, event.clone());
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         async {
             self.runner.cancel_all();
-            self.hooks.close();
+            self.hook_runner.close();
+            self.services.cease(None);
             let end = tokio::time::Instant::now() + STOP_WITHIN;
-            while !(self.runner.is_empty() && self.hooks.is_empty()) && tokio::time::Instant::now() < end {
+            let have_ended = || self.runner.is_empty() && self.hook_runner.is_empty() && self.services.is_empty();
+            while !have_ended() && tokio::time::Instant::now() < end {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
             self.notes.write().await;
         }
         .boxed()
-    }
-}
-
-/// Notes the state of a node that an action has found, if it is another one than before.
-fn note_state(notes: &Arc<Notes>, action: &str, result: &ActionResult) {
-    let (Some(status), Some(manager)) = (result.status, &result.manager) else { return };
-    let mut state =
-        result.lines(status != 0).map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ");
-    if status != 0 {
-        state = format!("failed with {status}{}{state}", if state.is_empty() { "" } else { ": " });
-    }
-    let state: String = state.chars().take(STATE_CHARS_MAX).collect();
-    if notes.is_new(&result.node, action, &state) {
-        let (node, action, manager) = (result.node.clone(), action.to_owned(), manager.clone());
-        notes.add(|at_ms| ReceiptLine::State { at_ms, node, manager, action, state });
     }
 }
 
@@ -358,6 +381,8 @@ fn judge(outcome: &Outcome, member: &MemberName, cause: Cause) -> (Option<i32>, 
     let hint = format!("look at the log on {member}: journalctl -u collectived");
     let why = |code, message: String| Some(Refusal::new(code, message, hint));
     let error = match (outcome.stopped, &outcome.status) {
+        // The member on which the user waits takes it to the next manager.
+        (Some(_), Status::NotStarted(reason)) => why(ErrorCode::TryAgain, format!("it was not begun: {reason}")),
         (Some(actions::Stop::Timeout), _) => why(ErrorCode::TimedOut, "it took longer than the action allows".into()),
         (Some(actions::Stop::Deadline), _) => why(ErrorCode::NoQuorum, "the right to act for the node ended".into()),
         (Some(actions::Stop::Cancelled), _) => {

@@ -23,21 +23,20 @@ use super::clock;
 use super::consoles::Consoles;
 use super::files::{self, Found};
 use super::jobs::Commands;
+use super::monitoring::Monitors;
 use super::persist;
 use super::service::Service;
-use crate::admin::{ADMIN_SOCKET, Counts};
+use crate::admin::Counts;
 use crate::config::Config;
 use crate::net::{Identity, NetConfig, Switch};
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::core::Core;
 use crate::proto::document::{ReadPast, ShardId};
-use crate::proto::event::{Effect, Event, Job, JobId, Ticket};
+use crate::proto::event::{Effect, Event, Job, JobId, Service as NodeService, ServiceNews, Ticket};
+use crate::proto::hooks::Source;
 use crate::proto::request::{ActionResult, Actions, LoggedEvent};
 use crate::proto::time::{Instant, Now};
-use crate::store::{
-    self, History, HistoryLimits, OnDamage, ReceiptLimits, Receipts, RedbStore, Report, Saver, StateDir, Store,
-    StoreThread,
-};
+use crate::store::{self, History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread};
 
 /// Returns the first message on each new link.
 pub type MakeHello = Arc<dyn Fn() -> Vec<u8> + Send + Sync>;
@@ -45,6 +44,9 @@ pub type MakeHello = Arc<dyn Fn() -> Vec<u8> + Send + Sync>;
 pub type Reporter = Box<dyn FnMut(Report) + Send>;
 /// Receives the result of an action.
 pub type Done = Box<dyn FnOnce(ActionResult) + Send>;
+
+/// Receives what becomes of a service.
+pub type TellService = Box<dyn Fn(ServiceNews) + Send + Sync>;
 
 /// A machine, as seen by a daemon that runs on it.
 pub trait Machine: fmt::Debug + Send + Sync {
@@ -171,13 +173,19 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     /// Starts an action of that member. It is killed when the right to act ends at `until`, unless that is extended.
     fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done);
 
+    /// Does not begin an action any more that still waits for its turn.
+    fn withdraw(&self, _id: JobId) {}
+
+    /// Starts a service of that member. It is stopped at `until`, unless that is extended.
+    fn serve(&mut self, id: JobId, service: NodeService, member: MemberName, until: Instant, tell: TellService);
+
     /// Returns the actions that there are.
     fn actions(&self) -> Actions {
         Actions::default()
     }
 
-    /// Replaces the definitions of actions that all members share.
-    fn share(&mut self, _definitions: &BTreeMap<&str, &str>) {}
+    /// Replaces the definitions of actions and the scripts of hooks that all members share.
+    fn share(&mut self, _actions: &BTreeMap<&str, &str>, _hooks: &BTreeMap<&str, &str>) {}
 
     /// Checks the definition of an action. The error says what is wrong with it.
     ///
@@ -192,7 +200,7 @@ pub trait Jobs: fmt::Debug + Send + Sync {
         None
     }
 
-    /// Extends the time of an action, because the right to act for its node was renewed.
+    /// Extends the time of an action or service, because the right to act for its node was renewed.
     fn extend(&self, id: JobId, until: Instant);
 
     /// Extends the time of hooks that act for nodes. `until` returns the end of the right to act for a node, if there is
@@ -213,6 +221,9 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     /// Hooks for events of a node run on the member that acts for it, and only while it does: `until` is the end of its
     /// right to act.
     fn happened(&self, event: &LoggedEvent, member: Option<MemberName>, until: Option<Instant>);
+
+    /// Runs some of the hooks for an event about another member. [`Self::happened`] runs none for it.
+    fn run_hooks(&self, _source: Source, _event: &LoggedEvent, _member: MemberName) {}
 
     /// Kills everything, and waits a short time for it to end.
     fn stop(&self) -> BoxFuture<'_, ()>;
@@ -246,6 +257,7 @@ pub(super) struct Host {
     /// The service manager, if it wants to know the daemon's state.
     service: Option<Arc<Service>>,
     counts: Arc<Counts>,
+    monitors: Arc<Monitors>,
     /// When each group of records was handed to the disk.
     saving: Mutex<BTreeMap<Ticket, std::time::Instant>>,
 }
@@ -256,8 +268,9 @@ impl Host {
         guard: Option<PathBuf>,
         service: Option<Arc<Service>>,
         counts: Arc<Counts>,
+        monitors: Arc<Monitors>,
     ) -> Self {
-        Self { switch, guard, service, counts, ..Self::default() }
+        Self { switch, guard, service, counts, monitors, ..Self::default() }
     }
 
     fn socket(&self, config: &Config) -> anyhow::Result<UdpSocket> {
@@ -356,11 +369,7 @@ impl Machine for Host {
 
     fn jobs(&self, config: &Config) -> Box<dyn Jobs> {
         self.found.get_or_init(|| files::watch(config));
-        let receipts = Receipts::in_state_dir(&config.state_dir, ReceiptLimits::default());
-        let others = (Consoles::new(&config.state_dir), self.counts.clone());
-        let socket = config.runtime_dir.join(ADMIN_SOCKET);
-        let dirs = (&*config.actions_dir, &*config.hooks_dir);
-        Box::new(Commands::new(dirs, socket, self.guard.as_deref(), receipts, others))
+        Box::new(Commands::new(config, self.guard.as_deref(), self.counts.clone(), self.monitors.clone()))
     }
 
     fn waits(&self, what: &str) {

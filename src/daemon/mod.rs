@@ -41,6 +41,7 @@ use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::actions::Stops;
 use crate::admin::{AdminSockets, Counts, ServerThread};
 use crate::config::{Config, HostName};
 use crate::net::Switch;
@@ -50,6 +51,7 @@ pub use first_process::run_as_first_process;
 pub use handler::Asked;
 pub use last_resort::end_in_time;
 use machine::{Host, Machine};
+use monitoring::Monitors;
 use seeds::Joining;
 use service::Service;
 use state::State;
@@ -81,8 +83,9 @@ pub fn run(config: Config, options: Options) -> BoxFuture<'static, anyhow::Resul
         let Options { ready, stop, guard, switch, is_service } = options;
         let service = if is_service { Service::of_this_process().map(Arc::new) } else { None };
         let counts = Arc::new(Counts::new(config.state_dir.clone()));
-        let machine = Arc::new(Host::new(switch, guard, service.clone(), counts.clone()));
-        let result = serve(&config, machine, stopped(stop)?, ready, (service.as_ref(), counts)).await;
+        let monitors = Arc::<Monitors>::default();
+        let machine = Arc::new(Host::new(switch, guard, service.clone(), counts.clone(), monitors.clone()));
+        let result = serve(&config, machine, stopped(stop)?, ready, (service.as_ref(), counts, monitors)).await;
         if let (Some(service), Err(error)) = (&service, &result) {
             service.without_loop(&format!("it ended: {error:#}"));
         }
@@ -96,7 +99,7 @@ async fn serve(
     machine: Arc<dyn Machine>,
     stop: impl Future<Output = ()> + Send,
     ready: Option<oneshot::Sender<SocketAddr>>,
-    (service, counts): (Option<&Arc<Service>>, Arc<Counts>),
+    (service, counts, monitors): (Option<&Arc<Service>>, Arc<Counts>, Arc<Monitors>),
 ) -> anyhow::Result<()> {
     if let Some(service) = service {
         service.without_loop("reading its data");
@@ -112,7 +115,11 @@ async fn serve(
     if let Some(service) = service {
         tokio::spawn(service::tell_status(service.clone(), inner.clone()));
     }
-    monitoring::start(inner.clone());
+    let left = Stops::in_runtime_dir(&config.runtime_dir);
+    tokio::task::spawn_blocking(move || {
+        left.stop_all().iter().for_each(|trouble| tracing::warn!(trouble, "a service of the last run is left"));
+    });
+    monitoring::start(inner.clone(), monitors);
     recording::start(inner.clone());
     tidying::start(inner.clone(), config.state_dir.clone());
     seeds::start(config, &state, inner, joining.clone());

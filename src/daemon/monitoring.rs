@@ -1,53 +1,179 @@
-//! Runs actions with `monitor` again and again, on the nodes that this member manages. What they find is noted when it
-//! changes.
+//! Decides when monitors look at the nodes that this member manages. The core runs them, and keeps what they find.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::handler::{Asked, ask};
 use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{Request, Response};
+use crate::proto::request::{MachineStatus, Request, Response, SERVICE_STATE};
 
-/// How often to look for actions to repeat.
-const LOOK: Duration = Duration::from_secs(10);
+/// How often to find out which monitors watch which nodes.
+const PLAN_EVERY: Duration = Duration::from_secs(10);
+/// How often to look for nodes that are due.
+const TICK: Duration = Duration::from_millis(500);
 /// How long the member's own answers may take.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(5);
-/// How many nodes one request names.
-const NODES_A_REQUEST: usize = 500;
+/// How long a request to look at nodes may take. Each look has the timeout of its action.
+const LOOKS_WITHIN: Duration = Duration::from_secs(3_600);
+/// How many nodes one request names, and how many of one monitor may be asked for at a time.
+const NODES_A_REQUEST: usize = 100;
+const ASKED_MAX: usize = 800;
+
+/// How often each monitor looks at each node.
+type Plan = BTreeMap<String, BTreeMap<NodeName, Duration>>;
+
+/// The nodes that the monitors of this member watch.
+#[derive(Debug, Default)]
+pub(super) struct Monitors(Mutex<BTreeMap<String, BTreeMap<NodeName, Watched>>>);
+
+/// One node that one monitor watches.
+#[derive(Clone, Copy, Debug)]
+struct Watched {
+    every: Duration,
+    due: Instant,
+    /// When the last look ended, or when it began to be watched.
+    looked: Instant,
+    /// Whether the core has been asked to look, and has not answered.
+    is_asked: bool,
+}
+
+impl Monitors {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<String, BTreeMap<NodeName, Watched>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn change(&self, action: &str, node: &NodeName, change: impl FnOnce(&mut Watched)) {
+        if let Some(watched) = self.all().get_mut(action).and_then(|nodes| nodes.get_mut(node)) {
+            change(watched);
+        }
+    }
+
+    /// Notes that a monitor has looked at a node.
+    pub(super) fn on_looked(&self, action: &str, node: &NodeName) {
+        self.change(action, node, |watched| watched.looked = Instant::now());
+    }
+
+    /// Lets a monitor look at a node at once, because its action has just changed the machine.
+    pub(super) fn look_again(&self, action: &str, node: &NodeName) {
+        self.change(action, node, |watched| watched.due = Instant::now());
+    }
+
+    /// Returns how long the node has waited at which a monitor has not looked for longest; none if it watches none.
+    pub(super) fn oldest_look(&self, action: &str) -> Option<Duration> {
+        self.all().get(action)?.values().map(|watched| watched.looked.elapsed()).max()
+    }
+
+    fn follow(&self, plan: Plan) {
+        let (mut all, now) = (self.all(), Instant::now());
+        let before = std::mem::take(&mut *all);
+        for (action, nodes) in plan {
+            let watch = |(node, every): (NodeName, Duration)| {
+                let known = before.get(&action).and_then(|nodes| nodes.get(&node)).copied();
+                let known = known.unwrap_or(Watched { every, due: now, looked: now, is_asked: false });
+                (node, Watched { every, due: known.due.min(now + every), ..known })
+            };
+            let nodes = nodes.into_iter().map(watch).collect();
+            all.insert(action, nodes);
+        }
+    }
+
+    /// Returns the nodes that are due, by monitor. Those that have waited longest come first.
+    fn take_due(&self) -> Vec<(String, Vec<NodeName>)> {
+        let (mut due, now) = (Vec::new(), Instant::now());
+        for (action, nodes) in self.all().iter_mut() {
+            let room = ASKED_MAX.saturating_sub(nodes.values().filter(|watched| watched.is_asked).count());
+            let mut waiting: Vec<_> = nodes.iter_mut().filter(|(_, it)| !it.is_asked && it.due <= now).collect();
+            waiting.sort_by_key(|(_, watched)| watched.due);
+            waiting.truncate(room);
+            for (_, watched) in &mut waiting {
+                (watched.is_asked, watched.due) = (true, now + watched.every);
+            }
+            for part in waiting.chunks(NODES_A_REQUEST) {
+                due.push((action.clone(), part.iter().map(|(node, _)| (*node).clone()).collect()));
+            }
+        }
+        due
+    }
+}
 
 /// Starts to monitor; ends with the daemon.
-pub(super) fn start(requests: mpsc::Sender<Asked>) {
+pub(super) fn start(requests: mpsc::Sender<Asked>, monitors: Arc<Monitors>) {
     tokio::spawn(async move {
-        let mut due: BTreeMap<String, Instant> = BTreeMap::new();
-        loop {
-            let next = Instant::now() + LOOK;
-            let Some(answer) = ask(&requests, Request::Actions, ANSWER_WITHIN).await else { return };
-            let actions = if let Response::Actions(found) = answer { found.actions } else { Vec::new() };
-            let monitored: BTreeMap<_, _> = actions
-                .into_iter()
-                .filter_map(|action| Some((action.action, Duration::from_millis(action.monitor_ms?))))
-                .collect();
-            due.retain(|action, _| monitored.contains_key(action));
-            for action in monitored.keys() {
-                due.entry(action.clone()).or_insert_with(Instant::now);
-            }
-            while let Some((action, at)) = due.iter().min_by_key(|(_, at)| **at).map(|(name, at)| (name.clone(), *at)) {
-                if at >= next {
-                    break;
+        while let Some(plan) = plan(&requests).await {
+            let (next, is_idle) = (Instant::now() + PLAN_EVERY, plan.is_empty());
+            monitors.follow(plan);
+            while Instant::now() < next {
+                for (action, nodes) in monitors.take_due() {
+                    tokio::spawn(look(requests.clone(), monitors.clone(), action, nodes));
                 }
-                sleep_until(at).await;
-                let every = monitored[&action];
-                if run(&requests, &action, every).await.is_none() {
-                    return;
-                }
-                due.insert(action, (at + every).max(Instant::now()));
+                sleep(if is_idle { PLAN_EVERY } else { TICK }).await;
             }
-            sleep_until(next).await;
         }
     });
+}
+
+async fn look(requests: mpsc::Sender<Asked>, monitors: Arc<Monitors>, action: String, nodes: Vec<NodeName>) {
+    let began = Instant::now();
+    ask(&requests, Request::Monitor { action: action.clone(), nodes: nodes.clone(), is_off: false }, LOOKS_WITHIN)
+        .await;
+    for node in &nodes {
+        monitors.change(&action, node, |watched| {
+            watched.is_asked = false;
+            // This member lost its quorum for a moment, or the node.
+            if watched.looked < began {
+                watched.due = watched.due.min(Instant::now() + PLAN_EVERY);
+            }
+        });
+    }
+}
+
+/// Finds out which monitors watch which nodes of this member, and lets the states of other monitors be forgotten. Returns `None`
+/// if the daemon ends.
+async fn plan(requests: &mpsc::Sender<Asked>) -> Option<Plan> {
+    let mut plan = Plan::new();
+    let Response::Actions(found) = ask(requests, Request::Actions, ANSWER_WITHIN).await? else { return Some(plan) };
+    let for_all = found.actions.into_iter().filter_map(|action| Some((action.action, action.monitor_ms?)));
+    let for_all: BTreeMap<_, _> = for_all.collect();
+    let each = Request::Machines { nodes: None, each: true };
+    let Response::Machines(found) = ask(requests, each, ANSWER_WITHIN).await? else { return Some(plan) };
+    if for_all.is_empty() && found.nodes.is_empty() {
+        return Some(plan);
+    }
+    let machines: BTreeMap<_, _> = found.nodes.iter().map(|machine| (&machine.node, machine)).collect();
+    let mut unwatched: BTreeMap<&str, Vec<NodeName>> = BTreeMap::new();
+    for node in own_nodes(requests, None).await? {
+        let machine = machines.get(&node).copied();
+        let watching = watching(&for_all, machine);
+        let known = machine.into_iter().flat_map(|machine| machine.states.keys());
+        for action in known.filter(|action| !action.starts_with(SERVICE_STATE) && !watching.contains_key(action)) {
+            unwatched.entry(action).or_default().push(node.clone());
+        }
+        for (action, every) in watching {
+            plan.entry(action.clone()).or_default().insert(node.clone(), every);
+        }
+    }
+    for (action, nodes) in unwatched {
+        ask(requests, Request::Monitor { action: action.to_owned(), nodes, is_off: true }, ANSWER_WITHIN).await?;
+    }
+    Some(plan)
+}
+
+/// Returns how often monitors look at a machine. Its attributes go before the files of actions, which are for all.
+fn watching<'a>(
+    for_all: &'a BTreeMap<String, u64>,
+    machine: Option<&'a MachineStatus>,
+) -> BTreeMap<&'a String, Duration> {
+    let own = machine.map(|machine| &machine.monitors);
+    let actions: BTreeSet<_> = for_all.keys().chain(own.into_iter().flat_map(BTreeMap::keys)).collect();
+    let every = |action: &'a String| {
+        let ms = own.and_then(|own| own.get(action)).or(for_all.get(action)).filter(|ms| **ms > 0)?;
+        Some((action, Duration::from_millis(*ms)))
+    };
+    actions.into_iter().filter_map(every).collect()
 }
 
 /// Returns the nodes that this member manages, of all or of a noderange; returns `None` if the daemon ends.
@@ -61,15 +187,29 @@ pub(super) async fn own_nodes(requests: &mpsc::Sender<Asked>, nodes: Option<&str
     Some(found.nodes.into_iter().filter(|node| is_own(node.manager.as_ref())).map(|node| node.node).collect())
 }
 
-/// Runs an action on all nodes of this member; returns `None` if the daemon ends.
-async fn run(requests: &mpsc::Sender<Asked>, action: &str, within: Duration) -> Option<()> {
-    let own = own_nodes(requests, None).await?;
-    for nodes in own.chunks(NODES_A_REQUEST) {
-        let nodes = nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(",");
-        ask(requests, Request::Run { nodes, action: action.to_owned(), arguments: Vec::new(), number: None }, within)
-            .await?;
-        // Users' own requests come first.
-        sleep(Duration::from_millis(10)).await;
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_node_is_due_once_an_interval_and_after_it_was_switched() {
+        let (monitors, node) = (Monitors::default(), NodeName::new("n1").expect("a name"));
+        let plan = || Plan::from([("power".to_owned(), [(node.clone(), Duration::from_secs(60))].into())]);
+        let is_due = || {
+            let is_due = !monitors.take_due().is_empty();
+            assert!(monitors.take_due().is_empty(), "one look at a time");
+            monitors.change("power", &node, |watched| watched.is_asked = false);
+            is_due
+        };
+        monitors.follow(plan());
+        assert!(is_due());
+        sleep(Duration::from_secs(59)).await;
+        monitors.follow(plan());
+        assert!(!is_due());
+        assert_eq!(monitors.oldest_look("power"), Some(Duration::from_secs(59)));
+        monitors.look_again("power", &node);
+        assert!(is_due());
+        sleep(Duration::from_secs(60)).await;
+        assert!(is_due());
     }
-    Some(())
 }

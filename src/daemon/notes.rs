@@ -1,11 +1,9 @@
 //! What a member notes about its nodes by itself: who manages them, and what monitoring finds. It is written to the receipts
 //! soon, not at once, because thousands of nodes may change together.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use crate::nodes::name::NodeName;
 use crate::proto::request::ReceiptLine;
 use crate::store::Receipts;
 
@@ -17,13 +15,11 @@ const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 pub(super) struct Notes {
     receipts: Mutex<Receipts>,
     waiting: Mutex<Vec<String>>,
-    /// The last state of each node that this member manages, by the action that found it.
-    states: Mutex<BTreeMap<NodeName, BTreeMap<String, String>>>,
 }
 
 impl Notes {
     pub(super) fn new(receipts: Receipts) -> Arc<Self> {
-        Arc::new(Self { receipts: Mutex::new(receipts), waiting: Mutex::default(), states: Mutex::default() })
+        Arc::new(Self { receipts: Mutex::new(receipts), waiting: Mutex::default() })
     }
 
     /// Notes something that happened now.
@@ -42,18 +38,6 @@ impl Notes {
         }
     }
 
-    /// Returns whether the state of a node is another one than the action found last.
-    pub(super) fn is_new(&self, node: &NodeName, action: &str, state: &str) -> bool {
-        let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
-        let known = states.entry(node.clone()).or_default();
-        known.insert(action.to_owned(), state.to_owned()).as_deref() != Some(state)
-    }
-
-    /// Forgets the states of a node that another member manages from now on: it may find other ones.
-    pub(super) fn forget(&self, node: &NodeName) {
-        self.states.lock().unwrap_or_else(PoisonError::into_inner).remove(node);
-    }
-
     /// Writes down what waits, beside the loop.
     pub(super) async fn write(self: &Arc<Self>) {
         let notes = Arc::clone(self);
@@ -68,22 +52,5 @@ impl Notes {
             let _ = receipts.append(&lines);
         }
         receipts
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::store::ReceiptLimits;
-
-    #[test]
-    fn a_state_is_new_again_after_another_member_managed_the_node() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let notes = Notes::new(Receipts::in_state_dir(dir.path(), ReceiptLimits::default()));
-        let node = NodeName::new("n1").expect("a name");
-        let is_new = |state| notes.is_new(&node, "power", state);
-        assert_eq!([is_new("on"), is_new("on"), is_new("off"), is_new("on")], [true, false, true, true]);
-        notes.forget(&node);
-        assert!(is_new("on"));
     }
 }

@@ -35,9 +35,14 @@ struct Arguments {
 /// Runs the daemon with the arguments and the environment of this process. Returns its exit code: 64 for wrong arguments, 78 for a
 /// wrong configuration, 1 if it cannot run.
 pub fn main() -> ExitCode {
-    if let Some(daemon) = guarded_daemon() {
+    if let Some(daemon) = argument_after(actions::GUARD_FLAG).and_then(|daemon| daemon.parse().ok()) {
         actions::keep_watch(daemon);
         return ExitCode::SUCCESS;
+    }
+    if let Some(dir) = argument_after(actions::STOP_FLAG) {
+        let troubles = actions::Stops::in_runtime_dir(dir.as_ref()).stop_all();
+        troubles.iter().for_each(|trouble| eprintln!("collectived: a service is left: {trouble}"));
+        return ExitCode::from(u8::from(!troubles.is_empty()));
     }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
@@ -201,10 +206,10 @@ impl MakeWriter<'_> for Journal {
     }
 }
 
-/// Returns the process ID of the daemon whose jobs this process must watch, if it was started for that.
-fn guarded_daemon() -> Option<u32> {
+/// Returns the second argument if the first one is this flag, with which the program is not the daemon but helps it.
+fn argument_after(flag: &str) -> Option<String> {
     let mut arguments = std::env::args().skip(1);
-    (arguments.next()? == actions::GUARD_FLAG).then(|| arguments.next()?.parse().ok())?
+    (arguments.next()? == flag).then(|| arguments.next())?
 }
 
 /// Restarts this program with the allocator's settings in its environment, unless the environment has some already. The

@@ -51,7 +51,7 @@ async fn keep_consoles(
     let own = own_nodes(requests, Some(RECORDED)).await?;
     for node in own.into_iter().filter(|node| !open.contains_key(node)).collect::<Vec<_>>() {
         let (nodes, action) = (node.to_string(), CONSOLE_ACTION.to_owned());
-        let request = Request::Run { nodes, action, arguments: Vec::new(), number: None };
+        let request = Request::run(nodes, action, Vec::new());
         let requests = requests.clone();
         open.insert(node, tokio::spawn(async move { ask(&requests, request, CONSOLE_WITHIN).await }));
     }

@@ -6,6 +6,8 @@
 
 pub(crate) mod address;
 
+use std::time::Duration;
+
 use super::expression::Expression;
 use super::name::AttributeName;
 use super::secrets;
@@ -16,6 +18,17 @@ pub const MANAGER: &str = "collective.manager";
 pub const CANDIDATES: &str = "collective.managercandidates";
 /// The attribute with the address of a node's management controller.
 pub const CONTROLLER: &str = "hardwaremanagement.manager";
+
+/// The beginning of the attributes that say how often an action watches a node. The action's name follows.
+pub const MONITOR: &str = "collective.monitor.";
+/// The value of such an attribute if the action does not watch the node.
+pub const MONITOR_OFF: &str = "off";
+/// How often a monitor may look at most.
+pub const MONITOR_EVERY_MIN: Duration = Duration::from_secs(5);
+/// The beginning of the attributes that name the services of a node. The name of a hook follows.
+pub const SERVICE: &str = "collective.service.";
+/// The attribute that says how long a new manager waits for the services of a lost one to stop.
+pub const SERVICE_TIMEOUT: &str = "collective.servicetimeout";
 
 /// Maximum length of an attribute's value in bytes.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024;
@@ -67,6 +80,10 @@ pub enum Values {
     Address,
     /// Addresses or names of hosts, separated by commas.
     Addresses,
+    /// A length of time, such as `30s`.
+    Time,
+    /// How often a monitor looks, or `off`.
+    Interval,
 }
 
 impl Values {
@@ -96,9 +113,23 @@ impl Values {
             Self::Boolean if boolean(value).is_none() => Err("must be true or false".to_owned()),
             Self::Address => address::check(value),
             Self::Addresses => address::check_each(value),
+            Self::Time if time(value).is_none() => Err("must be a time up to a day, such as 30s".to_owned()),
+            Self::Interval if value != MONITOR_OFF && time(value).is_none_or(|every| every < MONITOR_EVERY_MIN) => {
+                Err(format!("must be {MONITOR_OFF}, or a time from 5s to a day, such as 1m"))
+            }
             _ => Ok(()),
         }
     }
+}
+
+/// Reads a length of time up to a day.
+pub fn time(value: &str) -> Option<Duration> {
+    humantime::parse_duration(value).ok().filter(|time| time.as_secs() <= 86_400)
+}
+
+/// Returns the beginning of an attribute whose end is the name of a monitor or a service.
+fn named_family(name: &str) -> Option<&'static str> {
+    [MONITOR, SERVICE].into_iter().find(|family| name.starts_with(family))
 }
 
 /// Parses the usual spellings of yes and no.
@@ -142,6 +173,9 @@ pub fn definition(name: &str) -> Option<&'static Definition> {
         return None;
     }
     let exact = |name: &str| DEFINITIONS.iter().find(|definition| definition.name == name);
+    if let Some(family) = named_family(name).filter(|family| name.len() > family.len()) {
+        return exact(&format!("{family}NAME"));
+    }
     exact(name).or_else(|| {
         let (family, rest) = name.split_once('.')?;
         let (instance, last) = rest.rsplit_once('.')?;
@@ -159,6 +193,7 @@ pub fn is_pattern_known(pattern: &str) -> bool {
     pattern.starts_with('*')
         || pattern.starts_with(CUSTOM)
         || matches(pattern, "custom.")
+        || named_family(pattern).is_some()
         || INSTANCED.iter().any(|family| pattern.starts_with(&format!("{family}.")))
         || DEFINITIONS.iter().any(|definition| !is_sealed(definition.name) && matches(pattern, definition.name))
 }
@@ -196,7 +231,8 @@ pub fn is_unknown_to_confluent(name: &str) -> bool {
             | "hardwaremanagement.deviceid"
             | "hardwaremanagement.type"
             | "secret.adminpassword"
-    )
+            | SERVICE_TIMEOUT
+    ) || named_family(name).is_some()
 }
 
 /// Returns whether a stored attribute is internal and never shown.
@@ -370,6 +406,9 @@ pub const DEFINITIONS: &[Definition] = &[
     any("collective.managercandidates", "The members that may take the node over, as a noderange over members"),
     one_of("collective.managerpolicy", &["spread", "ordered"], "How candidates are ranked: spread over all of them, or in the order written"),
     one_of("collective.failback", &["none", "prefer", "balance"], "Whether the node moves by itself: back to its preferred manager, or to spread the nodes evenly"),
+    Definition { name: "collective.monitor.NAME", about: "How often the manager runs the action NAME, to keep the state of the node", values: Values::Interval },
+    any("collective.service.NAME", "What the hook service.d/NAME starts on the manager of the node, such as an address"),
+    Definition { name: SERVICE_TIMEOUT, about: "How long a new manager waits for the services of a lost one to stop; half a lease when unset", values: Values::Time },
     one_of("console.logging", &["full", "memory", "interactive", "none"], "How much of the console is logged"),
     one_of("console.method", &["ssh", "ipmi", "openbmc", "tsmsol", "vcenter", "proxmox"], "How the console is reached; no console when unset"),
     any("crypted.grubpassword", "The password that protects the boot menu, as a hash"),
@@ -487,7 +526,7 @@ mod tests {
             assert!(!found.about.is_empty() && !found.about.ends_with('.'), "{}", found.name);
             assert!(families.contains(&found.name.split('.').next().unwrap_or_default()), "{}", found.name);
         }
-        assert_eq!(DEFINITIONS.len(), 83);
+        assert_eq!(DEFINITIONS.len(), 86);
     }
 
     #[test]

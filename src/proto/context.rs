@@ -18,7 +18,7 @@ use crate::proto::past_events::PastEvents;
 use crate::proto::protocols::epoch::EpochMessage;
 use crate::proto::protocols::lease::Stamp;
 use crate::proto::record::Record;
-use crate::proto::request::{ErrorCode, EventKind, LoggedEvent, Refusal, Response};
+use crate::proto::request::{ErrorCode, EventKind, LoggedEvent, Refusal, Response, StateChange};
 use crate::proto::roster::Roster;
 use crate::proto::time::{Instant, Now, time_text};
 
@@ -73,6 +73,8 @@ pub(crate) struct Link {
     pub(crate) fingerprint: Fingerprint,
     /// The peer's address.
     pub(crate) address: SocketAddr,
+    /// Whether the peer runs [an earlier release](crate::proto::release::is_earlier).
+    pub(crate) is_earlier: bool,
 }
 
 /// Changes since the last update that may affect which member manages which node.
@@ -203,6 +205,7 @@ pub(crate) struct About {
     pub(crate) node: Option<NodeName>,
     pub(crate) token: Option<String>,
     pub(crate) until: Option<Instant>,
+    pub(crate) change: Option<StateChange>,
 }
 
 impl About {
@@ -308,6 +311,7 @@ impl Context {
             node: about.node,
             token: about.token,
             message,
+            change: about.change,
         };
         out.log.push(event.clone());
         out.push(Effect::Happened { event, until: about.until });
@@ -320,6 +324,17 @@ impl Context {
             .map(|member| member.name.clone())
             .or_else(|| self.roster.removed(id).map(|removed| removed.name.clone()))
             .unwrap_or_else(|| self.name.clone().unwrap_or_else(unknown_member))
+    }
+
+    /// Returns whether a linked member runs [an earlier release](crate::proto::release::is_earlier).
+    pub(crate) fn is_earlier(&self, member: MemberId) -> bool {
+        self.links.get(&member).is_some_and(|link| link.is_earlier)
+    }
+
+    /// Returns who asks, as `user@member`. Without a user, it is the member itself.
+    pub(crate) fn signature(&self, user: Option<&str>, member: MemberId) -> String {
+        let member = self.name_of(member);
+        user.map_or_else(|| member.to_string(), |user| format!("{user}@{member}"))
     }
 
     /// Returns whether this member has a vote.

@@ -66,6 +66,7 @@ use crate::proto::message::{Hello, WIRE_MAX, WIRE_MIN};
 use crate::proto::ownership::Ownership;
 use crate::proto::ownership::actions::Actions;
 use crate::proto::ownership::candidates::is_draining;
+use crate::proto::ownership::states::States;
 use crate::proto::parts::Parts;
 use crate::proto::peers::Peers;
 use crate::proto::protocols::epoch::{Acceptor, Proposer};
@@ -87,6 +88,7 @@ pub struct Core {
     pub(super) membership: Membership,
     pub(super) ownership: Ownership,
     pub(super) actions: Actions,
+    pub(super) states: States,
     /// Requests that arrived while this member waits for its first grants under a new roster.
     pub(super) deferred: Vec<Deferred>,
     /// Orders that wait until this member has what a majority has.
@@ -131,6 +133,7 @@ impl Core {
             ),
             ownership: Ownership::new(rng),
             actions: Actions::default(),
+            states: States::default(),
             questions: Questions::default(),
             deferred: Vec::new(),
             catching_up: Vec::new(),
@@ -379,9 +382,10 @@ impl Core {
             }
             Event::JobDone { id, result } => {
                 if let Some(result) = self.questions.on_job_done(&mut self.cx, id, result) {
-                    self.actions.on_job_done(&mut self.cx, id, result);
+                    self.actions.on_job_done(&mut self.cx, id, result, &mut self.states);
                 }
             }
+            Event::Service { id, news } => self.ownership.on_service(&self.cx, id, news, &mut self.states),
             Event::IdentityInUse { fingerprint } => self.membership.fingerprint = fingerprint,
             Event::Rotate { id, fingerprint } => self.on_rotate(id, fingerprint),
             Event::Stop => self.on_stop(),

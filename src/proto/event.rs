@@ -220,6 +220,13 @@ pub enum Event {
         /// Its result.
         result: ActionResult,
     },
+    /// A service has started or ended here.
+    Service {
+        /// The id of its [`Effect::Serve`].
+        id: JobId,
+        /// What became of it.
+        news: ServiceNews,
+    },
     /// The daemon now uses this key of this member, after [`Effect::SwitchIdentity`] or on its own initiative.
     IdentityInUse {
         /// The key.
@@ -256,6 +263,7 @@ impl Event {
             Self::Request { request, .. } => request.kind(),
             Self::JoinHello { .. } | Self::JoinProof { .. } => "join",
             Self::JobDone { .. } => "job-done",
+            Self::Service { .. } => "service",
             Self::Abandoned { .. } => "abandoned",
             Self::Machine { .. } => "machine",
             Self::Past { .. } | Self::PastLost { .. } => "past",
@@ -323,7 +331,21 @@ pub enum Effect {
         /// The deadline at which the action is killed. [`Effect::Extend`] moves it on while the lease is renewed.
         until: Instant,
     },
-    /// Move the deadline of a running action.
+    /// Do not begin an action any more that still waits for its turn. One that has begun goes on.
+    Withdraw {
+        /// The job.
+        id: JobId,
+    },
+    /// Start a service, and stop it at the deadline, even if the daemon hangs or dies. Report both as [`Event::Service`].
+    Serve {
+        /// The id to report.
+        id: JobId,
+        /// The service.
+        service: Service,
+        /// The deadline. [`Effect::Extend`] moves it.
+        until: Instant,
+    },
+    /// Move the deadline of a running action or service. One that has passed ends it.
     Extend {
         /// The job.
         id: JobId,
@@ -362,10 +384,15 @@ pub enum Work {
         /// Its arguments.
         arguments: Vec<String>,
     },
+    /// Run an action that only reads, as a monitor: without arguments, and behind what people wait for.
+    Monitor {
+        /// The name of the action.
+        action: String,
+    },
     /// List the actions that this member has, one a line.
     ListActions,
-    /// Tell whether an action may change machines: the status is 1 if so, and otherwise 0. The output is the line
-    /// [`Work::URGENT`] if it must not wait behind long actions.
+    /// Tell whether an action may change machines: the status is 1 if so, and otherwise 0. The output has the lines
+    /// [`Work::URGENT`] and [`Work::LIGHT`] if they apply.
     Weigh {
         /// The name of the action.
         action: String,
@@ -387,12 +414,14 @@ pub enum Work {
 }
 
 impl Work {
-    /// The answer to [`Work::Weigh`] for an urgent action.
+    /// The answer to [`Work::Weigh`] for an action that must not wait behind long ones.
     pub const URGENT: &str = "urgent";
+    /// The answer to [`Work::Weigh`] for a call of a management controller, which mostly waits.
+    pub const LIGHT: &str = "light";
 
     /// Returns whether it is done for a node. Otherwise the job names the member itself.
     pub const fn is_for_node(&self) -> bool {
-        matches!(self, Self::Run { .. } | Self::ListActions)
+        matches!(self, Self::Run { .. } | Self::Monitor { .. } | Self::ListActions)
     }
 }
 
@@ -428,6 +457,28 @@ impl fmt::Debug for Job {
             .field("attributes", &attributes)
             .finish()
     }
+}
+
+/// Something that a hook keeps on the manager of a node, such as an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Service {
+    /// The node.
+    pub node: NodeName,
+    /// The name of the hook.
+    pub name: String,
+    /// What the hook is told: the value of the node's attribute.
+    pub value: String,
+    /// The fencing token, `generation.epoch.term`.
+    pub token: String,
+}
+
+/// What became of a service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServiceNews {
+    /// Its hook has started it.
+    Started,
+    /// Its hook has stopped it. The error tells why it could not be started, or stopped.
+    Ended(Result<(), String>),
 }
 
 /// Another member, as the network layer sees it.

@@ -26,6 +26,8 @@ mod tests;
 /// Programs in subdirectories were never hooks, so this changes nothing for those in the directory itself, whatever their
 /// names are.
 pub const BATCH_DIR: &str = "batch.d";
+/// The subdirectory of the hooks that start and stop services. They get no other events.
+pub const SERVICE_DIR: &str = "service.d";
 
 /// Returns whether a file is meant as a hook: not a copy that an editor, a package manager or a person left beside it.
 pub fn is_hook_file(path: &Path) -> bool {
@@ -89,13 +91,24 @@ const READY_MAX: usize = 1_000;
 const QUIET: Duration = Duration::from_secs(5);
 const REPORT_WITHIN: Duration = Duration::from_secs(60);
 
-/// A hook: an executable in the directory of hooks.
+/// Where a hook comes from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A file of this member.
+    Own,
+    /// The database.
+    Shared,
+}
+
+/// A hook: an executable in the directory of hooks, or a script that all members share.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Hook {
     /// Its file, relative to the directory.
     pub name: String,
     /// Whether one start takes many events.
     pub takes_batches: bool,
+    /// Its text, if it is shared.
+    pub script: Option<Arc<str>>,
 }
 
 /// An event as hooks are told of it.
@@ -106,9 +119,15 @@ pub struct ToldEvent {
     /// The event.
     pub event: LoggedEvent,
     since: Instant,
+    /// The hooks that it is for; all if none.
+    only: Option<Source>,
 }
 
 impl ToldEvent {
+    fn is_for(&self, hook: &Hook) -> bool {
+        self.only.is_none_or(|only| (only == Source::Shared) == hook.script.is_some())
+    }
+
     /// Returns the node that hooks act for, if this member began to manage it.
     fn node(&self) -> Option<&NodeName> {
         self.event.node.as_ref().filter(|_| self.event.kind == EventKind::ManagerChanged)
@@ -272,11 +291,16 @@ impl HookQueue {
     /// Takes in an event. `until` is the end of the right to act for its node, if this member began to manage one.
     pub fn happened(&mut self, member: MemberName, event: LoggedEvent, until: Option<Instant>, now: Instant) {
         if event.kind == EventKind::ManagerChanged {
-            // No hook runs when this member ceases to manage a node: it may not act for it any more.
+            // These hooks do not run when this member ceases to manage a node: it may not act for it any more.
             let (Some(node), Some(until)) = (event.node.clone(), until) else { return };
             self.rights.insert(node, Right { token: event.token.clone(), since: now, until });
         }
-        self.arrived.push(Arc::new(ToldEvent { member, event, since: now }));
+        self.arrived.push(Arc::new(ToldEvent { member, event, since: now, only: None }));
+    }
+
+    /// Takes in an event about another member, for those hooks that this member runs for all.
+    pub fn happened_for(&mut self, source: Source, member: MemberName, event: LoggedEvent, now: Instant) {
+        self.arrived.push(Arc::new(ToldEvent { member, event, since: now, only: Some(source) }));
     }
 
     /// Returns the events for which the directory must be read, once for all of them. [`Self::place`] takes them back.
@@ -292,7 +316,8 @@ impl HookQueue {
 
     /// Lets events wait for each of the hooks.
     pub fn place(&mut self, events: &[Arc<ToldEvent>], hooks: &[Hook], now: Instant) {
-        for (event, hook) in events.iter().flat_map(|event| hooks.iter().map(move |hook| (event, hook))) {
+        let pairs = events.iter().flat_map(|event| hooks.iter().map(move |hook| (event, hook)));
+        for (event, hook) in pairs.filter(|(event, hook)| event.is_for(hook)) {
             if self.waiting_count() >= WAITING_MAX {
                 self.tally.note(now).missed.refused += 1;
             } else if hook.takes_batches {

@@ -153,6 +153,12 @@ pub enum RemoteCommand {
         /// The user who asked the sender; none from a member of an older release.
         #[n(4)]
         user: Option<String>,
+        /// True if the action runs in spite of reservations.
+        #[n(5)]
+        anyway: Option<bool>,
+        /// The node whose action under way asked the sender.
+        #[n(6)]
+        part_of: Option<crate::nodes::name::NodeName>,
     },
     /// Send the next part of the results of an earlier request. Only sent to a member whose response said that some are
     /// left.

@@ -33,6 +33,7 @@ pub mod planted;
 pub mod protocols;
 pub mod quorum;
 pub mod record;
+mod release;
 pub mod request;
 #[cfg(test)]
 mod restart_tests;

@@ -12,13 +12,18 @@ const EVENTS_MAX: usize = 2_000;
 pub(crate) struct PastEvents {
     /// About single nodes: a takeover has one for each.
     of_nodes: VecDeque<LoggedEvent>,
+    /// About the states of machines: a power cut has one for each.
+    of_machines: VecDeque<LoggedEvent>,
     others: VecDeque<LoggedEvent>,
 }
 
 impl PastEvents {
     pub(crate) fn push(&mut self, event: LoggedEvent) {
-        let is_of_nodes = matches!(event.kind, EventKind::ManagerChanged | EventKind::AttributeChanged);
-        let events = if is_of_nodes { &mut self.of_nodes } else { &mut self.others };
+        let events = match event.kind {
+            EventKind::ManagerChanged | EventKind::AttributeChanged => &mut self.of_nodes,
+            EventKind::MachineChanged => &mut self.of_machines,
+            _ => &mut self.others,
+        };
         if events.len() >= EVENTS_MAX {
             events.pop_front();
         }
@@ -27,7 +32,7 @@ impl PastEvents {
 
     /// Returns the events, the oldest first.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &LoggedEvent> {
-        let mut events: Vec<_> = self.of_nodes.iter().chain(&self.others).collect();
+        let mut events: Vec<_> = self.of_nodes.iter().chain(&self.of_machines).chain(&self.others).collect();
         events.sort_by_key(|event| event.seq);
         events.into_iter()
     }
@@ -42,6 +47,7 @@ mod tests {
         let mut events = PastEvents::default();
         for seq in 0..5_000 {
             events.push(LoggedEvent {
+                change: None,
                 schema: Default::default(),
                 seq,
                 seen_by: None,

@@ -94,6 +94,12 @@ bugs! {
     VotesLeaveWritesBehind = "R13-handover",
     /// R14: a write is acknowledged although a voter that confirms it knows one that hides it.
     LaterWriteHidden = "R14-news",
+    /// R15: a new manager starts services without leaving the former one time to stop them.
+    ServicesOverlap = "R15-services",
+    /// A manager begins an action without fetching the reservations that a majority has.
+    ReservationUnheard = "reservation-unheard",
+    /// An action that changes a machine begins while another one is under way.
+    ChangesOverlap = "changes-overlap",
     /// A write is acknowledged when one disk has it.
     AckedOnOneDisk = "acked-on-one-disk",
     /// A member reports a change as durable as soon as it has received it.

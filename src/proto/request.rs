@@ -17,6 +17,7 @@ mod attributes;
 mod balance;
 mod consoles;
 mod events;
+mod machines;
 mod receipts;
 mod refusal;
 mod shapes;
@@ -28,10 +29,11 @@ pub use balance::{
 };
 pub(crate) use consoles::whole_characters;
 pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText};
-pub use events::{EventKind, Events, LoggedEvent};
+pub use events::{EventKind, Events, LoggedEvent, StateChange};
+pub use machines::*;
 pub use receipts::{Log, LogEntry, LoggedEnd, LoggedManager, LoggedState, ReceiptLine, ReceiptQuery};
 pub(crate) use receipts::{entries as receipt_entries, managers as receipt_managers, states as receipt_states};
-pub use refusal::{ErrorCode, Refusal, Refused};
+pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused};
 pub use shapes::*;
 pub use table::Needs;
 pub(crate) use table::ServedBy;
@@ -178,6 +180,14 @@ pub enum Request {
         /// Whether to only check the definition.
         #[serde(default)]
         dry_run: bool,
+    },
+    /// Gives all members a hook, or takes it from them. Needs quorum.
+    ShareHook {
+        /// The name of the hook, perhaps after `batch.d/` or `service.d/`.
+        hook: String,
+        /// The script; the hook is removed if omitted.
+        #[serde(default)]
+        script: Option<String>,
     },
     /// Lists the actions under way on a member. The output of the one result has a line for each.
     Running {
@@ -488,6 +498,54 @@ pub enum Request {
         /// A number by which [`Request::RunSoFar`] finds it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         number: Option<u64>,
+        /// Whether it runs on reserved nodes, too, and beside other actions that change them.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        anyway: bool,
+        /// The node whose action under way sends this request. That action does not hold back its own steps.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        part_of: Option<NodeName>,
+    },
+    /// Lets a monitor look at nodes that this member manages, and keeps the states that it finds. Clients cannot send it.
+    #[serde(skip)]
+    Monitor {
+        /// The action.
+        action: String,
+        /// The nodes.
+        nodes: Vec<NodeName>,
+        /// Whether to forget their states instead, because the monitor is off.
+        is_off: bool,
+    },
+    /// Returns the last known states and the reservations of machines. Answered without quorum, marked as stale.
+    Machines {
+        /// The nodes; all if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
+        /// Whether to list each node, in place of a summary.
+        #[serde(default)]
+        each: bool,
+    },
+    /// Returns the actions under way on this member that change machines, as their reservations. Answered without quorum.
+    Changing {
+        /// The nodes; all if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
+    },
+    /// Keeps everybody else from changing machines for a while. Needs quorum.
+    Reserve {
+        /// The nodes.
+        nodes: String,
+        /// For how long, in milliseconds; at most a year.
+        for_ms: u64,
+        /// What the others are told.
+        reason: String,
+    },
+    /// Ends the user's reservations. Needs quorum.
+    Release {
+        /// The nodes.
+        nodes: String,
+        /// Whether those of others end, too.
+        #[serde(default)]
+        anyway: bool,
     },
     /// Returns the results that a [`Request::Run`] has so far.
     RunSoFar {
@@ -510,6 +568,13 @@ pub enum Request {
         /// How many lines, the latest ones.
         last: usize,
     },
+}
+
+impl Request {
+    /// Creates a [`Request::Run`] without options.
+    pub fn run(nodes: impl Into<String>, action: impl Into<String>, arguments: Vec<String>) -> Self {
+        Self::Run { nodes: nodes.into(), action: action.into(), arguments, number: None, anyway: false, part_of: None }
+    }
 }
 
 /// The owner of attributes.
@@ -586,6 +651,8 @@ pub enum Response {
     Events(Events),
     /// The response to [`Request::Actions`].
     Actions(Actions),
+    /// The response to [`Request::Machines`] and [`Request::Changing`].
+    Machines(Machines),
     /// The response to [`Request::Log`].
     Log(Log),
     /// The response to [`Request::Run`] and [`Request::HandOver`].

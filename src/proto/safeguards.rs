@@ -1,7 +1,7 @@
 //! Safeguards: conditions that keep members from doing harm, named where they are checked.
 //!
 //! A safeguard *requires* a condition, *forbids* one, or *prefers* the right value to an easy mistake. This shows which
-//! rule demands a condition (docs/architecture.md lists the rules R1 to R14). The simulator can switch each safeguard
+//! rule demands a condition (docs/architecture.md lists the rules R1 to R15). The simulator can switch each safeguard
 //! off to show what it prevents; see [`planted`](crate::proto::planted).
 
 use crate::proto::planted::Bug;
@@ -78,6 +78,12 @@ safeguards! {
     WRITES_MOVE_FIRST = VotesLeaveWritesBehind,
     /// R14: a write is acknowledged once its author knows what the voters that confirm it know.
     NEWS_COUNTS = LaterWriteHidden,
+    /// R15: a new manager starts services when the former one has stopped them, or has had its time for that.
+    SERVICES_STOP_FIRST = ServicesOverlap,
+    /// I10: a manager knows every reservation that was acknowledged before an action was asked for.
+    RESERVATIONS_ARE_KNOWN = ReservationUnheard,
+    /// I10: one action at a time changes a machine.
+    ONE_CHANGE = ChangesOverlap,
     /// I3: a write is acknowledged when a majority has it on disk.
     ACK_BY_MAJORITY = AckedOnOneDisk,
     /// I3: a majority is counted among all voters, linked or not.

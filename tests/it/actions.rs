@@ -33,7 +33,7 @@ pub(crate) fn action(sites: &[Site], name: &str, text: &str, more: &str) {
     }
 }
 
-fn manager(site: &Site, node: &str) -> Option<String> {
+pub(crate) fn manager(site: &Site, node: &str) -> Option<String> {
     let output = site.run(&["managers", node, "-o", "json"]);
     let document: serde_json::Value = serde_json::from_str(&output.stdout).ok()?;
     document["nodes"][0]["manager"].as_str().map(str::to_owned)

@@ -59,6 +59,11 @@ impl Lab {
         Plan::new(&format!("mgt{member}")).lan().within(&namespace, &listen)
     }
 
+    /// Returns the name of a member's network namespace.
+    pub(crate) fn namespace(&self, member: usize) -> String {
+        self.network.namespace(member - 1)
+    }
+
     /// Creates a collective of three voters in this network, `mgt1` to `mgt3`.
     #[track_caller]
     pub(crate) fn three(&self) -> [Site; 3] {

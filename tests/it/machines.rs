@@ -68,7 +68,7 @@ fn begin(site: &Site, words: &[&str]) -> Child {
 }
 
 #[test]
-fn power_waits_for_no_inventory_and_changes_wait_for_each_other() {
+fn power_waits_for_no_inventory_and_insisting_changes_wait_for_each_other() {
     let site = site_with("n[1-140]");
     let (inventories, switching_off) = (Gate::close(&site, "inventory."), Gate::close(&site, "power.off"));
     let mut waiting = vec![begin(&site, &["inventory", "n1"])];
@@ -82,7 +82,7 @@ fn power_waits_for_no_inventory_and_changes_wait_for_each_other() {
     assert_eq!(site.ok(&["power", "--timeout", "20s", "n1", "on"]), "n1: on\n");
     waiting.push(begin(&site, &["power", "n1", "off"]));
     wait_until("n1 is being switched off", PATIENCE, || calls(&site, "power off").len() == 1);
-    waiting.push(begin(&site, &["setboot", "n1", "hd"]));
+    waiting.push(begin(&site, &["setboot", "n1", "hd", "--anyway"]));
     wait_until("the next change is asked for", PATIENCE, || site.log().contains(r#""action":"setboot""#));
     assert_eq!(site.ok(&["power", "--timeout", "20s", "n1"]), "n1: off\n");
     assert_eq!(calls(&site, "n1 "), ["n1 inventory", "n1 power on", "n1 power off", "n1 power status"]);

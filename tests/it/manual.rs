@@ -200,6 +200,8 @@ fn values(values: Values) -> String {
         Values::Groups => "names of groups".to_owned(),
         Values::Address => "an address or host name".to_owned(),
         Values::Addresses => "addresses or host names".to_owned(),
+        Values::Time => "a time".to_owned(),
+        Values::Interval => "a time from `5s`, `off`".to_owned(),
     }
 }
 

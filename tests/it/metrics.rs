@@ -9,7 +9,7 @@ use std::process::Command;
 use crate::site::{PATIENCE, Site, assemble, run, three, wait_until};
 
 /// Returns the body of the answer to a GET request on the socket that anybody may read.
-fn get(site: &Site, path: &str) -> String {
+pub(crate) fn get(site: &Site, path: &str) -> String {
     let mut stream = UnixStream::connect(site.status_socket()).expect("the daemon listens");
     write!(stream, "GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n").expect("a short request");
     let mut answer = String::new();

@@ -1,23 +1,27 @@
-//! Simulated actions on nodes.
+//! Simulated actions and services of nodes.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use collective::daemon::machine::{Done, Jobs};
+use collective::daemon::machine::{Done, Jobs, TellService};
 use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::event::{Job, JobId, Work};
+use collective::proto::event::{Job, JobId, Service, ServiceNews, Work};
 use collective::proto::request::{ActionResult, LoggedEvent};
 use collective::proto::time::Instant;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::cluster::Cluster;
 use super::process::Process;
 use crate::runner::View as _;
 use crate::runner::actions::Action;
 
-/// The actions that one process of a member started.
+/// How often to look whether a service has stopped.
+const SERVICE_LOOK: Duration = Duration::from_millis(20);
+
+/// The actions and services that one process of a member started.
 #[derive(Debug)]
 pub(super) struct SimJobs {
     cluster: Arc<Cluster>,
@@ -25,11 +29,24 @@ pub(super) struct SimJobs {
     process: Process,
     /// The number of each action, and a notification for when it is killed.
     started: BTreeMap<JobId, (u64, Arc<Notify>)>,
+    /// The number of each service.
+    served: BTreeMap<JobId, u64>,
 }
 
 impl SimJobs {
     pub(super) fn new(cluster: Arc<Cluster>, member: usize, process: Process) -> Self {
-        Self { cluster, member, process, started: BTreeMap::new() }
+        Self { cluster, member, process, started: BTreeMap::new(), served: BTreeMap::new() }
+    }
+
+    /// Moves the stops of the process's services that match.
+    fn stop_at(&self, until: Instant, is_meant: impl Fn(JobId, &NodeName) -> bool) {
+        let state = &mut *self.cluster.lock();
+        let now = state.sites[self.member].clock.now(state.time()).boot;
+        for (id, number) in &self.served {
+            if let Some(served) = state.run.services.get_mut(number).filter(|served| is_meant(*id, &served.node)) {
+                served.stop_at(until, now);
+            }
+        }
     }
 
     /// Kills the process's actions that match, even if their leases have not ended.
@@ -55,7 +72,7 @@ impl Jobs for SimJobs {
         let (number, takes) = {
             let state = &mut *self.cluster.lock();
             let (time, sites) = (state.time(), &state.sites);
-            let action = Action { member: self.member, node: job.node.clone(), until };
+            let action = Action::new(self.member, &job, until);
             state.run.begin_action(time, action, &|at| sites[at].clock.now(time).boot)
         };
         let killed = Arc::new(Notify::new());
@@ -74,7 +91,30 @@ impl Jobs for SimJobs {
         });
     }
 
+    fn serve(&mut self, id: JobId, service: Service, _: MemberName, until: Instant, tell: TellService) {
+        let (cluster, member) = (self.cluster.clone(), self.member);
+        let number = {
+            let state = &mut *cluster.lock();
+            let (time, sites) = (state.time(), &state.sites);
+            state.run.begin_service(time, (member, service, until), &|at| sites[at].clock.now(time).boot)
+        };
+        self.served.insert(id, number);
+        let is_gone = move || {
+            let state = cluster.lock();
+            let now = state.sites[member].clock.now(state.time()).boot;
+            state.services.get(&number).is_none_or(|served| served.is_gone(now))
+        };
+        self.process.run(async move {
+            tell(ServiceNews::Started);
+            while !is_gone() {
+                sleep(SERVICE_LOOK).await;
+            }
+            tell(ServiceNews::Ended(Ok(())));
+        });
+    }
+
     fn extend(&self, id: JobId, until: Instant) {
+        self.stop_at(until, |served, _| served == id);
         if let Some((number, _)) = self.started.get(&id)
             && let Some(action) = self.cluster.lock().actions.get_mut(number)
         {
@@ -88,12 +128,14 @@ impl Jobs for SimJobs {
 
     fn cease(&self, node: &NodeName) {
         self.kill(|action| action.node == *node);
+        self.stop_at(Instant::ZERO, |_, served| served == node);
     }
 
     fn happened(&self, _: &LoggedEvent, _: Option<MemberName>, _: Option<Instant>) {}
 
     fn stop(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         self.kill(|_| true);
+        self.stop_at(Instant::ZERO, |_, _| true);
         Box::pin(std::future::ready(()))
     }
 }

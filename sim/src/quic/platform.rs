@@ -124,6 +124,7 @@ impl Platform for Simulated {
             let time = state.time();
             state.sites[member].clock.reboot(time);
             state.actions.retain(|_, action| action.member != member);
+            state.services.retain(|_, served| served.member != member);
         }
     }
 
@@ -189,7 +190,8 @@ impl Platform for Simulated {
     async fn ask(&self, member: usize, request: Request, within: Duration, longer: Duration) -> Option<Response> {
         let (answer, answered) = oneshot::channel();
         let requests = self.cluster.lock().sites[member].running.as_ref()?.requests.clone();
-        requests.try_send(Asked { request, by: RequestOrigin::default(), within, answer }).ok()?;
+        let by = RequestOrigin { requester: crate::step::requester_of(&request), ..RequestOrigin::default() };
+        requests.try_send(Asked { request, by, within, answer }).ok()?;
         timeout(within + longer, answered).await.ok()?.ok().map(Answer::whole)
     }
 

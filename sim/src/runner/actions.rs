@@ -5,11 +5,14 @@
 use std::time::Duration;
 
 use collective::nodes::name::NodeName;
+use collective::proto::event::{Job, Work};
 use collective::proto::time::Instant;
 
 use super::run::Run;
+use crate::check::Rule;
 use crate::fault::MS;
 use crate::mix::Purpose;
+use crate::workload::ANYWAY;
 
 /// An action.
 #[derive(Debug)]
@@ -18,9 +21,33 @@ pub(crate) struct Action {
     pub(crate) node: NodeName,
     /// The end of the lease, on the machine's clock.
     pub(crate) until: Instant,
+    /// Whether it was asked for with `--anyway`.
+    insists: bool,
+}
+
+impl Action {
+    pub(crate) fn new(member: usize, job: &Job, until: Instant) -> Self {
+        let insists = matches!(&job.work, Work::Run { arguments, .. } if *arguments == [ANYWAY]);
+        Self { member, node: job.node.clone(), until, insists }
+    }
+}
+
+/// A reservation, in true nanoseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Reserved {
+    pub(crate) acknowledged: u64,
+    /// When it ends at the earliest, if the clocks of the members agree.
+    pub(crate) until: u64,
 }
 
 impl Run {
+    /// I10: checks an action that begins now, and was asked for at that time, against the reservations.
+    pub(crate) fn check_reserved(&mut self, time: u64, member: usize, node: &NodeName, asked: u64) {
+        if self.reserved.get(node).is_some_and(|reserved| reserved.acknowledged < asked && time < reserved.until) {
+            self.checker.violate(time, Rule::Reserved, format!("member {member} changes {node}, which is reserved"));
+        }
+    }
+
     /// Starts an action. Returns its number, and how long it takes if it is not killed. `now` reads the clock of each
     /// member.
     pub(crate) fn begin_action(
@@ -33,7 +60,11 @@ impl Run {
         // I1: an action of another member for this node may still run until its lease ends.
         let others = self.actions.values().filter(|other| other.node == action.node && now(other.member) < other.until);
         let others = others.map(|other| other.member);
-        let mut acting: Vec<_> = others.filter(|other| *other != action.member).collect();
+        let (own, mut acting): (Vec<_>, Vec<_>) = others.partition(|other| *other == action.member);
+        if !own.is_empty() && !action.insists {
+            let what = format!("member {} runs two actions on {} at once", action.member, action.node);
+            self.checker.violate(time, Rule::Reserved, what);
+        }
         acting.push(action.member);
         self.checker.acting(time, action.node.as_str(), &acting);
         self.begun_actions += 1;

@@ -8,7 +8,7 @@ use collective::proto::planted::Planted;
 use collective::proto::request::Request;
 use tokio::sync::mpsc;
 
-use super::actions::Action;
+use super::actions::{Action, Reserved};
 use super::joins::PendingCrash;
 use super::quiet::Quiet;
 use super::shared::Shared;
@@ -19,6 +19,7 @@ use crate::hash::Hash;
 use crate::mix::{Mix, Purpose};
 use crate::outcome::Outcome;
 use crate::runner::backup::Rewrites;
+use crate::runner::services::Served;
 use crate::scenario::{Scenario, Usual};
 use crate::step::Bound;
 use crate::workload::Write;
@@ -48,6 +49,10 @@ pub(crate) struct Run {
     /// The actions that may still run, by number, and the number of all actions.
     pub(crate) actions: BTreeMap<u64, Action>,
     pub(super) begun_actions: u64,
+    /// The services that may still run, by number.
+    pub(crate) services: BTreeMap<u64, Served>,
+    /// The reservations that were acknowledged, and that nobody has asked to end.
+    pub(crate) reserved: BTreeMap<NodeName, Reserved>,
     /// The effects of faults and administrators on each member.
     pub(crate) held: Vec<Held>,
     /// Members that lost their disk, each with the host that will re-invite it, and the step of the join at which that

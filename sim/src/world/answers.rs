@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective::nodes::inventory;
 use collective::nodes::name::NodeName;
+use collective::nodes::{inventory, noderange};
 use collective::proto::core::Core;
 use collective::proto::document::Entity;
 use collective::proto::election::{FencingToken, ManagerRecord};
@@ -12,16 +12,18 @@ use collective::proto::event::{Event, RequestId};
 use collective::proto::identity::MemberId;
 use collective::proto::protocols::invite::InviteToken;
 use collective::proto::quorum::majority;
-use collective::proto::request::{Request, Response, Standing};
+use collective::proto::request::{ActionResult, Request, Response, Standing};
 use tokio::sync::oneshot;
 
 use super::World;
 use crate::check::{Authority, Rule};
-use crate::fault::{SECOND, standstill};
+use crate::fault::{MS, SECOND, standstill};
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
+use crate::runner::actions::Reserved;
 use crate::runner::{Platform as _, View as _};
 use crate::site::Site;
+use crate::step::requester_of;
 use crate::trace::Seen;
 use crate::workload::{Write, changes_roster};
 
@@ -32,6 +34,7 @@ const GRACE: u64 = SECOND;
 pub(super) struct Asked {
     at: usize,
     request: Request,
+    since: u64,
     /// The time by which it should be answered.
     due: u64,
     answer: oneshot::Sender<Response>,
@@ -60,7 +63,11 @@ impl World {
         // Changes of the roster may take longer than the requester waits.
         let patience = if changes_roster(&request) { super::Cores::DECIDED_WITHIN } else { within };
         let due = self.time + patience.as_nanos() as u64;
-        self.asked.insert(id, Asked { at, request: request.clone(), due, answer });
+        self.asked.insert(id, Asked { at, request: request.clone(), since: self.time, due, answer });
+        if let Request::Reserve { nodes, .. } | Request::Release { nodes, .. } = &request {
+            // From now on they may end earlier.
+            names_in(nodes).for_each(|node| self.run.reserved.retain(|reserved, _| *reserved != node));
+        }
         let event = match request {
             Request::Gencert { .. } => Event::Rotate { id, fingerprint: self.new_key() },
             request => {
@@ -70,10 +77,15 @@ impl World {
                         let inventory = Box::new(inventory::read(&import).ok()?);
                         Request::ImportParsed { inventory, dry_run: import.dry_run }
                     }
+                    // The action is told when it was asked for.
+                    Request::Run { nodes, action, anyway: false, .. } => {
+                        Request::run(nodes, action, vec![self.time.to_string()])
+                    }
                     request => request,
                 };
                 let entropy = Box::new(self.run.mix.bytes(Purpose::Entropy, id.0));
-                Event::Request { id, request, requester: None, within_ms: within.as_millis() as u64, entropy }
+                let requester = requester_of(&request);
+                Event::Request { id, request, requester, within_ms: within.as_millis() as u64, entropy }
             }
         };
         self.handle(at, event);
@@ -87,7 +99,7 @@ impl World {
     }
 
     pub(super) fn on_reply(&mut self, at: usize, id: RequestId, response: Response) {
-        let Some(Asked { request, due, answer, .. }) = self.asked.remove(&id) else { return };
+        let Some(Asked { request, since, due, answer, .. }) = self.asked.remove(&id) else { return };
         let (kind, outcome) = (request.kind(), Outcome::of(&response));
         self.tell(|| format!("m{at} answers {kind}: {outcome:?}"));
         if self.time > due + GRACE + standstill(&self.run.faults, at) {
@@ -99,6 +111,17 @@ impl World {
             (_, Some(number)) => self.note_answer(at, format!("the write of {}", self.writes[number].key), &outcome),
             (Request::DefineNodes { .. } | Request::Gencert { .. }, None) => {
                 self.note_answer(at, kind.to_owned(), &outcome);
+            }
+            (Request::Reserve { nodes, for_ms, .. }, None) if outcome == Outcome::Done => {
+                self.count("reserved");
+                let reserved = Reserved { acknowledged: self.time, until: since + for_ms * MS * 9 / 10 };
+                self.run.reserved.extend(names_in(nodes).map(|node| (node, reserved)));
+            }
+            (Request::Run { .. }, None) => {
+                let is_reserved = |result: &ActionResult| result.error.as_ref().is_some_and(|error| error.needs_flag);
+                if matches!(&response, Response::Ran(ran) if ran.results.iter().any(is_reserved)) {
+                    self.count("action refused");
+                }
             }
             (Request::Invite { uses: 2.., .. }, None) => {
                 if let Response::Invited(invited) = &response
@@ -261,4 +284,10 @@ impl World {
             self.violate(Rule::NothingLost, what);
         }
     }
+}
+
+/// Returns the names that a noderange spells out.
+fn names_in(nodes: &str) -> impl Iterator<Item = NodeName> {
+    let names = noderange::parse(nodes).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default();
+    names.into_iter().filter_map(|name| NodeName::new(&name).ok())
 }

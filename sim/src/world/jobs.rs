@@ -1,25 +1,68 @@
-//! Runs the actions that the cores ask for.
+//! Runs the actions and services that the cores ask for.
 
 use collective::nodes::name::NodeName;
-use collective::proto::event::{Event, Job, JobId, Work};
+use collective::proto::event::{Event, Job, JobId, Service, ServiceNews, Work};
 use collective::proto::request::ActionResult;
 use collective::proto::time::Instant;
 
 use super::World;
 use crate::fault::MS;
 use crate::runner::actions::Action;
+use crate::runner::services::Served;
 use crate::trace::{Seen, seconds};
+
+/// How long a service takes to start, and how often to look whether it has stopped.
+const SERVICE_LOOK: u64 = 20 * MS;
 
 impl World {
     /// Starts an action for a core.
-    pub(super) fn run_job(&mut self, at: usize, id: JobId, node: NodeName, until: Instant) {
+    pub(super) fn run_job(&mut self, at: usize, id: JobId, job: Job, until: Instant) {
+        let (action, Job { node, work, .. }) = (Action::new(at, &job, until), job);
         let (time, sites) = (self.time, &self.sites);
-        let action = Action { member: at, node: node.clone(), until };
+        if let Work::Run { arguments, .. } = work
+            && let Some(asked) = arguments.first().and_then(|asked| asked.parse().ok())
+        {
+            self.run.check_reserved(time, at, &node, asked);
+        }
         let (number, takes) = self.run.begin_action(time, action, &|at| sites[at].now(time).boot);
         let (end, life) = (self.sites[at].clock.when(until), self.sites[at].life);
         self.note(Some(at), || Seen::Action { node: node.to_string(), id: id.0, until: seconds(end), token: None });
         self.jobs.insert((at, id), number);
         self.then(takes.as_nanos() as u64, move |world| world.end_job(at, life, id));
+    }
+
+    /// Starts a service for a core.
+    pub(super) fn serve(&mut self, at: usize, id: JobId, service: Service, until: Instant) {
+        let (time, sites) = (self.time, &self.sites);
+        let number = self.run.begin_service(time, (at, service, until), &|at| sites[at].now(time).boot);
+        self.jobs.insert((at, id), number);
+        let life = self.sites[at].life;
+        self.then(SERVICE_LOOK, move |world| world.look_at_service((at, life), id, ServiceNews::Started));
+    }
+
+    /// Tells a core that its service has started, and then looks again and again until it has stopped.
+    fn look_at_service(&mut self, (at, life): (usize, u64), id: JobId, news: ServiceNews) {
+        let Some(number) = self.jobs.get(&(at, id)).copied() else { return };
+        if self.sites[at].life != life || !self.sites[at].is_up() {
+            return;
+        }
+        let now = self.sites[at].now(self.time).boot;
+        if news == ServiceNews::Started {
+            self.handle(at, Event::Service { id, news });
+        } else if self.run.services.get(&number).is_none_or(|served| served.is_gone(now)) {
+            self.jobs.remove(&(at, id));
+            self.run.services.remove(&number);
+            self.count("service stopped");
+            return self.handle(at, Event::Service { id, news });
+        }
+        self.then(SERVICE_LOOK, move |world| world.look_at_service((at, life), id, ServiceNews::Ended(Ok(()))));
+    }
+
+    /// Begins to stop the services of a member, for one node or for all.
+    pub(super) fn stop_services(&mut self, at: usize, node: Option<&NodeName>) {
+        let now = self.sites[at].now(self.time).boot;
+        let is_meant = |served: &&mut Served| served.member == at && node.is_none_or(|node| served.node == *node);
+        self.run.services.values_mut().filter(is_meant).for_each(|served| served.stop_at(now, now));
     }
 
     /// Does what concerns the member itself. All actions here change machines, so each needs a receipt.
@@ -37,6 +80,9 @@ impl World {
 
     /// Changes the deadline of an action, because the core renewed or gave up its lease.
     pub(super) fn extend_job(&mut self, at: usize, id: JobId, until: Instant) {
+        if let Some(served) = self.jobs.get(&(at, id)).and_then(|number| self.run.services.get_mut(number)) {
+            return served.stop_at(until, self.sites[at].now(self.time).boot);
+        }
         let action = self.jobs.get(&(at, id)).and_then(|number| self.run.actions.get_mut(number));
         action.into_iter().for_each(|action| action.until = until);
         let end = self.sites[at].clock.when(until).max(self.time);
@@ -61,8 +107,9 @@ impl World {
         self.handle(at, Event::JobDone { id, result });
     }
 
-    /// Kills all actions for a node that a core no longer acts for.
+    /// Kills all actions for a node that a core no longer acts for, and stops its services.
     pub(super) fn cease(&mut self, at: usize, node: &NodeName) {
+        self.stop_services(at, Some(node));
         let life = self.sites[at].life;
         let is_for = |number: &u64| self.actions.get(number).is_some_and(|action| action.node == *node);
         let theirs = self.jobs.iter().filter(|((site, _), number)| *site == at && is_for(number));

@@ -91,7 +91,10 @@ impl World {
         self.run.forget(at);
         self.note(Some(at), || Seen::End { how: death.word().to_owned() });
         self.watch(at);
+        self.stop_services(at, None);
+        self.jobs.retain(|(site, _), _| *site != at);
         if death.is_dark() {
+            self.services.retain(|_, served| served.member != at);
             self.actions.retain(|_, action| action.member != at);
             self.sites[at].clock.reboot(self.time);
         }
@@ -277,7 +280,8 @@ impl World {
                     }
                 });
             }
-            Effect::Run { id, job, until } if job.work.is_for_node() => self.run_job(at, id, job.node, until),
+            Effect::Run { id, job, until } if job.work.is_for_node() => self.run_job(at, id, job, until),
+            Effect::Serve { id, service, until } => self.serve(at, id, service, until),
             Effect::Run { id, job, .. } => self.do_duty(at, id, job),
             Effect::Extend { id, until } => self.extend_job(at, id, until),
             Effect::Cease { node } => self.cease(at, &node),

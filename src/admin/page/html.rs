@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::{Content, MOVES};
+use super::{Content, MOVES, machines};
 use crate::nodes::count::count;
 use crate::nodes::noderange;
 use crate::proto::request::{EventKind, Health, LoggedEvent, ManagerStatus, MemberStatus, Status, View};
@@ -37,6 +37,7 @@ pub(super) fn page(content: &Content) -> String {
                     h1 class=(tone) { (sentence) }
                     (findings(&status.health))
                     (search(content))
+                    (machines::all(&status.machines))
                     (latest(&content.events))
                     (members(status, &content.view))
                     (nodes(content))
@@ -69,7 +70,10 @@ fn headline(status: &Status) -> (&'static str, String) {
         1 => "One more server may fail".to_owned(),
         more => format!("{more} more servers may fail"),
     };
-    ("good", format!("{nodes}. {may_fail}."))
+    match machines::trouble(&status.machines) {
+        Some((tone, trouble)) => (tone, format!("The {trouble}. {nodes}.")),
+        None => ("good", format!("{nodes}. {may_fail}.")),
+    }
 }
 
 fn findings(health: &[Health]) -> Markup {
@@ -127,6 +131,7 @@ fn story(node: &ManagerStatus, content: &Content) -> Markup {
             }
             ": " (node.reason) "."
         }
+        @if let Some(machine) = &content.machine { (machines::one(machine)) }
         @if !node.ruled_out.is_empty() {
             ul { @for out in &node.ruled_out { li { "not " (out.member) ": " (out.reason) } } }
         }
@@ -260,7 +265,7 @@ fn nodes(content: &Content) -> Markup {
                     tr {
                         td { @match manager { Some(name) => (name), None => span .critical { (nobody) } } }
                         td .number { (nodes.len()) }
-                        td { (range(&nodes)) }
+                        td { (shortened(&noderange::fold(nodes), "collective managers")) }
                     }
                 }
             }
@@ -268,16 +273,15 @@ fn nodes(content: &Content) -> Markup {
     }
 }
 
-/// Returns names as one range. What is too long ends after a name.
-fn range(nodes: &[&str]) -> String {
-    let range = noderange::fold(nodes.iter().copied());
-    let Some((end, _)) = range.char_indices().nth(RANGE_CHARS_MAX) else { return range };
+/// Ends a noderange that is too long after a name, with the command that shows all of it.
+pub(super) fn shortened(range: &str, command: &str) -> String {
+    let Some((end, _)) = range.char_indices().nth(RANGE_CHARS_MAX) else { return range.to_owned() };
     let end = range[..end].rfind(',').unwrap_or(end);
-    format!("{}, … (all: collective managers)", &range[..end])
+    format!("{}, … (all: {command})", &range[..end])
 }
 
 /// Returns date and time of day.
-fn clock(time: &str) -> String {
+pub(super) fn clock(time: &str) -> String {
     match (time.get(..10), time.get(11..19)) {
         (Some(day), Some(second)) => format!("{day} {second}"),
         _ => time.to_owned(),
@@ -293,6 +297,7 @@ mod tests {
 
     fn moved(second: u8, node: &str, message: &str) -> LoggedEvent {
         LoggedEvent {
+            change: None,
             schema: Default::default(),
             seq: 1,
             seen_by: MemberName::new("mgt1").ok(),

@@ -4,7 +4,6 @@ mod keyboard;
 
 use std::cell::{Cell, RefCell};
 use std::io::Write;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -12,7 +11,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::keyboard::{Key, Keys, RawTerminal};
-use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, one_node, refuse, unexpected};
+use super::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node, refuse, unexpected};
 use super::options::Format;
 use super::render::Form;
 use super::shared::{live_members, own_number};
@@ -82,8 +81,7 @@ pub(super) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8,
     let user = ["USER", "LOGNAME"].iter().find_map(|name| cx.environment.get(*name)).filter(|name| !name.is_empty());
     let (viewer, name) = (own_number(), user.map_or("somebody", String::as_str).to_owned());
     let visit = Visit {
-        socket: cx.socket().to_owned(),
-        command: cx.command.clone(),
+        dialer: cx.dialer(),
         node,
         viewer,
         name,
@@ -136,8 +134,7 @@ struct Place {
 
 /// One visit to a console, which may move from member to member.
 struct Visit<'a> {
-    socket: PathBuf,
-    command: String,
+    dialer: Dialer,
     node: NodeName,
     viewer: u64,
     name: String,
@@ -181,9 +178,7 @@ impl Visit<'_> {
     }
 
     async fn connect(&self) -> Result<Client, Refusal> {
-        let mut client = Client::connect(&self.socket).await?;
-        client.set_command(&self.command);
-        Ok(client)
+        Ok(self.dialer.connect().await?)
     }
 
     /// Returns the member that manages the node. Once the console was open, this waits as long as it takes.
@@ -233,7 +228,7 @@ impl Visit<'_> {
             (Err(refusal), _) | (_, Err(refusal)) => return Ok(Next::Again(refusal)),
         };
         let (nodes, action) = (self.node.to_string(), CONSOLE_ACTION.to_owned());
-        let request = Request::Run { nodes, action, arguments: Vec::new(), number: None };
+        let request = Request::run(nodes, action, Vec::new());
         let mut open = std::pin::pin!(holder.request(&request, HOLD));
         let mut moved = std::pin::pin!(self.moves_from(manager));
         loop {

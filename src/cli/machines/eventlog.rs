@@ -31,7 +31,7 @@ pub(in crate::cli) fn eventlog(cx: &mut Context<'_, '_>, args: EventlogArgs) -> 
         return Err(refuse(ErrorCode::Usage, "a log can only be cleared as a whole", "leave out -l and -t"));
     }
     let order = Order::new(&noderange, "eventlog", word);
-    let mut run = Run::allow(cx, manner, &order)?;
+    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     if chooses {
         run.hold_back();
     }

@@ -25,19 +25,18 @@ pub(in crate::cli) struct InventoryArgs {
     /// Print JSON as Confluent does; with --store, the same as -o json
     #[arg(short, long)]
     json: bool,
-    /// Write serial number, model, UUID and MAC addresses into the attributes, and say what differs
+    /// Write serial number, model, UUID and MAC addresses into the attributes, and say what differs; with --dry-run, only say it
     #[arg(long)]
     store: bool,
-    /// Only show what would be stored
-    #[arg(long, requires = "store")]
-    dry_run: bool,
 }
 
 /// Prints what machines are, or stores it.
 pub(in crate::cli) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result<u8, Failure> {
-    let InventoryArgs { manner, noderange, facts, json, store, dry_run } = args;
+    let InventoryArgs { mut manner, noderange, facts, json, store } = args;
+    // The machines are read in any case.
+    let dry_run = store && std::mem::take(&mut manner.dry_run);
     let order = Order::new(&noderange, "inventory", listed(&facts));
-    let mut run = Run::allow(cx, manner, &order)?;
+    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     if json || store {
         run.hold_back();
     }

@@ -35,7 +35,7 @@ pub(in crate::cli) struct SensorsArgs {
 pub(in crate::cli) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8, Failure> {
     let SensorsArgs { manner, noderange, sensors, csv, skipnumberless } = args;
     let order = Order::new(&noderange, "sensors", listed(&sensors));
-    let mut run = Run::allow(cx, manner, &order)?;
+    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     if csv || skipnumberless {
         run.hold_back();
     }

@@ -8,7 +8,7 @@ use std::num::NonZeroUsize;
 use clap::Args;
 
 use self::command::Command;
-use super::nodes_of;
+pub(in crate::cli) use self::command::quoted;
 use crate::cli::context::{Context, Failure, unexpected};
 use crate::cli::options::Format;
 use crate::cli::run::{Manner, Order, Run};
@@ -55,7 +55,7 @@ pub(in crate::cli) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result
     let text = command.join(" ");
     let command = if noexpression { Command::plain(&text) } else { Command::parse(&text)? };
     let order = Order::new(&noderange, "shell", [&login, &text]);
-    let mut run = Run::allow(cx, manner, &order)?;
+    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
     if is_bare {
         run.hold_back();
@@ -63,7 +63,7 @@ pub(in crate::cli) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result
     let ran = if command.is_plain() && count.is_none() {
         run.ask(cx, &order)?
     } else {
-        let nodes = nodes_of(cx, &noderange)?;
+        let nodes = run.nodes(cx, &noderange)?;
         let known = attributes(cx, &noderange, command.attributes())?;
         let orders = nodes.into_iter().map(|node| {
             let own = known.get(node.as_str());

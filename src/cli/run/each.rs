@@ -1,15 +1,17 @@
-//! Runs an action with other arguments for each node, or on few nodes at a time. That takes several requests.
+//! Runs an action with other arguments for each node, or on few nodes at a time. That takes several requests, so nothing more
+//! begins once the command has ended.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, stream};
 
-use super::{RUN_TIMEOUT, Run, takeover};
-use crate::admin::Client;
+use super::{Order, RUN_TIMEOUT, Run, takeover};
 use crate::cli::context::{Context, Failure, refuse};
 use crate::nodes::name::NodeName;
-use crate::proto::request::{ActionResult, ErrorCode, Ran, Refusal, Refused, Request, Response, RunSoFar};
+use crate::proto::request::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Response, RunSoFar};
 
 /// How many requests are under way at once. The daemon's socket serves 64 clients, and others need it, too.
 const REQUESTS_MAX: usize = 24;
@@ -28,20 +30,47 @@ impl Run {
         mut orders: Vec<NodeOrder>,
         at_once: Option<NonZeroUsize>,
     ) -> Result<Ran, Failure> {
+        let at_once = at_once.into_iter().chain(self.manner.at_once).min();
         let mut ran = Ran::default();
-        takeover::replace(&mut ran, self.send(cx, action, &orders, at_once)?);
-        let late = takeover::late_nodes(cx, &ran, RUN_TIMEOUT);
+        takeover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
+        let late = takeover::late_nodes(cx, &ran, within(self.deadline, RUN_TIMEOUT));
         orders.retain(|(node, _)| late.contains(node));
-        takeover::replace(&mut ran, self.send(cx, action, &orders, at_once)?);
-        Ok(ran)
+        if !orders.is_empty() {
+            sleep(within(self.deadline, self.manner.every.unwrap_or_default()));
+            takeover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
+        }
+        Ok(self.with_left_out(ran))
     }
 
+    /// Sends the orders, with a pause after each group if the user wants one. It begins when the group has ended: a machine may
+    /// be switched at any moment of its action.
+    fn send_in_groups(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        action: &str,
+        orders: &[NodeOrder],
+        at_once: Option<NonZeroUsize>,
+    ) -> Result<Vec<ActionResult>, Failure> {
+        let Some(pause) = self.manner.every else { return self.send(cx, action, orders, at_once, 0) };
+        let mut results = Vec::new();
+        for group in orders.chunks(at_once.map_or(1, NonZeroUsize::get)) {
+            if !results.is_empty() {
+                sleep(within(self.deadline, pause));
+            }
+            let later = orders.len().saturating_sub(results.len() + group.len());
+            results.extend(self.send(cx, action, group, None, later)?);
+        }
+        Ok(results)
+    }
+
+    /// Sends the orders. `later` more will follow.
     fn send(
         &mut self,
         cx: &mut Context<'_, '_>,
         action: &str,
         orders: &[NodeOrder],
         at_once: Option<NonZeroUsize>,
+        later: usize,
     ) -> Result<Vec<ActionResult>, Failure> {
         let (nodes_max, requests_max) = shares(at_once);
         let mut results = Vec::new();
@@ -59,15 +88,19 @@ impl Run {
                 },
             }
         }
-        let (socket, command, limit) = (cx.socket().to_owned(), cx.command.clone(), cx.timeout.unwrap_or(RUN_TIMEOUT));
-        let ask = async |(arguments, nodes): (&[String], Vec<&NodeName>)| {
-            let (action, arguments) = (action.to_owned(), arguments.to_vec());
-            let request =
-                Request::Run { nodes: takeover::fold(nodes.iter().copied()), action, arguments, number: None };
+        let (dialer, deadline, limit) = (cx.dialer(), self.deadline, cx.timeout.unwrap_or(RUN_TIMEOUT));
+        let with_request = |(arguments, nodes): (&[String], Vec<_>)| {
+            let folded = takeover::fold(nodes.iter().copied());
+            (self.request(&Order::new(&folded, action, arguments), folded, None), nodes)
+        };
+        let parts: Vec<_> = parts.into_iter().map(with_request).collect();
+        let ask = async |(request, nodes): (_, Vec<&NodeName>)| {
+            let limit = within(deadline, limit);
             let answer = async {
-                let mut client = Client::connect(&socket).await?;
-                client.set_command(&command);
-                client.request(&request, limit).await
+                if limit.is_zero() {
+                    return Ok(Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, "").into());
+                }
+                dialer.connect().await?.request(&request, limit).await
             };
             let refusal = match answer.await {
                 Ok(Response::Ran(ran)) => return ran.results,
@@ -84,7 +117,7 @@ impl Run {
             while let Some(more) = answers.next().await {
                 results.extend_from_slice(&more);
                 if let Some(so_far) = &mut self.so_far {
-                    let left = orders.len().saturating_sub(results.len());
+                    let left = orders.len().saturating_sub(results.len()) + later;
                     so_far.show(RunSoFar { results: more, left, ..RunSoFar::default() }, cx.io);
                 }
             }
@@ -94,6 +127,11 @@ impl Run {
         }
         Ok(results)
     }
+}
+
+/// Shortens a time so that it ends by the deadline.
+fn within(deadline: Option<Instant>, time: Duration) -> Duration {
+    deadline.map_or(time, |deadline| time.min(deadline.saturating_duration_since(Instant::now())))
 }
 
 /// Returns how many nodes a request may name, and how many requests may be under way.

@@ -1,4 +1,4 @@
-//! Shows on a terminal what a long run has found so far.
+//! Shows on a terminal what a long run has found so far. The loss of a manager is told at once without one, too.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use crate::admin::Client;
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, Io};
-use crate::cli::format::paint;
+use crate::cli::format::{fold_for_people, paint};
 use crate::cli::options::Format;
 use crate::cli::render::{self, Form, Style};
 use crate::cli::shared::own_number;
 use crate::nodes::name::NodeName;
-use crate::proto::request::{ActionResult, Ran, Request, Response, RunSoFar};
+use crate::proto::request::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar};
 
 /// How often to look for results.
 const EVERY: Duration = Duration::from_millis(500);
@@ -21,6 +21,8 @@ pub(super) struct SoFar {
     number: u64,
     /// Whether results are printed as they come. Equal ones are printed once, when all are there.
     prints: bool,
+    /// Whether a person sees it, and so gets a line that counts.
+    is_seen: bool,
     colored: bool,
     has_line: bool,
     began: Instant,
@@ -29,13 +31,23 @@ pub(super) struct SoFar {
 }
 
 impl SoFar {
-    /// Prepares to watch a run; none if no person would see it.
+    /// Prepares to watch a run; none if nothing would be shown.
     pub(super) fn new(cx: &Context<'_, '_>, fold: bool) -> Option<Self> {
-        let is_seen = cx.io.stdout_is_terminal && std::io::stderr().is_terminal() && !cx.quiet;
-        let prints = !fold && matches!(cx.format, Format::Table | Format::Wide);
+        let is_seen = cx.io.stdout_is_terminal && std::io::stderr().is_terminal();
+        let is_text = matches!(cx.format, Format::Table | Format::Wide);
+        let prints = is_seen && is_text && !fold;
         let (began, printed) = (Instant::now(), BTreeSet::new());
         let (number, colored) = (0, cx.colored);
-        is_seen.then_some(Self { number, prints, colored, has_line: false, began, after: 0, printed })
+        ((is_seen || is_text) && !cx.quiet).then_some(Self {
+            number,
+            prints,
+            is_seen,
+            colored,
+            has_line: false,
+            began,
+            after: 0,
+            printed,
+        })
     }
 
     /// Prints no results from now on, only how many there are.
@@ -70,6 +82,7 @@ impl SoFar {
     pub(super) fn show(&mut self, found: RunSoFar, io: &mut Io<'_>) {
         self.erase();
         self.after += found.results.len();
+        tell_of_loss(&found, io);
         if self.prints && !found.results.is_empty() {
             // A node that had no manager yet printed nothing, and gets another result.
             let spoke = found.results.iter().filter(|result| !result.output.is_empty());
@@ -79,6 +92,9 @@ impl SoFar {
             let text = if self.colored { paint(&text) } else { text };
             // If nobody reads any more, the end of the command notices it.
             let _ = io.stdout.write_all(text.as_bytes()).and_then(|()| io.stdout.flush());
+        }
+        if !self.is_seen {
+            return;
         }
         let (done, all) = (self.after, self.after + found.left);
         let _ = write!(std::io::stderr(), "{done} of {all} nodes have answered, {} s", self.began.elapsed().as_secs());
@@ -96,5 +112,15 @@ impl SoFar {
     pub(super) fn rest(&self, ran: &Ran) -> Ran {
         let is_new = |result: &&ActionResult| !self.printed.contains(&result.node);
         Ran { schema: Default::default(), results: ran.results.iter().filter(is_new).cloned().collect() }
+    }
+}
+
+/// Tells at once that a manager was lost, while others may still work for long.
+fn tell_of_loss(found: &RunSoFar, io: &mut Io<'_>) {
+    let is_lost = |result: &&ActionResult| result.error.as_ref().is_some_and(|it| it.code == ErrorCode::Indeterminate);
+    let lost: Vec<_> = found.results.iter().filter(is_lost).collect();
+    if let Some(error) = lost.first().and_then(|result| result.error.as_ref()).filter(|_| found.left > 0) {
+        let nodes = fold_for_people(lost.iter().map(|result| result.node.as_str()));
+        let _ = writeln!(io.stderr, "! {nodes}: {}; what happened: collective log '{nodes}'", error.message);
     }
 }

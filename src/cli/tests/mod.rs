@@ -73,7 +73,15 @@ impl Daemon {
     }
 
     fn asked(&self) -> Vec<Request> {
-        self.asked.lock().expect("no panic before").clone()
+        let mut asked = self.asked.lock().expect("no panic before").clone();
+        // The numbers of runs are drawn, and whether a client looks after one depends on the time.
+        asked.retain(|request| !matches!(request, Request::RunSoFar { .. }));
+        for request in &mut asked {
+            if let Request::Run { number, .. } = request {
+                *number = None;
+            }
+        }
+        asked
     }
 
     fn run(&self, line: &str) -> Answer {
@@ -120,6 +128,7 @@ impl Call {
             stdout: &mut out,
             stderr: &mut err,
             stdin_is_terminal: self.terminal,
+            is_attended: self.terminal,
             stdout_is_terminal: false,
             read_secret,
         };

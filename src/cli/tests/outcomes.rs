@@ -148,8 +148,8 @@ fn actions_print_by_node_and_one_failure_is_a_failure() {
         "n1: fan 2 is slow\nn2: fan 2 is slow\nn3: fan 2 is slow\nn2: exit status 3\nn3: no quorum\n"
     );
     let arguments = vec!["status".to_owned(), "--hard".to_owned()];
-    let ran = Request::Run { nodes: "n[1-3]".to_owned(), action: "power".to_owned(), arguments, number: None };
-    assert_eq!(daemon.asked().last(), Some(&ran));
+    let ran = Request::run("n[1-3]", "power", arguments);
+    assert!(daemon.asked().contains(&ran));
 }
 
 #[test]
@@ -188,7 +188,7 @@ fn words_after_an_action_are_its_arguments_but_for_options_of_collective() {
         assert!(answer.err.starts_with("collective: no node was meant"), "{typed}: {answer:?}");
         let arguments = arguments.iter().map(|&word| word.to_owned()).collect();
         let (nodes, action) = ("n[1-3]".to_owned(), "where".to_owned());
-        assert_eq!(daemon.asked().last(), Some(&Request::Run { nodes, action, arguments, number: None }), "{typed}");
+        assert_eq!(daemon.asked().last(), Some(&Request::run(nodes, action, arguments)), "{typed}");
     }
     assert_eq!(daemon.run("collective run n1").code, 64);
 }
@@ -284,6 +284,7 @@ fn an_action_waits_for_a_manager_that_is_about_to_take_a_node_over() {
 fn events_are_filtered_by_kind_and_time() {
     let daemon = Daemon::start(|_| {
         let event = |seq, time: &str| LoggedEvent {
+            change: None,
             seen_by: None,
             schema: EventSchema::V1,
             seq,
@@ -318,6 +319,7 @@ fn follow_goes_on_after_the_last_event_it_saw() {
     let daemon = Daemon::start(|request| match request {
         Request::Events { after: None, .. } => {
             let event = LoggedEvent {
+                change: None,
                 seen_by: None,
                 schema: EventSchema::V1,
                 seq: 41,

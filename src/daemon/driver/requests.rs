@@ -6,6 +6,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{Driver, LoopEvent, internal};
+use crate::actions::check_script;
 use crate::admin::RequestOrigin;
 use crate::daemon::files::Found;
 use crate::daemon::handler::Asked;
@@ -44,9 +45,6 @@ impl Driver {
         let effects = self.core.log_reveal(&asked.request, &by, self.machine.now());
         self.perform(effects);
         let Some(Asked { request, by, within, answer }) = self.answer_beside(asked) else { return };
-        if matches!(request, Request::Actions | Request::Run { .. }) {
-            self.jobs.share(&self.core.parts().shared_actions());
-        }
         match request {
             request if passwords::are_clear_in(&request) => {
                 let (to_loop, machine, stored) =
@@ -84,6 +82,12 @@ impl Driver {
                     Ok(()) => self.pass_on(Asked { request, by, within, answer }),
                 }
             }
+            Request::ShareHook { ref hook, script: Some(ref text) } => match check_script(hook, text) {
+                Err(reason) => {
+                    drop(answer.send(Refusal::new(ErrorCode::BadData, reason, "nothing was changed").into()))
+                }
+                Ok(()) => self.pass_on(Asked { request, by, within, answer }),
+            },
             Request::Actions => drop(answer.send(Response::Actions(self.jobs.actions()).into())),
             Request::Configuration => {
                 let done = Done { changes: self.configuration.clone(), ..Done::default() };

@@ -96,6 +96,7 @@ impl Parts<'_> {
             health: self
                 .with_missing_address(self.health(&members, managed).into_iter().chain(self.not_joined()).collect()),
             members,
+            machines: Default::default(),
         }
     }
 

@@ -2,6 +2,7 @@
 //! acts.
 
 pub(crate) mod answers;
+mod hooks;
 pub(crate) mod lookups;
 pub(crate) mod plans;
 pub(crate) mod refusals;

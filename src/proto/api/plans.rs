@@ -4,6 +4,7 @@ mod advice;
 mod membership;
 pub(crate) mod names;
 pub(crate) mod rename;
+mod reservations;
 pub(crate) mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,6 +88,7 @@ impl Parts<'_> {
             Request::RenameNode { node, to } => self.plan_rename(node, to),
             Request::RenameGroup { group, to } => self.plan_rename_group(group, to),
             Request::ShareAction { action, definition, dry_run: false } => self.plan_share(action, definition.as_ref()),
+            Request::ShareHook { hook, script } => self.plan_share_hook(hook, script.as_ref()),
             Request::Drain { member, drain, now } => self.plan_drain(member, *drain, *now),
             Request::Voters { ideal, replace_after_ms } => Ok(self.plan_voters(*ideal, *replace_after_ms)),
             _ => Err(unserved()),

@@ -3,9 +3,10 @@
 
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::name::{NAME_BYTES_MAX, NodeName};
-use crate::nodes::schema::CANDIDATES;
+use crate::nodes::schema::{CANDIDATES, MONITOR, SERVICE};
 use crate::proto::document::{Entity, PRESENT, Put};
 use crate::proto::parts::Parts;
+use crate::proto::release;
 use crate::proto::request::{ErrorCode, Refusal};
 
 /// Returns whether a node's name is too long for the first release.
@@ -48,6 +49,22 @@ impl Parts<'_> {
         })
     }
 
+    /// Refuses something that a member of an earlier release would ignore. Members that were not heard do not count: one
+    /// that is down must not keep people from it.
+    pub(crate) fn refuse_earlier(&self, what: &str) -> Result<(), Refusal> {
+        let mut others = self.cx.roster.members().filter(|member| member.id != self.cx.me);
+        let earlier = others.find_map(|member| {
+            let (facts, _) = self.peers.facts.get(&member.id)?;
+            release::is_earlier(&facts.software).then_some((&member.name, &facts.software))
+        });
+        let Some((name, software)) = earlier else { return Ok(()) };
+        Err(Refusal::new(
+            ErrorCode::VersionMismatch,
+            format!("{name} runs an older release ({software}), which ignores {what}"),
+            format!("upgrade {name} first; who runs what: collective members -o wide"),
+        ))
+    }
+
     /// Checks that every member can read the names of new nodes, and the candidates that may manage nodes.
     ///
     /// # Errors
@@ -56,6 +73,11 @@ impl Parts<'_> {
         let is_new = |put: &&Put| &*put.attribute == PRESENT && put.value.is_some();
         if puts.iter().filter(is_new).any(|put| matches!(&put.entity, Entity::Node(node) if is_long(node))) {
             self.all_are_able("read node names of more than 63 bytes")?;
+        }
+        for (family, what) in [(MONITOR, "monitors of single nodes"), (SERVICE, "services")] {
+            if puts.iter().any(|put| put.attribute.starts_with(family) && put.value.is_some()) {
+                self.refuse_earlier(what)?;
+            }
         }
         let candidates = puts.iter().filter(|put| &*put.attribute == CANDIDATES);
         match candidates.filter_map(|put| put.value.as_deref()).find(|text| !is_plain(text)) {

@@ -77,6 +77,11 @@ impl<P> Calls<P> {
         self.0.values()
     }
 
+    /// Returns what a call to a member is for, unless it was answered or given up.
+    pub(crate) fn purpose_mut(&mut self, number: u64, member: MemberId) -> Option<&mut P> {
+        self.0.get_mut(&number).filter(|call| call.member == member).map(|call| &mut call.purpose)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

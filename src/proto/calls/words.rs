@@ -9,11 +9,12 @@ use std::time::Duration;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::event::Work;
 use crate::proto::message::RemoteCommand;
-use crate::proto::request::{LIST_ACTIONS, ReceiptQuery, Request};
+use crate::proto::request::{EventKind, LIST_ACTIONS, ReceiptQuery, Request};
 use crate::proto::time::millis;
 
 const HAND_OVER: &str = "--hand-over";
 const ANSWER: &str = "--answer";
+const MAY_BEGIN: &str = "--may-begin";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
 const READ_RECEIPTS: &str = "--receipts";
@@ -42,8 +43,18 @@ pub(crate) struct ActionOrder {
     pub(crate) nodes: Vec<NodeName>,
     pub(crate) task: Task,
     pub(crate) within: Duration,
-    /// The user who asked, for the receipt.
+    pub(crate) by: OrderedBy,
+}
+
+/// Who wants an action, and what it may pass.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct OrderedBy {
+    /// The user, for the receipt and for reservations.
     pub(crate) user: Option<String>,
+    /// Whether it runs on reserved nodes, too.
+    pub(crate) anyway: bool,
+    /// The node whose action under way has it as one of its steps.
+    pub(crate) part_of: Option<NodeName>,
 }
 
 /// What a member is asked about itself.
@@ -67,6 +78,8 @@ pub(crate) enum RemoteOrder {
     Ask(Question, Duration),
     /// Write down these lines of receipts within this time.
     Keep(Vec<String>, Duration),
+    /// Say whether somebody still waits for this member's call with this number: it is about to begin on these nodes.
+    MayBegin(u64, Vec<NodeName>),
     /// Send more results of its call with this number.
     Continue(u64),
     /// End what was begun for its call with this number: nobody waits for it any more.
@@ -94,11 +107,22 @@ impl ActionOrder {
                 (HAND_OVER.to_owned(), [to.to_string()].into_iter().chain(when_idle).collect())
             }
         };
-        RemoteCommand::Run { nodes: self.nodes, action, arguments, within_ms: millis(self.within), user: self.user }
+        let (nodes, within_ms, OrderedBy { user, anyway, part_of }) = (self.nodes, millis(self.within), self.by);
+        RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway: anyway.then_some(true), part_of }
     }
 }
 
 impl Question {
+    /// Leaves the kinds of events out of a question that a member of an earlier release could not read in the answer.
+    pub(crate) fn limit_to_earlier(&mut self) {
+        if let Self::Request(request) = self
+            && let Request::Events { kinds, .. } = &mut **request
+            && kinds.is_empty()
+        {
+            kinds.extend(&EventKind::ALL[..EventKind::EARLIER]);
+        }
+    }
+
     pub(super) fn command(&self, to: &MemberName, within: Duration) -> RemoteCommand {
         let (word, arguments) = match self {
             Self::Echo => return RemoteCommand::Echo,
@@ -123,19 +147,30 @@ pub(crate) fn stop(call: u64, node: Option<NodeName>) -> RemoteCommand {
     command(STOP, vec![call.to_string()], node, Duration::ZERO)
 }
 
-fn command(word: &str, arguments: Vec<String>, node: Option<NodeName>, within: Duration) -> RemoteCommand {
-    let (nodes, action) = (node.into_iter().collect(), word.to_owned());
-    RemoteCommand::Run { nodes, action, arguments, within_ms: millis(within), user: None }
+/// Returns the question whether the action of another member's call may begin on some of its nodes.
+pub(crate) fn may_begin(call: u64, nodes: Vec<NodeName>) -> RemoteCommand {
+    command(MAY_BEGIN, vec![call.to_string()], nodes, Duration::ZERO)
+}
+
+fn command(
+    word: &str,
+    arguments: Vec<String>,
+    nodes: impl IntoIterator<Item = NodeName>,
+    within: Duration,
+) -> RemoteCommand {
+    let (nodes, action) = (nodes.into_iter().collect(), word.to_owned());
+    RemoteCommand::Run { nodes, action, arguments, within_ms: millis(within), user: None, anyway: None, part_of: None }
 }
 
 impl From<RemoteCommand> for RemoteOrder {
     /// Reads the words of another member. What is unknown is taken for an action, which this member does not have.
     fn from(command: RemoteCommand) -> Self {
-        let (nodes, action, arguments, within, user) = match command {
+        let (nodes, action, arguments, within, by) = match command {
             RemoteCommand::Echo => return Self::Ask(Question::Echo, Duration::ZERO),
             RemoteCommand::Continue { id } => return Self::Continue(id),
-            RemoteCommand::Run { nodes, action, arguments, within_ms, user } => {
-                (nodes, action, arguments, Duration::from_millis(within_ms), user)
+            RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway, part_of } => {
+                let by = OrderedBy { user, anyway: anyway.unwrap_or_default(), part_of };
+                (nodes, action, arguments, Duration::from_millis(within_ms), by)
             }
         };
         let first = arguments.first().map_or("", String::as_str);
@@ -145,11 +180,12 @@ impl From<RemoteCommand> for RemoteOrder {
         let task = match (&*action, first.parse(), MemberName::new(first)) {
             (KEEP, ..) => return Self::Keep(arguments, within),
             (STOP, Ok(call), _) => return Self::Stop(call),
+            (MAY_BEGIN, Ok(call), _) => return Self::MayBegin(call, nodes),
             (LIST_ACTIONS, ..) => Task::ListActions,
             (HAND_OVER, _, Ok(to)) => Task::HandOver { to, when_idle: arguments.iter().any(|word| word == WHEN_IDLE) },
             _ => Task::Run { action, arguments },
         };
-        Self::Begin(ActionOrder { nodes, task, within, user })
+        Self::Begin(ActionOrder { nodes, task, within, by })
     }
 }
 
@@ -179,7 +215,8 @@ mod tests {
         let to = MemberName::new("mgt2").expect("a name");
         let nodes = vec![NodeName::new("n1").expect("a name")];
         let begin = |task| {
-            let order = ActionOrder { nodes: nodes.clone(), task, within: WITHIN, user: Some("ada".to_owned()) };
+            let by = OrderedBy { user: Some("ada".to_owned()), anyway: true, part_of: nodes.first().cloned() };
+            let order = ActionOrder { nodes: nodes.clone(), task, within: WITHIN, by };
             (order.clone().into_command(), RemoteOrder::Begin(order))
         };
         let ask = |question: Question| (question.command(&to, WITHIN), RemoteOrder::Ask(question, WITHIN));
@@ -194,6 +231,7 @@ mod tests {
             (ask(Question::Request(Box::new(Request::Actions))), r#"mgt2 --answer {"request":"actions"}"#),
             (ask(Question::Receipts(query)), "mgt2 --receipts 5 9 n1"),
             ((keep(&to, lines.clone(), WITHIN), RemoteOrder::Keep(lines, WITHIN)), "mgt2 --keep {}"),
+            ((may_begin(7, nodes.clone()), RemoteOrder::MayBegin(7, nodes.clone())), "n1 --may-begin 7"),
             ((stop(7, nodes.first().cloned()), RemoteOrder::Stop(7)), "n1 --stop 7"),
         ] {
             let RemoteCommand::Run { nodes, action, arguments, .. } = &command else { panic!("{command:?}") };

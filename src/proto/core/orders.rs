@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::api::plans::targets::Selection;
-use crate::proto::calls::words::{ActionOrder, Task};
+use crate::proto::calls::words::{ActionOrder, OrderedBy, Task};
 use crate::proto::core::Core;
 use crate::proto::event::RequestId;
 use crate::proto::identity::Fingerprint;
@@ -126,22 +126,49 @@ impl Core {
                 let id = self.parts().member_named(&member);
                 id.and_then(|id| self.peers.set_addresses(&mut self.cx, id, &member, &addresses)).map(Some)
             }
-            Request::Run { nodes, action, arguments, number } => task_of(action, arguments).and_then(|task| {
+            Request::Run { nodes, action, arguments, number, anyway, part_of } => {
+                let task = task_of(action, arguments)?;
                 let Selection { nodes, .. } = self.parts().select_nodes(&nodes)?;
-                self.begin(id, nodes, task, within);
+                self.begin(
+                    id,
+                    ActionOrder { nodes, task, within, by: OrderedBy { user: self.user_of(id), anyway, part_of } },
+                );
                 self.actions.number_run(id, number);
                 Ok(None)
-            }),
+            }
+            Request::Monitor { action, nodes, is_off: false } => {
+                self.actions.monitor(&mut self.cx, id, action, nodes, within);
+                Ok(None)
+            }
+            Request::Monitor { action, nodes, is_off: true } => {
+                nodes.into_iter().for_each(|node| self.states.note(&self.cx, node, action.clone(), None));
+                Ok(Some(Response::done("their states are forgotten")))
+            }
+            Request::Changing { nodes } => {
+                let only = nodes.map(|nodes| self.parts().select_nodes(&nodes)).transpose()?.map(|found| found.nodes);
+                Ok(Some(Response::Machines(self.actions.changing(only.as_deref()))))
+            }
+            Request::Reserve { nodes, for_ms, reason } => {
+                let by = self.cx.signature(self.user_of(id).as_deref(), self.cx.me);
+                self.parts().plan_reserve(&nodes, by, for_ms, &reason).and_then(|plan| self.carry_out(id, plan, within))
+            }
+            Request::Release { nodes, anyway } => {
+                let by = self.cx.signature(self.user_of(id).as_deref(), self.cx.me);
+                self.parts().plan_release(&nodes, &by, anyway).and_then(|plan| self.carry_out(id, plan, within))
+            }
             Request::RunSoFar { number, after } => self.actions.so_far(number, after).map(Some),
             Request::HandOver { nodes, to, wait } => self.ask_hand_over(id, nodes, (&to, wait), within),
             write => self.parts().plan(&write).and_then(|plan| self.carry_out(id, plan, within)),
         }
     }
 
+    /// Returns the user who sent a request; none for the daemon's own.
+    fn user_of(&self, id: RequestId) -> Option<String> {
+        self.cx.requesters.get(&id).map(|by| by.user.clone())
+    }
+
     /// Sends an order to the managers of its nodes.
-    fn begin(&mut self, id: RequestId, nodes: Vec<NodeName>, task: Task, within: Duration) {
-        let user = self.cx.requesters.get(&id).map(|by| by.user.clone());
-        let order = ActionOrder { nodes, task, within, user };
+    fn begin(&mut self, id: RequestId, order: ActionOrder) {
         let (peers, leases, data, ownership) = (&self.peers, &self.leases, &self.data, &self.ownership);
         self.actions.run(&mut self.cx, ActionInputs { peers, leases, data, ownership }, id, order);
     }
@@ -167,7 +194,8 @@ impl Core {
             return Err(Refusal::new(ErrorCode::Usage, message, "collective rebalance"));
         }
         let task = Task::HandOver { to: to.clone(), when_idle: wait };
-        self.begin(id, nodes, task, within);
+        let by = OrderedBy { user: self.user_of(id), ..OrderedBy::default() };
+        self.begin(id, ActionOrder { nodes, task, within, by });
         Ok(None)
     }
 

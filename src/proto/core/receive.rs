@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use crate::proto::calls::words::{Question, RemoteOrder};
+use crate::proto::calls::words::RemoteOrder;
 use crate::proto::context::{About, AfterSave, Link};
 use crate::proto::core::Core;
 use crate::proto::data::Data;
@@ -14,9 +14,9 @@ use crate::proto::leases::Acked;
 use crate::proto::liveness::Liveness;
 use crate::proto::membership::invitations::share;
 use crate::proto::message::{Hello, Message, RemoteRequest, WIRE_MAX, WIRE_MIN};
-use crate::proto::ownership::actions::ActionInputs;
 use crate::proto::protocols::lease::{ClaimEvent, Stamp};
-use crate::proto::request::{EventKind, Request};
+use crate::proto::release;
+use crate::proto::request::EventKind;
 
 impl Core {
     pub(crate) fn on_saved(&mut self, ticket: Ticket) {
@@ -66,6 +66,7 @@ impl Core {
                     }
                 }
                 self.actions.extend(&mut self.cx, &self.leases, &self.ownership);
+                self.ownership.extend_services(&mut self.cx, &self.leases);
                 return needs_update;
             }
             Message::LeaseRelease(release) => self.leases.on_release(&mut self.cx, from, &release),
@@ -75,13 +76,7 @@ impl Core {
             Message::Sync(message) => self.data.on_sync(&mut self.cx, from, message),
             Message::RemoteRequest(RemoteRequest { id, what }) => self.on_call(from, id, what.into()),
             Message::RemoteResponse(response) => {
-                let (peers, leases, data, ownership) = (&self.peers, &self.leases, &self.data, &self.ownership);
-                self.actions.on_response(
-                    &mut self.cx,
-                    ActionInputs { peers, leases, data, ownership },
-                    from,
-                    &response,
-                );
+                self.actions.on_response(&mut self.cx, from, &response);
                 self.questions.on_response(&mut self.cx, from, &response);
             }
         }
@@ -89,19 +84,15 @@ impl Core {
     }
 
     fn on_call(&mut self, from: MemberId, id: u64, order: RemoteOrder) {
-        let Self { cx, actions, questions, peers, .. } = self;
+        let Self { cx, actions, questions, .. } = self;
         match order {
             RemoteOrder::Begin(order) => actions.on_run_call(cx, from, id, order),
             RemoteOrder::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
             RemoteOrder::Stop(id) => actions.stop_call(cx, from, id),
+            RemoteOrder::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
             RemoteOrder::Ask(mut question, within) => {
-                // An older release cannot read an answer with a kind of event that it does not know.
-                if let Question::Request(request) = &mut question
-                    && let Request::Events { kinds, .. } = &mut **request
-                    && kinds.is_empty()
-                    && !peers.uses_networks(from)
-                {
-                    kinds.extend(EventKind::ALL.into_iter().filter(|kind| !EventKind::OF_NETWORKS.contains(kind)));
+                if cx.is_earlier(from) {
+                    question.limit_to_earlier();
                 }
                 questions.on_question(cx, (from, id), (question, within), |cx| actions.running(cx));
             }
@@ -114,7 +105,7 @@ impl Core {
 
     /// Ends the calls to a member from which no response can arrive.
     pub(super) fn lose_calls(&mut self, member: MemberId, was_stopped: bool) {
-        self.actions.lose_calls(&self.cx, member, was_stopped);
+        self.actions.lose_calls(&mut self.cx, member, was_stopped);
         self.questions.lose_calls(&mut self.cx, member);
     }
 
@@ -136,7 +127,7 @@ impl Core {
         self.cx.trouble.remove(&id);
         self.peers.learn_addresses(&mut self.cx, id, &[address]);
         let behind = hello.version > self.cx.roster.version;
-        self.cx.links.insert(id, Link { fingerprint: peer, address });
+        self.cx.links.insert(id, Link { fingerprint: peer, address, is_earlier: release::is_earlier(&hello.software) });
         self.data.meet(&self.cx, id);
         self.peers.on_contact(&mut self.cx, id);
         self.data.compare_with(&mut self.cx, id);

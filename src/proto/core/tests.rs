@@ -504,7 +504,7 @@ fn an_action_asked_for_right_after_a_takeover_waits_until_the_manager_acts() {
         assert!(lone.finish_save(), "its candidate claims it");
     }
     lone.replies.clear();
-    let request = Request::Run { nodes: "n1".into(), action: "tick".to_owned(), arguments: Vec::new(), number: None };
+    let request = Request::run("n1", "tick", Vec::new());
     lone.handle(Event::Request {
         id: RequestId(3),
         request,

@@ -54,6 +54,7 @@ impl Core {
                 }
                 self.ownership.keep_busy(busy);
                 self.ownership.update(&mut self.cx, &self.peers, &mut self.leases, &mut self.data);
+                self.states.update(&mut self.cx, &mut self.data, &self.ownership);
             }
             let may_manage = self.may_manage();
             self.leases.send_requests(&mut self.cx, may_manage);
@@ -64,10 +65,14 @@ impl Core {
         }
         self.update_data();
         self.data.keep_snapshots(&mut self.cx, &self.peers);
+        self.ownership.update_services(&mut self.cx, &mut self.leases, &mut self.data, &mut self.states);
         self.actions.hand_over(&mut self.cx, &self.leases, &mut self.data, &mut self.ownership);
         let parts =
             ActionInputs { peers: &self.peers, leases: &self.leases, data: &self.data, ownership: &self.ownership };
         self.actions.update(&mut self.cx, parts);
+        if let Some(after) = self.actions.await_reservations() {
+            self.data.catch_up(&mut self.cx, after);
+        }
         self.questions.update(&mut self.cx);
         self.membership.forget_silent_joiners(&self.cx);
         self.update_stop();
@@ -244,6 +249,7 @@ impl Core {
                 self.ownership.on_recorded(&mut self.cx, &self.leases, &self.data, &nodes);
             }
             (OnConfirmed::Act(nodes), Err(_)) => self.ownership.on_not_recorded(&nodes),
+            (OnConfirmed::Announce(number), outcome) => self.states.on_written(&mut self.cx, number, outcome.is_ok()),
             (OnConfirmed::Seal, outcome) => self.on_key(outcome),
             (OnConfirmed::Flag, outcome) => self.on_flag(outcome.is_ok()),
             (OnConfirmed::Nothing, _) => {}

@@ -16,12 +16,11 @@ use crate::proto::document::{
     Actor, Batch, DocumentError, Documents, EDITS, Entity, PRESENT, Put, RENAMED_FROM, Touched,
 };
 use crate::proto::peers::Peers;
+use crate::proto::release;
 use crate::proto::time::Instant;
 
 /// The maximum number of lists that are merged in one turn.
 const TURN_MAX: usize = 250;
-/// The releases that note no edits.
-const WITHOUT_EDITS: [&str; 2] = ["0.1.", "0.2."];
 
 /// The lists that several members changed at the same moment, by their nodes.
 #[derive(Debug)]
@@ -155,7 +154,7 @@ impl Data {
     /// Returns whether an author runs a release that notes no edits.
     fn notes_no_edits(&self, cx: &Context, peers: &Peers, author: Actor) -> bool {
         let facts = self.author_of(cx, author).and_then(|member| peers.facts.get(&member));
-        facts.is_some_and(|(facts, _)| WITHOUT_EDITS.iter().any(|release| facts.software.starts_with(release)))
+        facts.is_some_and(|(facts, _)| release::is_earlier(&facts.software))
     }
 
     /// Returns when this member looks at the next list.

@@ -6,6 +6,7 @@ pub(crate) mod data_keys;
 mod exchange;
 mod handover;
 mod lists;
+pub(crate) mod machines;
 mod news;
 pub(crate) mod records;
 mod refill;

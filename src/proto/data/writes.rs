@@ -238,6 +238,8 @@ pub(crate) enum OnConfirmed {
     Reply(RequestId, Box<Response>),
     /// Start to act for these nodes: the write was their manager record.
     Act(Vec<(NodeName, FencingToken)>),
+    /// Tell of the new states of machines that were written, which wait under this number (`ownership/states.rs`).
+    Announce(u64),
     /// Continue the requests that wait for a key to seal secrets with.
     Seal,
     /// Go on with this member's turn to rename or remove (`core/orders/name_lock.rs`).

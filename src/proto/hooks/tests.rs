@@ -14,6 +14,7 @@ fn name(node: usize) -> NodeName {
 
 fn event(kind: EventKind, node: Option<usize>, token: &str) -> LoggedEvent {
     LoggedEvent {
+        change: None,
         seen_by: None,
         schema: Default::default(),
         seq: 1,
@@ -27,11 +28,11 @@ fn event(kind: EventKind, node: Option<usize>, token: &str) -> LoggedEvent {
 }
 
 fn single(name: &str) -> Hook {
-    Hook { name: name.to_owned(), takes_batches: false }
+    Hook { name: name.to_owned(), takes_batches: false, script: None }
 }
 
 fn batch(name: &str) -> Hook {
-    Hook { name: name.to_owned(), takes_batches: true }
+    Hook { name: name.to_owned(), takes_batches: true, script: None }
 }
 
 /// Creates a queue with these hooks, for a member that began to manage that many nodes at `now`.

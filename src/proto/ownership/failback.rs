@@ -207,7 +207,7 @@ impl Ownership {
     /// Returns whether this member manages a node that it has just handed over. No action may start on such a node,
     /// because it would be ended at once.
     pub(crate) fn is_leaving(&self, node: &NodeName) -> bool {
-        self.fail_backs.leaving.contains(node) && self.is_acting(node)
+        (self.fail_backs.leaving.contains(node) || self.services.is_leaving(node)) && self.is_acting(node)
     }
 
     /// Returns when the place of a node, the members or the groups last changed.

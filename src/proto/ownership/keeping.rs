@@ -25,6 +25,12 @@ impl Ownership {
         self.claim_valid_until(cx, leases, node).filter(|_| may_act)
     }
 
+    /// Returns whether a right that ends then was renewed on time. If not, this member is too busy or about to be cut off, and
+    /// must not begin anything: the lease comes first.
+    pub(crate) fn is_renewed(cx: &Context, until: Instant) -> bool {
+        until.since(cx.now.boot) >= cx.roster.timing.usable() * 3 / 5
+    }
+
     /// Returns until when this member may continue to act for a node. That time may have passed already.
     ///
     /// This follows from R5, and from R4 when a collective of one gets its second vote: see

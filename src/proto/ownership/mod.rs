@@ -9,6 +9,8 @@ pub(crate) mod failback;
 mod keeping;
 pub(crate) mod managers;
 mod returning;
+mod services;
+pub(crate) mod states;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -26,6 +28,7 @@ use crate::proto::leases::Leases;
 use crate::proto::ownership::claims::{ClaimState, Claims, claims_at_once};
 use crate::proto::ownership::failback::FailBacks;
 use crate::proto::ownership::returning::{Due, Returning};
+use crate::proto::ownership::services::Services;
 use crate::proto::peers::Peers;
 use crate::proto::safeguards::BACK_OFF;
 use crate::proto::time::Instant;
@@ -64,6 +67,7 @@ pub(crate) struct Ownership {
     hooks_until: Instant,
     fail_backs: FailBacks,
     returning: Returning,
+    services: Services,
     expressions: Expressions,
     /// The random source for back-off times.
     rng: ChaCha8Rng,
@@ -95,6 +99,7 @@ impl Ownership {
             hooks_until: Instant::ZERO,
             fail_backs: FailBacks::default(),
             returning: Returning::default(),
+            services: Services::default(),
             expressions: Expressions::default(),
             rng,
             last_turn: Instant::ZERO,
@@ -266,9 +271,12 @@ impl Ownership {
                 self.claim_above(cx, leases, data, node, token);
             }
             (None, Some(_)) if exists && self.busy.contains(node) => {}
+            // Break before make: the node stays until its services have stopped.
+            (None, Some(ClaimState::Acting { .. })) if self.services.leave(node) => {}
             (None, Some(_)) => self.give_up(cx, leases, node),
             _ => {}
         }
+        self.review_services(cx, data, node);
         self.fail_backs.on_review(node, verdict.as_ref(), here.is_some(), cx.now.boot);
     }
 
@@ -282,7 +290,8 @@ impl Ownership {
             return Some(cx.now.boot);
         }
         let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx)];
-        let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due()];
+        let services = self.services.next_due(cx.now.boot);
+        let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due(), services];
         claims.into_iter().chain(due).flatten().min()
     }
 }

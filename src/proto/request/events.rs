@@ -57,11 +57,13 @@ pub enum EventKind {
     NetworkDown,
     /// It is heard there again.
     NetworkUp,
+    /// A monitor found a machine in another state, or a service started or failed.
+    MachineChanged,
 }
 
 impl EventKind {
     /// All kinds, in the order in which they are documented.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::MemberJoin,
         Self::MemberLeave,
         Self::MemberSuspect,
@@ -81,10 +83,21 @@ impl EventKind {
         Self::DuplicateIdentity,
         Self::NetworkDown,
         Self::NetworkUp,
+        Self::MachineChanged,
     ];
 
-    /// The kinds about networks, which older releases do not know.
+    /// The kinds about networks.
     pub const OF_NETWORKS: [Self; 2] = [Self::NetworkDown, Self::NetworkUp];
+
+    /// How many of [`Self::ALL`] the releases before 0.3 can read.
+    pub(crate) const EARLIER: usize = 17;
+
+    /// Returns whether it tells of another member. All members see that, and one of them runs the hooks.
+    pub const fn is_about_member(self) -> bool {
+        use EventKind::{MemberAlive, MemberDeleted, MemberDown, MemberJoin, MemberLeave, MemberSuspect};
+
+        matches!(self, MemberJoin | MemberLeave | MemberSuspect | MemberAlive | MemberDown | MemberDeleted)
+    }
 
     /// Returns the kind's name, as in its JSON form.
     pub const fn word(self) -> &'static str {
@@ -108,6 +121,7 @@ impl EventKind {
             Self::DuplicateIdentity => "duplicate-identity",
             Self::NetworkDown => "network-down",
             Self::NetworkUp => "network-up",
+            Self::MachineChanged => "machine-changed",
         }
     }
 
@@ -137,9 +151,32 @@ pub struct LoggedEvent {
     /// The node that the event is about.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub node: Option<NodeName>,
-    /// The fencing token, for `manager-changed`.
+    /// The fencing token, for `manager-changed` and `machine-changed`.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub token: Option<String>,
     /// The description for users.
     pub message: String,
+    /// What was found, for `machine-changed`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub change: Option<StateChange>,
+}
+
+/// A new state of a machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateChange {
+    /// The monitor that found it, or `service.NAME`.
+    pub monitor: String,
+    /// The state.
+    pub state: String,
+    /// The state before; none at the first look.
+    pub before: Option<String>,
+    /// What the monitor said besides, such as the part that has failed.
+    pub detail: String,
+}
+
+impl StateChange {
+    /// Returns the state with its detail.
+    pub fn words(&self) -> String {
+        if self.detail.is_empty() { self.state.clone() } else { format!("{}: {}", self.state, self.detail) }
+    }
 }

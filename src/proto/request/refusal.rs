@@ -2,6 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The message for a node whose action had not begun when the time of the request was over.
+pub const NOT_BEGUN_IN_TIME: &str = "the time ran out before the action could start";
+
 /// A request that was refused or failed, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refused {

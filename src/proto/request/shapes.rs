@@ -1,5 +1,6 @@
 //! The JSON formats of responses, which scripts rely on. Each begins with the `schema` key that identifies it.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,7 @@ schema!(EventsSchema, "collective.events/1");
 schema!(EventSchema, "collective.event/1");
 schema!(RunSoFarSchema, "collective.run-so-far/1");
 schema!(ActionsSchema, "collective.actions/1");
+schema!(MachinesSchema, "collective.machines/1");
 schema!(LogSchema, "collective.log/1");
 schema!(RunSchema, "collective.run/1");
 schema!(DoneSchema, "collective.done/1");
@@ -135,6 +137,9 @@ pub struct Status {
     pub members: Vec<MemberStatus>,
     /// Conditions that need attention.
     pub health: Vec<Health>,
+    /// The states and reservations of machines. `collective status` adds them from [`Request::Machines`].
+    #[serde(default, skip_serializing_if = "MachineSummary::is_empty")]
+    pub machines: MachineSummary,
 }
 
 /// A summary of this member's view.
@@ -540,6 +545,9 @@ pub struct Actions {
     /// The directory of the member's hooks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hooks_dir: Option<PathBuf>,
+    /// The scripts of the hooks that all members share, by name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shared_hooks: BTreeMap<String, String>,
 }
 
 /// One action that a member offers.
@@ -557,6 +565,13 @@ pub struct ActionSummary {
     /// How often each manager repeats it on its nodes, in milliseconds; none if only on request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub monitor_ms: Option<u64>,
+    /// Whether it can be a monitor: without arguments it runs, and only reads.
+    #[serde(default)]
+    pub may_monitor: bool,
+    /// How long ago it last looked at the node that has waited longest on this member, in milliseconds; none if it watches
+    /// no node here.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub looked_ms: Option<u64>,
     /// The text of the definition, if all members share it and this one has no file of its own in its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared: Option<String>,

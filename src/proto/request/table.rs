@@ -112,6 +112,12 @@ impl Request {
             Self::Run { .. } => Row("run", Seat, Order, Admin),
             Self::RunSoFar { .. } => Row("run-so-far", Nothing, Order, Admin),
             Self::ShareAction { .. } => Row("share-action", Seat, Order, Admin),
+            Self::ShareHook { .. } => Row("share-hook", Seat, Order, Admin),
+            Self::Monitor { .. } => Row("monitor", Seat, Order, Admin),
+            Self::Machines { .. } => Row("machines", Nothing, Copy, Anyone),
+            Self::Changing { .. } => Row("changing", Nothing, Order, Admin),
+            Self::Reserve { .. } => Row("reserve", Seat, Order, Admin),
+            Self::Release { .. } => Row("release", Seat, Order, Admin),
             Self::Running { .. } => Row("running", Nothing, Order, Admin),
             Self::Log { .. } => Row("log", Nothing, Order, Admin),
             Self::WhatIf { .. } => Row("what-if", Nothing, Copy, Anyone),
@@ -152,6 +158,8 @@ impl Request {
                 | Self::Invites
                 | Self::Actions
                 | Self::Managers { .. }
+                | Self::Machines { .. }
+                | Self::Changing { .. }
                 | Self::Configuration
                 | Self::Console(_)
                 | Self::ConsoleLog { .. }
@@ -171,7 +179,7 @@ impl Request {
     pub fn is_write(&self) -> bool {
         self.needs() == Needs::Seat
             && !self.is_read_only()
-            && !matches!(self, Self::Run { .. } | Self::HandOver { .. } | Self::PlanUndo { .. })
+            && !matches!(self, Self::Run { .. } | Self::Monitor { .. } | Self::HandOver { .. } | Self::PlanUndo { .. })
     }
 
     /// Returns whether the status socket answers this request, which every user may open.

@@ -76,6 +76,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"configuration"}
 {"request":"actions"}
 {"request":"share-action","action":"where"}
+{"request":"share-hook","hook":"node-gained"}
 {"request":"voters"}
 {"request":"attributes","target":{"nodes":"n1"}}
 {"request":"set-attributes","target":{"group":"g"},"assignments":["custom.x=1"]}
@@ -104,6 +105,10 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"expand","expression":"n1"}
 {"request":"events"}
 {"request":"run","nodes":"n1","action":"reboot"}
+{"request":"machines"}
+{"request":"changing"}
+{"request":"reserve","nodes":"rack7","for_ms":60000,"reason":"water leak"}
+{"request":"release","nodes":"rack7"}
 {"request":"run-so-far","number":7}
 {"request":"console","node":"n1","viewer":7}
 {"request":"console-log","node":"n1","last":100}"#;

@@ -180,7 +180,7 @@ fn expression_at<'a>(before: &str, rest: &'a str, is_quoted: bool) -> Result<Opt
 }
 
 /// Returns a text in single quotes. A backslash stands outside of them, because fish gives it a meaning within.
-fn quoted(text: &str) -> String {
+pub(in crate::cli) fn quoted(text: &str) -> String {
     let inner = text.chars().map(|sign| if matches!(sign, '\'' | '\\') { format!("'\\{sign}'") } else { sign.into() });
     format!("'{}'", inner.collect::<String>())
 }

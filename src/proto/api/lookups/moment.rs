@@ -133,6 +133,7 @@ impl Moment {
                 return Ok(Found::Each(Question::Managers { why: *why }, self.nodes_or_all(nodes.as_deref())?));
             }
             Request::PlanBalance { nodes } => Response::Balance(self.balance(nodes.as_deref())?),
+            Request::Machines { nodes, each } => Response::Machines(self.machines(nodes.as_deref(), *each)?),
             Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
             Request::ListNodes { nodes, .. } => Response::Nodes(named(self.nodes_or_all(nodes.as_deref())?)),
             Request::Expand { expression, .. } => Response::Nodes(named(nodes_of(&self.values, expression)?)),

@@ -53,6 +53,9 @@ impl Core {
             | Request::Move { .. }
             | Request::Drain { .. }
             | Request::ShareAction { .. }
+            | Request::ShareHook { .. }
+            | Request::Reserve { .. }
+            | Request::Release { .. }
             | Request::Voters { .. } => true,
             _ => false,
         }

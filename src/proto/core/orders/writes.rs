@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use crate::nodes::schema;
 use crate::proto::api::lookups::history::command_label;
 use crate::proto::api::lookups::undo::as_typed;
 use crate::proto::api::plans::{PlannedWrite, describe};
 use crate::proto::core::Core;
 use crate::proto::data::asked::{Asked, Wish};
 use crate::proto::data::writes::{NewWrite, OnConfirmed};
-use crate::proto::document::{Entity, RENAMED_FROM};
+use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM};
 use crate::proto::event::RequestId;
 use crate::proto::request::{Done, Refusal, Response, Wait};
 
@@ -34,7 +35,8 @@ impl Core {
         let request = self.cx.requesters.get(&id).and_then(|by| by.request);
         let change = request.map(|request| command_label(self.data.actor(), request)).filter(|_| !puts.is_empty());
         let is_owner = |entity: &&Entity| matches!(entity, Entity::Node(_) | Entity::Group(_));
-        let touched: BTreeSet<_> = puts.iter().map(|put| &put.entity).filter(is_owner).collect();
+        let is_undoable = |put: &&Put| &*put.attribute == PRESENT || !schema::is_internal(&put.attribute);
+        let touched: BTreeSet<_> = puts.iter().filter(is_undoable).map(|put| &put.entity).filter(is_owner).collect();
         let renamed = puts.iter().find(|put| &*put.attribute == RENAMED_FROM && put.value.is_some());
         let undone = change.iter().filter(|_| touched.len() > 1).map(|change| match renamed {
             Some(put) => as_typed(&put.entity),

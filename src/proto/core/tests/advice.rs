@@ -32,8 +32,7 @@ impl Lone {
         self.finish_saves();
         self.set("n1", "collective.managercandidates=mgt1");
         self.finish_saves();
-        let request =
-            Request::Run { nodes: "n1".into(), action: "tick".to_owned(), arguments: Vec::new(), number: None };
+        let request = Request::run("n1", "tick", Vec::new());
         assert_eq!(self.ask(request, within_ms), None);
         self.finish_saves();
         assert_eq!(self.ran.len(), 1);

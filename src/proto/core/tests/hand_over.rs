@@ -24,8 +24,7 @@ impl Lone {
     }
 
     fn run_on(&mut self, nodes: &str) {
-        let request =
-            Request::Run { nodes: nodes.to_owned(), action: "tick".to_owned(), arguments: Vec::new(), number: None };
+        let request = Request::run(nodes, "tick", Vec::new());
         assert_eq!(self.ask_for(5, request), None);
     }
 }

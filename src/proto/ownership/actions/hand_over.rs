@@ -54,7 +54,7 @@ impl Actions {
                 } else {
                     refused(cx, node, ErrorCode::Failure, "the other member cannot manage it now")
                 };
-                self.close(key, result);
+                self.on_result(cx, key, result);
             }
         }
         if !puts.is_empty() {

@@ -7,21 +7,24 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{ActionInputs, Actions, Batch};
+use super::{ActionInputs, Actions, Batch, Lane, Weight};
 use crate::nodes::name::NodeName;
 use crate::proto::calls::words::{self, Task};
-use crate::proto::calls::{self, Arrived, Asker};
+use crate::proto::calls::{self, Arrived};
 use crate::proto::context::Context;
 use crate::proto::event::{JobId, Work};
 use crate::proto::identity::MemberId;
 use crate::proto::message::RemoteResponse;
-use crate::proto::request::{ActionResult, ErrorCode, ReceiptLine, Refusal};
-use crate::proto::time::Instant;
+use crate::proto::request::{ActionResult, ErrorCode, ReceiptLine, Refusal, Reservation};
+use crate::proto::safeguards::RESERVATIONS_ARE_KNOWN;
+use crate::proto::time::{Instant, time_text};
 
 /// How long a majority may take to write a receipt down.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 /// How many nodes one line names. Lines travel in frames, which are bounded.
 const NODES_A_LINE: usize = 2_000;
+/// How many lines about ends travel together.
+const ENDS_A_CALL: usize = 200;
 /// How many characters of an error are kept.
 const ERROR_CHARS_MAX: usize = 200;
 
@@ -40,6 +43,8 @@ pub(super) enum Receipt {
         id: String,
         /// How many lines each member has yet to confirm.
         missing: BTreeMap<MemberId, usize>,
+        /// The last comparison of documents before that. Later ones bring the reservations that a majority has.
+        after: u64,
         until: Instant,
     },
     /// A majority has it, so the actions may begin.
@@ -72,7 +77,9 @@ pub(super) struct Keeping {
 #[derive(Debug)]
 pub(super) struct Begun {
     id: String,
-    node: NodeName,
+    pub(super) node: NodeName,
+    /// What others are told while it keeps them from changing the machine; none if it does not.
+    pub(super) reservation: Option<Reservation>,
 }
 
 impl Actions {
@@ -98,7 +105,7 @@ impl Actions {
         if let Some(Arrived::Last(keeping, results)) = self.keeping.on_response(cx, from, response)
             && results.iter().all(|result| result.status != Some(1))
         {
-            self.on_line_kept(cx, keeping.batch, from);
+            self.on_line_kept(keeping.batch, from);
         }
     }
 
@@ -109,13 +116,20 @@ impl Actions {
             Duty::Weigh(key) => {
                 if let Some(batch) = self.batches.get_mut(&key) {
                     batch.receipt = if succeeded { Receipt::Unneeded } else { Receipt::Needed };
-                    batch.is_urgent = result.output == [Work::URGENT];
+                    let is = |word| result.output.iter().any(|line| line == word);
+                    if is(Work::URGENT) && batch.lane == Lane::Usual {
+                        batch.lane = Lane::Urgent;
+                    }
+                    if is(Work::LIGHT) {
+                        batch.weight = Weight::Light;
+                    }
+                    // The daemon refuses a monitor that would change the machine.
+                    if batch.lane == Lane::Monitors {
+                        batch.receipt = Receipt::Unneeded;
+                    }
                 }
             }
-            Duty::Keep(key) if succeeded => {
-                let me = cx.me;
-                self.on_line_kept(cx, key, me);
-            }
+            Duty::Keep(key) if succeeded => self.on_line_kept(key, cx.me),
             // If this member's disk fails, the others may still be a majority.
             Duty::Keep(_) | Duty::KeepEnds => {}
             Duty::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
@@ -124,12 +138,18 @@ impl Actions {
 
     /// Returns whether the actions of a batch may begin, as far as receipts are concerned. Does the next step towards that.
     pub(super) fn has_receipt(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) -> bool {
-        let Some(Batch { task: Task::Run { action, arguments }, receipt, until, queue, .. }) =
-            self.batches.get_mut(&key)
-        else {
-            return true;
-        };
+        let Some(batch) = self.batches.get_mut(&key) else { return false };
+        if batch.queue.is_empty() && !batch.unlisted.is_empty() {
+            (batch.queue, batch.receipt) = (std::mem::take(&mut batch.unlisted), Receipt::Needed);
+        }
+        let heeds_reservations = batch.heeds_reservations();
+        let Batch { task: Task::Run { action, arguments }, receipt, until, queue, .. } = batch else { return true };
         let until = *until;
+        // With a full disk, nothing that is fetched becomes visible.
+        let knows_reservations = |after: u64| {
+            let is_known = inputs.data.has_caught_up(cx, after) || cx.out.disk_trouble.is_some();
+            !heeds_reservations || RESERVATIONS_ARE_KNOWN.requires(is_known)
+        };
         match &*receipt {
             Receipt::Kept(_) | Receipt::Unneeded => true,
             _ if queue.is_empty() => false,
@@ -143,18 +163,24 @@ impl Actions {
                 self.write_receipt(cx, inputs, key);
                 false
             }
+            Receipt::Writing { id, missing, after, .. } if is_majority(cx, missing) && knows_reservations(*after) => {
+                *receipt = Receipt::Kept(id.clone());
+                true
+            }
             Receipt::Writing { until, .. } if cx.now.boot >= *until => {
                 let why = "no majority of the members wrote down what is about to happen, so nothing was done";
-                let queue = std::mem::take(queue);
-                *receipt = Receipt::Open;
-                for node in queue {
-                    let refusal = Refusal::new(ErrorCode::NoQuorum, why, "collective members");
-                    self.close(key, ActionResult::not_run(node, cx.name.clone(), refusal));
-                }
+                self.begin_no_more(cx, key, &Refusal::new(ErrorCode::NoQuorum, why, "collective members"));
+                self.batches.entry(key).and_modify(|batch| batch.receipt = Receipt::Open);
                 false
             }
             Receipt::Asked | Receipt::Writing { .. } => false,
         }
+    }
+
+    /// Returns after which comparison of documents a batch waits for another one; none if no batch does.
+    pub(crate) fn await_reservations(&self) -> Option<u64> {
+        let after = |batch: &Batch| if let Receipt::Writing { after, .. } = batch.receipt { Some(after) } else { None };
+        self.batches.values().filter(|batch| batch.heeds_reservations()).filter_map(after).max()
     }
 
     /// Writes down what is about to happen to the queued nodes of a batch, here and on all voters that answer.
@@ -163,7 +189,7 @@ impl Actions {
         let id = format!("{}-{}-{number}", cx.me, cx.stamp.incarnation);
         let Some(batch) = self.batches.get_mut(&key) else { return };
         let Task::Run { action, arguments } = &batch.task else { return };
-        let member = if let Asker::Call(from, _) = batch.asker { from } else { cx.me };
+        let member = batch.asked_on(cx);
         let mut lines = Vec::new();
         for nodes in batch.queue.chunks(NODES_A_LINE) {
             let mut by_token: BTreeMap<String, Vec<NodeName>> = BTreeMap::new();
@@ -174,7 +200,7 @@ impl Actions {
             let line = ReceiptLine::Begun {
                 id: id.clone(),
                 at_ms: cx.now.wall.0,
-                user: batch.user.clone(),
+                user: batch.by.user.clone(),
                 member: cx.name_of(member),
                 manager: cx.name_of(cx.me),
                 action: action.clone(),
@@ -186,7 +212,7 @@ impl Actions {
         let until = batch.until.min(cx.now.boot + WRITTEN_WITHIN);
         let voters = cx.roster.voters().clone();
         let missing = voters.iter().map(|voter| (*voter, lines.len())).collect();
-        batch.receipt = Receipt::Writing { id, missing, until };
+        batch.receipt = Receipt::Writing { id, missing, after: inputs.data.comparisons.round, until };
         let others: Vec<_> = voters.into_iter().filter(|id| *id != cx.me && cx.links.contains_key(id)).collect();
         for line in lines {
             self.begin_duty(cx, Duty::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
@@ -199,29 +225,43 @@ impl Actions {
 
     /// Counts a line of a batch's receipt that a member has written. A member of an older release keeps no receipts; its
     /// answer counts nevertheless, because it shows that this member still has its majority.
-    fn on_line_kept(&mut self, cx: &Context, key: u64, member: MemberId) {
-        let Some(Batch { receipt, .. }) = self.batches.get_mut(&key) else { return };
-        let Receipt::Writing { id, missing, .. } = receipt else { return };
-        if let Some(lines) = missing.get_mut(&member) {
-            *lines = lines.saturating_sub(1);
-        }
-        let voters = cx.roster.voters();
-        let kept = voters.iter().filter(|voter| missing.get(voter) == Some(&0)).count();
-        if kept > voters.len() / 2 {
-            *receipt = Receipt::Kept(std::mem::take(id));
+    fn on_line_kept(&mut self, key: u64, member: MemberId) {
+        if let Some(Batch { receipt: Receipt::Writing { missing, .. }, .. }) = self.batches.get_mut(&key) {
+            missing.entry(member).and_modify(|lines| *lines = lines.saturating_sub(1));
         }
     }
 
     /// Notes that an action of a batch begins, so that its end is written down, too.
-    pub(super) fn note_begin(&mut self, id: JobId, key: u64, node: &NodeName) {
-        if let Some(Batch { receipt: Receipt::Kept(receipt), .. }) = self.batches.get(&key) {
-            self.begun.insert(id, Begun { id: receipt.clone(), node: node.clone() });
+    pub(super) fn note_begin(&mut self, cx: &Context, id: JobId, key: u64, node: NodeName) {
+        let Some(batch) = self.batches.get(&key) else { return };
+        let (Receipt::Kept(receipt), Task::Run { action, arguments }) = (&batch.receipt, &batch.task) else { return };
+        let reservation = (!batch.is_console()).then(|| Reservation {
+            since: time_text(cx.now.wall),
+            until: None,
+            by: cx.signature(batch.by.user.as_deref(), batch.asked_on(cx)),
+            reason: [std::slice::from_ref(action), arguments]
+                .concat()
+                .join(" ")
+                .chars()
+                .take(ERROR_CHARS_MAX)
+                .collect(),
+        });
+        self.begun.insert(id, Begun { id: receipt.clone(), node, reservation });
+    }
+
+    /// Notes that nothing happens to a node which the receipt of its batch names.
+    pub(super) fn note_not_begun(&mut self, cx: &Context, key: u64, node: &NodeName, why: &Refusal) {
+        if let Some(Batch { receipt: Receipt::Kept(id) | Receipt::Writing { id, .. }, .. }) = self.batches.get(&key) {
+            let error = Some(why.message.chars().take(ERROR_CHARS_MAX).collect());
+            let line =
+                ReceiptLine::Ended { id: id.clone(), at_ms: cx.now.wall.0, node: node.clone(), status: None, error };
+            self.ends.extend(serde_json::to_string(&line).ok());
         }
     }
 
     /// Notes how an action ended.
     pub(super) fn note_end(&mut self, cx: &Context, id: JobId, result: &ActionResult) {
-        let Some(Begun { id, node }) = self.begun.remove(&id) else { return };
+        let Some(Begun { id, node, .. }) = self.begun.remove(&id) else { return };
         let said = || result.lines(true).filter(|line| !line.trim().is_empty()).last().map(str::to_owned);
         let error = match &result.error {
             Some(error) => Some(error.message.clone()),
@@ -241,8 +281,16 @@ impl Actions {
         let lines = std::mem::take(&mut self.ends);
         let voters: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
         for voter in voters {
-            calls::tell(cx, voter, words::keep(&cx.name_of(voter), lines.clone(), WRITTEN_WITHIN));
+            for lines in lines.chunks(ENDS_A_CALL) {
+                calls::tell(cx, voter, words::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
+            }
         }
         self.begin_duty(cx, Duty::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
     }
+}
+
+/// Returns whether a majority of the voters has written down all lines of a receipt.
+fn is_majority(cx: &Context, missing: &BTreeMap<MemberId, usize>) -> bool {
+    let voters = cx.roster.voters();
+    voters.iter().filter(|voter| missing.get(voter) == Some(&0)).count() > voters.len() / 2
 }

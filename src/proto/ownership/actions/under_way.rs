@@ -6,26 +6,27 @@ use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
 use crate::proto::calls::words::Task;
 use crate::proto::context::Context;
-use crate::proto::ownership::actions::Actions;
+use crate::proto::ownership::actions::{Actions, Lane};
 use crate::proto::request::ActionResult;
 
 impl Actions {
     /// Returns the nodes on which an action runs here that should end before another member takes them.
     pub(crate) fn busy_nodes(&self) -> BTreeSet<NodeName> {
-        self.jobs.values().filter(|(batch, _)| !self.is_console(*batch)).map(|(_, node)| node.clone()).collect()
+        let waited_for = self.jobs.values().filter(|job| matches!(job.lane, Lane::Usual | Lane::Urgent));
+        waited_for.map(|job| job.node.clone()).collect()
     }
 
     /// Returns one line for each action under way: those that run here, and those on other members whose requester waits here.
     pub(crate) fn running(&self, cx: &Context) -> ActionResult {
         let mut running: BTreeMap<&str, BTreeSet<&NodeName>> = BTreeMap::new();
-        for batch in self.batches.values() {
+        for batch in self.batches.values().filter(|batch| batch.lane != Lane::Monitors) {
             if let Task::Run { action, .. } = &batch.task {
-                running.entry(action).or_default().extend(batch.open.keys());
+                running.entry(action).or_default().extend(&batch.open);
             }
         }
-        for (_, node) in self.jobs.values().filter(|(batch, _)| !self.batches.contains_key(batch)) {
+        for job in self.jobs.values().filter(|job| !self.batches.contains_key(&job.batch)) {
             // Its requester waited no longer, so its name is not known any more.
-            running.entry("an action").or_default().insert(node);
+            running.entry("an action").or_default().insert(&job.node);
         }
         // People write `n[1-3]`.
         let fold =

@@ -1,0 +1,108 @@
+"""Members in network namespaces of their own, on one bridge, with the faults that servers have. For the scripts in benches/."""
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+
+BIN = os.path.abspath(os.environ.get("BIN", "target/release"))
+
+
+def apart():
+    """Starts this script again, where its networks are its own and end with it."""
+    if os.environ.get("APART") != "yes":
+        os.execvpe("unshare", ["unshare", "--net", "--mount", sys.executable, *sys.argv], {**os.environ, "APART": "yes"})
+    sh("mkdir -p /run/netns && mount -t tmpfs none /run/netns && ip link set lo up")
+
+
+def sh(line):
+    subprocess.run(line, shell=True, check=True)
+
+
+def wait_until(what, condition, within=120, every=0.05):
+    began = time.monotonic()
+    while not condition():
+        if time.monotonic() - began > within:
+            raise TimeoutError(what)
+        time.sleep(every)
+
+
+class Site:
+    """Members 1 to N at 10.77.0.N. This script is 10.77.0.254."""
+
+    def __init__(self, members):
+        self.members, self.daemons, self.others = range(1, members + 1), {}, []
+        self.lab = tempfile.mkdtemp(prefix="site-")
+
+    def __enter__(self):
+        sh("ip link add switch up type bridge && ip address add 10.77.0.254/24 dev switch")
+        for n in self.members:
+            sh(f"ip netns add m{n} && ip link add port{n} up master switch type veth peer name eth0 netns m{n}")
+            sh(f"ip -n m{n} link set lo up && ip -n m{n} link set eth0 up && ip -n m{n} address add 10.77.0.{n}/24 dev eth0")
+            self.start(n)
+        for n in self.members:
+            wait_until("it answers", lambda: self.on(n, "quorum").returncode == 0)
+            if n > 1:
+                self.ok(n, "join", "-i", self.ok(1, "-q", "invite", f"mgt{n}").strip())
+        self.settle()
+        return self
+
+    def __exit__(self, *_):
+        for process in [*self.daemons.values(), *self.others]:
+            process.kill()
+            process.wait()
+        shutil.rmtree(self.lab, ignore_errors=True)
+
+    def start(self, n):
+        home = f"{self.lab}/mgt{n}"
+        os.makedirs(home, exist_ok=True)
+        words = ["ip", "netns", "exec", f"m{n}", f"{BIN}/collectived", "--name", f"mgt{n}", "--listen", f"10.77.0.{n}:7461"]
+        words += ["--state-dir", f"{home}/state", "--runtime-dir", f"{home}/run"]
+        self.daemons[n] = subprocess.Popen(words, stderr=open(f"{home}/log", "a"))
+
+    def on(self, n, *words, person=None):
+        env = {**os.environ, **({"SUDO_USER": person} if person else {})}
+        words = [f"{BIN}/collective", "--socket", f"{self.lab}/mgt{n}/run/admin.sock", *words]
+        return subprocess.run(words, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=env)
+
+    def ok(self, n, *words):
+        done = self.on(n, *words)
+        if done.returncode:
+            raise RuntimeError(f"{words}: {done.stderr}")
+        return done.stdout
+
+    def json(self, n, *words):
+        return json.loads(self.on(n, "-o", "json", *words).stdout)
+
+    def write(self, name, text):
+        path = f"{self.lab}/{name}"
+        with open(path, "w") as file:
+            file.write(text)
+        os.chmod(path, 0o700)
+        return path
+
+    def settle(self):
+        """Waits until all members vote, and all nodes are managed."""
+        all_there = ["--members", str(len(self.members)), "--voters", str(len(self.members))]
+        for n in self.members:
+            self.ok(n, "wait", *all_there, "--quorum", "--converged", "--managed", "--timeout", "5m")
+
+    def quorum_losses(self):
+        return sum(open(f"{self.lab}/mgt{n}/log").read().count("quorum is lost") for n in self.members)
+
+    def fail(self, n, fault):
+        """Brings a fault about, and returns what ends it."""
+        daemon = self.daemons[n]
+        if fault == "cut":
+            sh(f"ip link set port{n} nomaster")
+            return lambda: sh(f"ip link set port{n} master switch")
+        if fault == "drain":
+            self.on(n, "drain", f"mgt{n}", "--now")
+            return lambda: wait_until("it takes nodes", lambda: self.on(n, "undrain", f"mgt{n}").returncode == 0)
+        daemon.send_signal({"hang": signal.SIGSTOP, "kill": signal.SIGKILL, "stop": signal.SIGTERM}[fault])
+        if fault == "hang":
+            return lambda: daemon.send_signal(signal.SIGCONT)
+        return lambda: (daemon.wait(), self.start(n))

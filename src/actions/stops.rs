@@ -1,0 +1,150 @@
+//! The stops of services that are still to come, each in a file of the runtime directory.
+//!
+//! The file is there from before a service starts until its hook has stopped it. So whoever is left can stop it: the daemon,
+//! the guard if the daemon hangs or dies, and the service manager or the next daemon if both are gone.
+
+use std::collections::BTreeMap;
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::io::{self, Read, Seek, Write};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use data_encoding::HEXLOWER;
+use ring::digest::{SHA256, digest};
+use rustix::process::{Pid, Signal, kill_process_group};
+use serde::{Deserialize, Serialize};
+
+use super::{TIMEOUT, clock, trust};
+use crate::nodes::name::NodeName;
+
+/// The flag with which the daemon's program only stops the services that are left in a runtime directory.
+pub const STOP_FLAG: &str = "--stop-services";
+/// How often to look whether a hook has ended.
+const LOOK: Duration = Duration::from_millis(5);
+/// How much of the output of a hook that has failed is read.
+const OUTPUT_BYTES_MAX: u64 = 64 << 10;
+
+/// The command that stops one service.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct StopCommand {
+    pub(super) argv: Vec<String>,
+    pub(super) env: BTreeMap<String, String>,
+}
+
+/// The directory of these files.
+#[derive(Clone, Debug)]
+pub struct Stops(PathBuf);
+
+impl Stops {
+    /// Names the directory within the runtime directory.
+    pub fn in_runtime_dir(dir: &Path) -> Self {
+        Self(std::path::absolute(dir).unwrap_or_else(|_| dir.to_owned()).join("services"))
+    }
+
+    /// Stops all services that are left, and returns what went wrong. This blocks.
+    pub fn stop_all(&self) -> Vec<String> {
+        stop_each(std::fs::read_dir(&self.0).into_iter().flatten().flatten().map(|entry| entry.path()))
+    }
+
+    /// Returns the file of a service. Names of nodes may be longer than those of files.
+    pub(super) fn file_of(&self, node: &NodeName, service: &str) -> PathBuf {
+        self.0.join(HEXLOWER.encode(&digest(&SHA256, format!("{node}/{service}").as_bytes()).as_ref()[..16]))
+    }
+}
+
+impl StopCommand {
+    /// Writes it into its file, unless that is there.
+    pub(super) fn keep(&self, file: &Path) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(file.parent().unwrap_or(file))?;
+        match OpenOptions::new().write(true).create_new(true).mode(0o600).open(file) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            opened => opened?.write_all(&serde_json::to_vec(self)?),
+        }
+    }
+
+    /// Runs it. It needs no right to act, and goes on if whoever started it dies.
+    fn run(&self, beside: &Path) -> io::Result<()> {
+        let (program, arguments) = self.argv.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+        let mut output = tempfile::tempfile_in(beside)?;
+        let mut command = Command::new(program);
+        command.args(arguments).env_clear().envs(&self.env).current_dir("/").process_group(0);
+        let mut child = command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?).spawn()?;
+        let until = clock::now() + TIMEOUT;
+        let status = loop {
+            match child.try_wait()? {
+                Some(status) if status.success() => return Ok(()),
+                Some(status) => break status,
+                // An error means that it has just ended.
+                None if clock::now() >= until => drop(kill_process_group(Pid::from_child(&child), Signal::KILL)),
+                None => {}
+            }
+            std::thread::sleep(LOOK);
+        };
+        let mut said = Vec::new();
+        output.rewind()?;
+        output.take(OUTPUT_BYTES_MAX).read_to_end(&mut said)?;
+        let said = String::from_utf8_lossy(&said);
+        Err(io::Error::other(said.lines().last().map_or_else(|| status.to_string(), str::to_owned)))
+    }
+}
+
+/// Stops the service of a file and removes that, unless somebody else has done so. This blocks.
+///
+/// # Errors
+/// Why the service may still run.
+pub(super) fn stop(file: &Path) -> Result<(), String> {
+    let failed = |error: io::Error| format!("it could not be stopped: {error}");
+    let opened = match File::open(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        opened => opened.map_err(failed)?,
+    };
+    // Whoever holds the lock is stopping it, and then removes the file.
+    opened.lock().map_err(failed)?;
+    if opened.metadata().map_err(failed)?.nlink() == 0 {
+        return Ok(());
+    }
+    let stopped = trust::file(file).map_err(|reason| io::Error::other(format!("{} {reason}", file.display())));
+    let command = stopped.and_then(|_| Ok(serde_json::from_reader::<_, StopCommand>(io::BufReader::new(&opened))?));
+    let stopped = command.and_then(|command| command.run(file.parent().unwrap_or(file)));
+    stopped.and(std::fs::remove_file(file)).map_err(failed)
+}
+
+/// Stops the services of several files side by side, and returns what went wrong. This blocks.
+pub(super) fn stop_each(files: impl IntoIterator<Item = PathBuf>) -> Vec<String> {
+    let threads: Vec<_> = files.into_iter().map(|file| std::thread::spawn(move || stop(&file))).collect();
+    threads.into_iter().filter_map(|thread| thread.join().ok()?.err()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn left_behind(dir: &Path, script: &str) -> (Stops, PathBuf) {
+        let stops = Stops::in_runtime_dir(dir);
+        let file = stops.file_of(&NodeName::new("n1").expect("a name"), "address");
+        let env = BTreeMap::from([("DIR".to_owned(), dir.display().to_string())]);
+        let argv = ["/bin/sh", "-c", script].map(str::to_owned).into();
+        StopCommand { argv, env }.keep(&file).expect("writable");
+        (stops, file)
+    }
+
+    #[test]
+    fn a_service_is_stopped_once_however_many_try() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (stops, file) = left_behind(dir.path(), "echo stopped >>$DIR/said");
+        assert_eq!(stop_each(vec![file; 4]), [""; 0]);
+        assert_eq!(stops.stop_all(), [""; 0]);
+        assert_eq!(std::fs::read_to_string(dir.path().join("said")).expect("it ran"), "stopped\n");
+    }
+
+    #[test]
+    fn a_hook_that_fails_to_stop_is_told_with_its_last_line() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (stops, file) = left_behind(dir.path(), "echo trying; echo busy >&2; exit 1");
+        assert_eq!(stops.stop_all(), ["it could not be stopped: busy"]);
+        assert!(!file.exists());
+    }
+}

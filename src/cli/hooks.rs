@@ -1,0 +1,204 @@
+//! `hooks`: the hooks of this machine, and those that all members share.
+
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use serde::Serialize;
+
+use super::actions::read_definition;
+use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use super::format::table;
+use super::local::load;
+use super::shared::WRITE_TIMEOUT;
+use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
+use crate::proto::request::{ErrorCode, Request, Response};
+
+/// What to do with hooks.
+#[derive(Debug, Subcommand)]
+pub(super) enum HooksAction {
+    /// List the hooks, and the reason if one cannot run
+    List {
+        /// Read this configuration file
+        #[arg(long, value_name = "FILE")]
+        config: Option<PathBuf>,
+    },
+    /// Show the script of a hook that all members share
+    Show {
+        /// The hook, as the list names it
+        hook: String,
+    },
+    /// Give all members a hook, at once and for good
+    Add {
+        /// The script; its name is the hook's. In a directory batch.d or service.d, it is a hook of that kind
+        file: PathBuf,
+        /// It takes many events at once
+        #[arg(long)]
+        batch: bool,
+        /// It starts and stops a service
+        #[arg(long, conflicts_with = "batch")]
+        service: bool,
+    },
+    /// Take a shared hook from all members
+    Remove {
+        /// The hook, as the list names it
+        hook: String,
+    },
+}
+
+#[derive(Serialize)]
+struct Hooks {
+    schema: &'static str,
+    directory: PathBuf,
+    hooks: Vec<Hook>,
+}
+
+#[derive(Serialize)]
+struct Hook {
+    hook: String,
+    /// Whether one start takes many events.
+    batches: bool,
+    /// Whether it starts and stops a service.
+    service: bool,
+    /// Whether all members have it.
+    shared: bool,
+    /// Why it cannot run.
+    problem: Option<&'static str>,
+}
+
+impl Hook {
+    fn new(hook: String, shared: bool, problem: Option<&'static str>) -> Self {
+        let dir = hook.split_once('/').map(|(dir, _)| dir);
+        Self { batches: dir == Some(BATCH_DIR), service: dir == Some(SERVICE_DIR), hook, shared, problem }
+    }
+
+    fn row(&self) -> Vec<String> {
+        let starts = match self {
+            Self { batches: true, .. } => "for a batch",
+            Self { service: true, .. } => "for a service",
+            _ => "for each event",
+        };
+        let state = self.problem.unwrap_or(if self.shared { "ok, shared" } else { "ok" });
+        vec![self.hook.clone(), state.to_owned(), starts.to_owned()]
+    }
+}
+
+pub(super) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, Failure> {
+    match action {
+        HooksAction::List { config } => list(cx, config),
+        HooksAction::Show { hook } => {
+            let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+            let missing = || refuse(ErrorCode::NotFound, format!("no hook {hook} is shared"), "collective hooks list");
+            cx.print_text(found.shared_hooks.get(&hook).ok_or_else(missing)?)?;
+            Ok(0)
+        }
+        HooksAction::Add { file, batch, service } => {
+            // Editors on Windows put a mark before the text, and end lines in a way that no shell reads.
+            let script = read_definition(&file)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+            let whole = std::path::absolute(&file).unwrap_or_default();
+            let is_in = |dir: &str| !(batch || service) && whole.parent().is_some_and(|parent| parent.ends_with(dir));
+            let kinds = [(BATCH_DIR, batch), (SERVICE_DIR, service)];
+            let dir = kinds.into_iter().find(|(dir, is_set)| *is_set || is_in(dir)).map(|(dir, _)| format!("{dir}/"));
+            let hook = dir.unwrap_or_default() + &file.file_name().unwrap_or_default().to_string_lossy();
+            cx.change(&Request::ShareHook { hook, script: Some(script) }, WRITE_TIMEOUT)
+        }
+        HooksAction::Remove { hook } => cx.change(&Request::ShareHook { hook, script: None }, WRITE_TIMEOUT),
+    }
+}
+
+fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure> {
+    // The daemon may have been told another directory than the configuration says.
+    let (running, shared) = match cx.ask(&Request::Actions, ANSWER_TIMEOUT) {
+        Ok(Response::Actions(found)) if config.is_none() => (found.hooks_dir, found.shared_hooks),
+        _ => (None, BTreeMap::new()),
+    };
+    let directory = match running {
+        Some(directory) => directory,
+        None => load(cx, config)?.0.hooks_dir,
+    };
+    let mut hooks = match list_hooks(&directory) {
+        Ok(hooks) => hooks,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            if shared.is_empty() {
+                cx.note(&format!("there is no {}: no hooks", directory.display()))?;
+            }
+            Vec::new()
+        }
+        Err(error) => {
+            let message = format!("cannot read {}: {error}", directory.display());
+            return Err(refuse(ErrorCode::Permission, message, "use sudo"));
+        }
+    };
+    for name in shared.into_keys() {
+        let is_replaced = hooks.iter().any(|own| own.hook == name);
+        hooks.push(Hook::new(name, true, is_replaced.then_some("shared, but the file of this member goes first")));
+    }
+    let text = table(Some(&["HOOK", "STATE", "STARTS"]), hooks.iter().map(Hook::row).collect());
+    cx.print_document(&Hooks { schema: "collective.hooks/1", directory, hooks }, &text)?;
+    Ok(0)
+}
+
+fn list_hooks(directory: &Path) -> io::Result<Vec<Hook>> {
+    let mut hooks = list_hooks_in(directory, "")?;
+    for name in [BATCH_DIR, SERVICE_DIR].into_iter().filter(|name| directory.join(name).is_dir()) {
+        hooks.retain(|hook| hook.hook != name);
+        hooks.extend(list_hooks_in(&directory.join(name), &format!("{name}/"))?);
+    }
+    Ok(hooks)
+}
+
+fn list_hooks_in(directory: &Path, prefix: &str) -> io::Result<Vec<Hook>> {
+    let mut hooks = Vec::new();
+    for entry in std::fs::read_dir(directory)? {
+        let entry = entry?;
+        let found = std::fs::metadata(entry.path());
+        let problem = match found {
+            Err(_) => Some("cannot be read"),
+            Ok(found) if !found.is_file() => Some("not a file"),
+            Ok(found) if found.mode() & 0o111 == 0 => Some("not executable"),
+            Ok(found) if found.mode() & 0o022 != 0 => Some("others may write it: chmod go-w"),
+            Ok(found) if found.uid() != 0 => Some("not owned by root"),
+            Ok(_) if !is_hook_file(&entry.path()) => Some("a copy, which never runs"),
+            Ok(_) => wrong_beginning(&entry.path()),
+        };
+        let hook = format!("{prefix}{}", entry.file_name().to_string_lossy());
+        hooks.push(Hook::new(hook, false, problem));
+    }
+    hooks.sort_by(|left, right| left.hook.cmp(&right.hook));
+    Ok(hooks)
+}
+
+/// Returns why the kernel cannot start a program, according to its first line.
+fn wrong_beginning(path: &Path) -> Option<&'static str> {
+    let mut start = Vec::new();
+    // A file that this user may not read is not checked.
+    std::fs::File::open(path).and_then(|file| file.take(256).read_to_end(&mut start)).ok()?;
+    let first = start.split(|byte| *byte == b'\n').next().unwrap_or_default();
+    if !first.starts_with(b"#!") {
+        return (!start.starts_with(b"\x7fELF")).then_some("its first line is no #! line, such as #!/bin/sh");
+    }
+    first.ends_with(b"\r").then_some("it has Windows line endings: sed -i 's/\\r$//' FILE")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hook_that_the_kernel_would_not_start_is_told_by_its_first_line() {
+        let folder = tempfile::tempdir().expect("writable");
+        let beginning = |text: &[u8]| {
+            let hook = folder.path().join("hook");
+            std::fs::write(&hook, text).expect("writable");
+            wrong_beginning(&hook)
+        };
+        assert_eq!(beginning(b"#!/bin/sh\necho\r\n"), None);
+        assert_eq!(beginning(b"\x7fELF\x02\x01"), None);
+        assert!(beginning(b"#!/bin/sh\r\necho\r\n").expect("wrong").contains("Windows line endings"));
+        for text in [&b"echo\n"[..], b"", b"\xEF\xBB\xBF#!/bin/sh\n"] {
+            assert!(beginning(text).expect("wrong").contains("no #! line"), "{text:?}");
+        }
+    }
+}

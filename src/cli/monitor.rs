@@ -1,0 +1,218 @@
+//! `monitor`, and the states in `node list`: what monitors last found, without asking the machines.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use clap::Args;
+
+use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use super::format::{age, age_since};
+use super::options::{Format, duration};
+use super::render::Form;
+use super::shared::{MANY_TIMEOUT, ask_members};
+use crate::nodes::name::NodeName;
+use crate::nodes::noderange;
+use crate::nodes::schema::{MONITOR, MONITOR_OFF};
+use crate::proto::request::{
+    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Request, Response, STATE_UNKNOWN, Target, Wait,
+};
+
+/// The monitors that are meant if none is named.
+const USUAL: [&str; 2] = ["power", "health"];
+/// How often they look unless told otherwise.
+const EVERY: Duration = Duration::from_secs(60);
+
+/// What `collective monitor` is told.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+collective monitor rack1 power health    watches these machines from now on
+collective monitor                       shows the last known states of all
+collective node list -l rack1            shows them for each machine
+
+Any action that only reads and needs no arguments can be a monitor. A change is the event
+machine-changed, for hooks.")]
+pub(super) struct MonitorArgs {
+    /// How often to look, at least 5s [default: 1m]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "noderange")]
+    every: Option<Duration>,
+    /// Stop watching; the states are forgotten within 10s
+    #[arg(long, conflicts_with = "every", requires = "noderange")]
+    off: bool,
+    /// Which nodes; all if they are only shown
+    noderange: Option<String>,
+    /// The actions that watch them; power and health if only --every or --off is given
+    #[arg(value_name = "MONITOR")]
+    monitors: Vec<String>,
+}
+
+/// The options of `node list` about states.
+#[derive(Debug, Args)]
+pub(super) struct StateArgs {
+    /// Show the last known states of each node, and its reservations
+    #[arg(short, long, conflicts_with = "delimiter")]
+    long: bool,
+    /// Only nodes that were last found in this state, such as power=off or health=critical
+    #[arg(long, value_name = "MONITOR=STATE")]
+    state: Vec<String>,
+}
+
+impl StateArgs {
+    pub(super) const fn are_wanted(&self) -> bool {
+        self.long || !self.state.is_empty()
+    }
+}
+
+/// Shows the states of machines, or switches their monitors on or off.
+pub(super) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8, Failure> {
+    let MonitorArgs { every, off, noderange, monitors } = args;
+    let mut monitors: Vec<_> = monitors.iter().flat_map(|words| words.split(',')).collect();
+    let Some(nodes) = noderange.clone().filter(|_| off || every.is_some() || !monitors.is_empty()) else {
+        return show(cx, noderange);
+    };
+    if monitors.is_empty() {
+        monitors.extend(USUAL);
+    }
+    let value = if off {
+        check_watched(cx, &nodes, &monitors)?;
+        MONITOR_OFF.to_owned()
+    } else {
+        check_actions(cx, &monitors)?;
+        humantime::format_duration(every.unwrap_or(EVERY)).to_string().replace(' ', "")
+    };
+    let assignments = monitors.iter().map(|monitor| format!("{MONITOR}{monitor}={value}")).collect();
+    let (target, clear) = (Target::Nodes(nodes.clone()), Vec::new());
+    let request =
+        Request::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: true };
+    let Response::Done(done) = cx.ask(&request, MANY_TIMEOUT)? else { return Err(unexpected()) };
+    let monitors = monitors.join(" and ");
+    let message = if off {
+        format!("{nodes}: no more monitoring of {monitors}")
+    } else {
+        format!("{nodes}: monitoring of {monitors} begins within 10s, and looks every {value}")
+    };
+    cx.print_change(&Response::Done(Done { message, notes: Vec::new(), ..done }))
+}
+
+/// Checks that actions can be monitors.
+fn check_actions(cx: &mut Context<'_, '_>, monitors: &[&str]) -> Result<(), Failure> {
+    let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let able: Vec<_> = found.actions.iter().filter(|it| it.may_monitor).map(|it| it.action.as_str()).collect();
+    let Some(wrong) = monitors.iter().find(|monitor| !able.contains(monitor)) else { return Ok(()) };
+    let (code, message) = if found.actions.iter().any(|it| it.action == *wrong) {
+        (ErrorCode::Usage, format!("{wrong} cannot be a monitor: without arguments it must run, and only read"))
+    } else {
+        (ErrorCode::NotFound, format!("there is no action {wrong:?}"))
+    };
+    Err(refuse(code, message, format!("these can be monitors: {}", able.join(", "))))
+}
+
+/// Checks that monitors which are to stop are known as actions, or watch these nodes.
+fn check_watched(cx: &mut Context<'_, '_>, nodes: &str, monitors: &[&str]) -> Result<(), Failure> {
+    let states = machines(cx, Some(nodes.to_owned()), false)?.summary.states;
+    let others = monitors.iter().copied().filter(|monitor| !states.iter().any(|found| found.monitor == *monitor));
+    check_actions(cx, &others.collect::<Vec<_>>())
+}
+
+fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> {
+    let of_all = if nodes.is_some() { " of all machines" } else { "" };
+    let mut found = machines(cx, nodes, matches!(cx.format, Format::Names | Format::Fold))?;
+    found.summary.reserved.clear();
+    let shown: BTreeSet<_> = found.summary.states.iter().map(|found| found.monitor.clone()).collect();
+    cx.print(&Response::Machines(found), Form::Plain)?;
+    if !matches!(cx.format, Format::Table | Format::Wide) {
+        return Ok(0);
+    }
+    if shown.is_empty() {
+        cx.note("no machine is watched; to begin: collective monitor NODERANGE power health")?;
+        return Ok(0);
+    }
+    let mut oldest = BTreeMap::new();
+    for answer in ask_members(cx, &Request::Actions, "it is not known when it last looked")? {
+        let Response::Actions(found) = answer else { continue };
+        for (action, ms) in found.actions.into_iter().filter_map(|it| Some((it.action, it.looked_ms?))) {
+            oldest.entry(action).and_modify(|oldest| *oldest = ms.max(*oldest)).or_insert(ms);
+        }
+    }
+    for (action, ms) in oldest.into_iter().filter(|(action, _)| shown.contains(action)) {
+        cx.note(&format!("{action}: the oldest look{of_all} is {} old", age(ms)))?;
+    }
+    Ok(0)
+}
+
+fn machines(cx: &mut Context<'_, '_>, nodes: Option<String>, each: bool) -> Result<Machines, Failure> {
+    let Response::Machines(found) = cx.ask(&Request::Machines { nodes, each }, ANSWER_TIMEOUT)? else {
+        return Err(unexpected());
+    };
+    if found.stale {
+        cx.note_stale(None, "the states may have changed")?;
+    }
+    Ok(found)
+}
+
+/// Lists nodes with their states, or those in some states.
+pub(super) fn list_nodes(
+    cx: &mut Context<'_, '_>,
+    range: Option<String>,
+    delimiter: Option<String>,
+    stale: bool,
+    args: &StateArgs,
+) -> Result<u8, Failure> {
+    let wrong = |text| refuse(ErrorCode::Usage, format!("{text:?} names no monitor"), "write --state power=off");
+    let wanted = args.state.iter().map(|text| text.split_once('=').ok_or_else(|| wrong(text)));
+    let wanted = wanted.collect::<Result<Vec<_>, _>>()?;
+    let request = Request::ListNodes { nodes: range.clone(), stale };
+    let Response::Nodes(Nodes { mut nodes, .. }) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let mut found = machines(cx, range, true)?;
+    let monitors: BTreeSet<_> = found.nodes.iter().flat_map(|machine| machine.states.keys().cloned()).collect();
+    if let Some((monitor, _)) = wanted.iter().find(|(monitor, _)| !monitors.contains(*monitor)) {
+        // An empty list would look as if no machine were in that state.
+        let message = format!("no monitor {monitor} watches these nodes");
+        return Err(refuse(ErrorCode::NotFound, message, format!("collective monitor NODERANGE {monitor}")));
+    }
+    let is_in = |machine: &MachineStatus, (monitor, state): &(&str, &str)| {
+        // Without a manager, nobody looks whether the last state still holds.
+        let current =
+            |known: &KnownState| if machine.manager.is_some() { known.state.clone() } else { STATE_UNKNOWN.to_owned() };
+        machine.states.get(*monitor).is_some_and(|known| current(known).eq_ignore_ascii_case(state))
+    };
+    found.nodes.retain(|machine| wanted.iter().all(|wanted| is_in(machine, wanted)));
+    if !wanted.is_empty() {
+        nodes = found.nodes.iter().map(|machine| machine.node.clone()).collect();
+    }
+    match cx.format {
+        Format::Table | Format::Wide if args.long => print_states(cx, &nodes, &found.nodes, &monitors)?,
+        Format::Json | Format::Jsonl if args.long => cx.print(&Response::Machines(found), Form::Plain)?,
+        _ => {
+            let folded = noderange::fold(nodes.iter().map(NodeName::as_str));
+            super::data::print_nodes(cx, Nodes { nodes, folded, ..Nodes::default() }, delimiter)?;
+        }
+    }
+    Ok(0)
+}
+
+/// Prints a line for each node, with a column for each monitor.
+fn print_states(
+    cx: &mut Context<'_, '_>,
+    nodes: &[NodeName],
+    machines: &[MachineStatus],
+    monitors: &BTreeSet<String>,
+) -> Result<(), Failure> {
+    let machines: BTreeMap<_, _> = machines.iter().map(|machine| (&machine.node, machine)).collect();
+    let row = |node: &NodeName| {
+        let machine = machines.get(node);
+        let cell = |monitor: &String| {
+            let KnownState { state, since, .. } = machine?.states.get(monitor)?;
+            let doubt = if machine?.manager.is_none() { ", not watched now" } else { "" };
+            Some(since.as_ref().map_or_else(|| state.clone(), |since| format!("{state} ({}{doubt})", age_since(since))))
+        };
+        let reserved = machine.iter().flat_map(|machine| &machine.reserved);
+        let reserved = reserved.map(|one| format!("reserved by {}: {}", one.by, one.reason));
+        let details = machine.iter().flat_map(|machine| machine.states.values()).map(|known| known.detail.clone());
+        let notes: Vec<_> = reserved.chain(details).filter(|note| !note.is_empty()).collect();
+        let cells = monitors.iter().map(|monitor| cell(monitor).unwrap_or_else(|| "-".to_owned()));
+        [node.to_string()].into_iter().chain(cells).chain([notes.join("; ")]).collect()
+    };
+    let titles: Vec<_> = monitors.iter().map(|monitor| monitor.to_uppercase()).collect();
+    let header: Vec<_> = ["NODE"].into_iter().chain(titles.iter().map(String::as_str)).chain(["NOTES"]).collect();
+    cx.print_table(&header, nodes.iter().map(row).collect())
+}

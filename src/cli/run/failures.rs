@@ -1,0 +1,139 @@
+//! What went wrong on many nodes: each cause once, and the command that repeats exactly those nodes.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use super::{takeover, trouble};
+use crate::cli::format::fold_for_people;
+use crate::cli::machines::quoted;
+use crate::nodes::count::count;
+use crate::nodes::name::NodeName;
+use crate::proto::request::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran};
+
+/// Sentences about nodes, of which those that differ only in names and addresses are told as one.
+#[derive(Debug, Default)]
+pub(super) struct Causes<'a>(BTreeMap<String, Vec<(&'a NodeName, String)>>);
+
+impl<'a> Causes<'a> {
+    pub(super) fn add(&mut self, node: &'a NodeName, sentence: String) {
+        let pattern: Vec<_> = sentence.split(' ').map(|word| if is_own(word, node) { "*" } else { word }).collect();
+        self.0.entry(pattern.join(" ")).or_default().push((node, sentence));
+    }
+
+    /// Returns each cause with its nodes.
+    pub(super) fn into_lines(self) -> impl Iterator<Item = (Vec<&'a NodeName>, String)> {
+        self.0.into_values().map(|all| {
+            let words: Vec<Vec<_>> = all.iter().map(|(_, sentence)| sentence.split(' ').collect()).collect();
+            let word = |at: usize| {
+                let first = words[0][at];
+                let (is_name, end) = (bare(first) == all[0].0.as_str(), &first[first.trim_end_matches(MARKS).len()..]);
+                match words.iter().all(|words| words[at] == first) {
+                    true => first.to_owned(),
+                    false if is_name => format!("NODE{end}"),
+                    false => format!("...{end}"),
+                }
+            };
+            let sentence = (0..words[0].len()).map(word).collect::<Vec<_>>().join(" ");
+            (all.iter().map(|(node, _)| *node).collect(), sentence)
+        })
+    }
+}
+
+/// What may follow a word in a sentence.
+const MARKS: [char; 4] = [':', ',', ';', '.'];
+
+fn bare(word: &str) -> &str {
+    word.trim_end_matches(MARKS)
+}
+
+/// Returns whether a word may differ from node to node: its name, an address, or a time. A plain number is a code.
+fn is_own(word: &str, node: &NodeName) -> bool {
+    let word = bare(word);
+    let has_name = word.split(|letter: char| !letter.is_alphanumeric()).any(|part| part == node.as_str());
+    let has_digit = word.contains(|letter: char| letter.is_ascii_digit());
+    has_name || word == node.as_str() || (has_digit && word.trim_end_matches(')').parse::<u64>().is_err())
+}
+
+/// Returns whether the action may have had its effect although it did not end well.
+fn is_in_doubt(result: &ActionResult) -> bool {
+    // Only an action that had begun has a token.
+    let was_ended = |code| result.token.is_some() && [ErrorCode::NoQuorum, ErrorCode::Failure].contains(&code);
+    result.error.as_ref().is_some_and(|error| match error.code {
+        ErrorCode::Indeterminate => true,
+        ErrorCode::TimedOut => error.message != NOT_BEGUN_IN_TIME,
+        code => was_ended(code),
+    })
+}
+
+/// Returns the last words about an action that changes machines: which ones are left, and how to go on with exactly those.
+/// `typed` is the command line, with `range` as its noderange.
+pub(super) fn what_is_left(ran: &Ran, action: &str, typed: &[String], range: &str) -> Vec<String> {
+    let failed = ran.results.iter().filter(|result| trouble(result).is_some());
+    let (doubtful, failed): (Vec<_>, Vec<_>) = failed.partition(|result| is_in_doubt(result));
+    let of_all = |some: &[_]| format!("{} of {}", some.len(), count(ran.results.len(), "node"));
+    let nodes = |some: &[&ActionResult]| takeover::fold(some.iter().map(|result| &result.node));
+    let again = |some| repeated(typed, range, &nodes(some));
+    let mut lines = Vec::new();
+    if !failed.is_empty() && ran.results.len() > 1 {
+        let were = if failed.len() == 1 { "was" } else { "were" };
+        let what = if action == "power" { format!("{were} not switched") } else { "failed".to_owned() };
+        lines.push(format!("{} {what}; again: {}", of_all(&failed), again(&failed)));
+    }
+    if !doubtful.is_empty() {
+        let log = format!("collective log --since 1h {}", shell_word(&nodes(&doubtful)));
+        lines.push(format!("on {} it is not known how it ended; what happened: {log}", of_all(&doubtful)));
+        lines.push(format!("if it is safe to do twice: {}", again(&doubtful)));
+    }
+    lines
+}
+
+/// Returns a command line with other nodes.
+fn repeated(typed: &[String], range: &str, nodes: &str) -> String {
+    let Some((program, words)) = typed.split_first() else { return String::new() };
+    let program = Path::new(program).file_name().unwrap_or_default().to_string_lossy();
+    // A group may be called as the command is.
+    let first = usize::from(program == "collective");
+    let at = words.iter().skip(first).position(|word| word == range).map(|at| at + first);
+    let words = words.iter().enumerate().map(|(place, word)| shell_word(if Some(place) == at { nodes } else { word }));
+    [program.into_owned()].into_iter().chain(words).collect::<Vec<_>>().join(" ")
+}
+
+fn shell_word(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=,./:@".contains(it));
+    if is_plain { word.to_owned() } else { quoted(word) }
+}
+
+/// Formats nodes before a cause.
+pub(super) fn named(nodes: &[&NodeName]) -> String {
+    fold_for_people(nodes.iter().map(|node| node.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_fold_whatever_the_address_but_not_across_codes() {
+        let nodes = ["n1", "n2", "alpha", "n4", "n5"].map(|name| NodeName::new(name).expect("a name"));
+        let said = [
+            "10.0.0.1:623: no answer in 5 s",
+            "bmc-2.example.org:623: no answer in 5 s",
+            "alpha-bmc: no answer in 5 s",
+            "HTTP 401 for n4",
+            "HTTP 500 for n5",
+        ];
+        let mut causes = Causes::default();
+        nodes.iter().zip(said).for_each(|(node, sentence)| causes.add(node, sentence.to_owned()));
+        let lines: Vec<_> = causes.into_lines().map(|(nodes, cause)| format!("{}: {cause}", named(&nodes))).collect();
+        assert_eq!(lines, ["alpha,n[1-2]: ...: no answer in 5 s", "n4: HTTP 401 for n4", "n5: HTTP 500 for n5"]);
+    }
+
+    #[test]
+    fn the_repeated_command_differs_only_in_its_nodes() {
+        let again = |typed: &[&str], range| {
+            repeated(&typed.iter().map(|&word| word.to_owned()).collect::<Vec<_>>(), range, "n[1:3]")
+        };
+        assert_eq!(again(&["/usr/bin/collective", "power", "power", "off"], "power"), "collective power 'n[1:3]' off");
+        assert_eq!(again(&["nodeshell", "r1", "echo $HOME"], "r1"), "nodeshell 'n[1:3]' 'echo $HOME'");
+    }
+}

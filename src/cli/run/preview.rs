@@ -1,0 +1,203 @@
+//! What an action would hit, in the words of the site: for the question before it, and for `--dry-run`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::{Order, takeover, trouble};
+use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::cli::render::{machines, shortened};
+use crate::cli::reserve::under_way;
+use crate::cli::text::Text;
+use crate::nodes::count::count;
+use crate::nodes::name::{NodeName, natural_cmp};
+use crate::nodes::noderange;
+use crate::proto::request::{
+    ActionResult, ActionSummary, Request, ReservedNodes, Response, STATE_UNKNOWN, Target, owner_of,
+};
+
+/// The attributes that say where a machine is, each with its word.
+const PLACES: [(&str, &str); 4] =
+    [("location.room", "rooms"), ("location.row", "rows"), ("location.rack", "racks"), ("groups", "groups")];
+/// How many places of one kind are named.
+const NAMED_MAX: usize = 8;
+/// How long machines may take to say whether they are on. Somebody waits for the question.
+const ASKED_WITHIN: Duration = Duration::from_secs(3);
+/// A monitor that looks at least this often, in milliseconds, spares asking the machines.
+const MONITOR_TRUSTED_MS: u64 = 120_000;
+const POWER: &str = "power";
+
+/// What an action would hit. With `-o json`, this is the answer of `--dry-run`.
+#[derive(Debug, Serialize)]
+pub(super) struct Preview {
+    /// `collective.preview/1`.
+    schema: &'static str,
+    action: String,
+    arguments: Vec<String>,
+    /// The nodes that it would hit.
+    pub(super) nodes: Vec<NodeName>,
+    /// How many of the nodes are in each room, row, rack and group.
+    places: BTreeMap<&'static str, BTreeMap<String, usize>>,
+    /// How many are on, off, or in an unknown state.
+    power: BTreeMap<String, usize>,
+    /// How many of these states are the last that a monitor found. The other machines were asked just now.
+    last_known: usize,
+    reserved: Vec<ReservedNodes>,
+    /// The nodes of the noderange that would be refused, because others have reserved them.
+    left_out: Vec<NodeName>,
+    /// The results of those.
+    #[serde(skip)]
+    pub(super) refusals: Vec<ActionResult>,
+    /// Whether this member has the action.
+    #[serde(skip)]
+    is_known: bool,
+}
+
+impl Preview {
+    /// Looks at the nodes of an order. `known` are the actions of this member.
+    pub(super) fn of(
+        cx: &mut Context<'_, '_>,
+        order: &Order,
+        mut nodes: Vec<NodeName>,
+        known: &[ActionSummary],
+        anyway: bool,
+    ) -> Result<Self, Failure> {
+        let range = || Some(order.nodes.clone());
+        let mut reserved = match cx.ask(&Request::Machines { nodes: range(), each: false }, ANSWER_TIMEOUT)? {
+            Response::Machines(found) => found.summary.reserved,
+            _ => return Err(unexpected()),
+        };
+        reserved.extend(under_way(cx, range())?);
+        let is_held_back = !anyway && order.changes(known) != Some(false);
+        let mut refusals = if is_held_back { refusals(cx, &reserved) } else { BTreeMap::new() };
+        let refusals: Vec<_> = nodes.iter().filter_map(|node| refusals.remove(node)).collect();
+        let left_out: BTreeSet<_> = refusals.iter().map(|result| result.node.clone()).collect();
+        nodes.retain(|node| !left_out.contains(node));
+        let (power, last_known) = power(cx, &nodes, known);
+        Ok(Self {
+            schema: "collective.preview/1",
+            action: order.action.clone(),
+            arguments: order.arguments.clone(),
+            places: places(cx, &nodes),
+            nodes,
+            power,
+            last_known,
+            reserved,
+            left_out: left_out.into_iter().collect(),
+            refusals,
+            is_known: known.is_empty() || order.changes(known).is_some(),
+        })
+    }
+
+    /// Formats it for people. `what` is the action in their words.
+    pub(super) fn text(&self, what: &str) -> String {
+        let mut text = Text::default();
+        let names = |nodes: &[NodeName]| shortened(&noderange::fold_blocks(nodes.iter().map(NodeName::as_str)));
+        text.line(match self.nodes.len() {
+            0 => format!("{what} would hit no machine"),
+            nodes => format!("{what} would hit {}: {}", count(nodes, "machine"), names(&self.nodes)),
+        });
+        for (word, places) in PLACES.iter().filter_map(|(_, word)| Some((word, self.places.get(word)?))) {
+            let mut places: Vec<_> = places.iter().collect();
+            places.sort_by(|(a, of_a), (b, of_b)| of_b.cmp(of_a).then_with(|| natural_cmp(a, b)));
+            let more = places.len().checked_sub(NAMED_MAX + 1).map(|more| format!("and {} more", more + 1));
+            let named = places.iter().take(NAMED_MAX).map(|(place, nodes)| format!("{place} ({nodes})"));
+            text.line(format!("  {word:<9} {}", named.chain(more).collect::<Vec<_>>().join(", ")));
+        }
+        let states = [("on", "on"), ("off", "off"), (STATE_UNKNOWN, "not known")].into_iter();
+        let states = states.filter_map(|(state, word)| Some(format!("{} {word}", self.power.get(state)?)));
+        let origin = match self.last_known {
+            0 => String::new(),
+            known => format!(" ({known} as the monitor last saw them)"),
+        };
+        if !self.power.is_empty() {
+            text.line(format!("  power     {}{origin}", states.collect::<Vec<_>>().join(", ")));
+        }
+        for found in self.reserved.iter().take(NAMED_MAX) {
+            text.line(format!("  reserved  {}", machines::reserved(found)));
+        }
+        if self.reserved.len() > NAMED_MAX {
+            text.line("  reserved  more: collective reserve");
+        }
+        text.line(match (self.reserved.is_empty(), self.left_out.len()) {
+            (true, _) => "  reserved  none".to_owned(),
+            (false, 0) => "  left out  none: the reserved ones are hit, too".to_owned(),
+            (false, nodes) => format!("  left out  {}: {}", count(nodes, "machine"), names(&self.left_out)),
+        });
+        if !self.is_known {
+            text.line(format!("! this member has no action {}", self.action));
+        }
+        if self.arguments.iter().any(|words| words.contains("--dry-run")) {
+            text.line("! this is no dry run: what stands after the action goes to the action");
+        }
+        text.finish()
+    }
+}
+
+/// Returns the results of the nodes that are reserved by others, or by an action under way.
+fn refusals(cx: &mut Context<'_, '_>, reserved: &[ReservedNodes]) -> BTreeMap<NodeName, ActionResult> {
+    let me = if reserved.is_empty() { String::new() } else { cx.signature() };
+    let mut results = BTreeMap::new();
+    for ReservedNodes { reservation, folded, .. } in reserved {
+        if reservation.until.is_some() && owner_of(&reservation.by) == owner_of(&me) {
+            continue;
+        }
+        let names = noderange::parse(folded).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default();
+        for node in names.iter().filter_map(|name| NodeName::new(name).ok()) {
+            results.insert(node.clone(), ActionResult::not_run(node, None, reservation.refusal()));
+        }
+    }
+    results
+}
+
+/// Counts the machines that are on and off, and those among them of which a monitor has said so.
+fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) -> (BTreeMap<String, usize>, usize) {
+    let (mut power, mut unknown) = (BTreeMap::new(), nodes.iter().collect::<BTreeSet<_>>());
+    let request = Request::Machines { nodes: Some(takeover::fold(nodes)), each: true };
+    if let Some(Response::Machines(found)) = cx.ask_besides(&request, ANSWER_TIMEOUT) {
+        let is_often = |every: &u64| (1..=MONITOR_TRUSTED_MS).contains(every);
+        let watched =
+            found.nodes.iter().filter(|it| it.manager.is_some() && it.monitors.get(POWER).is_some_and(is_often));
+        for machine in watched {
+            if let Some(known) = machine.states.get(POWER).filter(|known| ["on", "off"].contains(&&*known.state)) {
+                *power.entry(known.state.clone()).or_default() += 1;
+                unknown.remove(&machine.node);
+            }
+        }
+    }
+    let last_known = nodes.len().saturating_sub(unknown.len());
+    // An own action may stand in the place of the shipped one, and switch with any word.
+    let may_ask = known.iter().any(|known| known.action == POWER && known.reads.iter().any(|word| word == "status"));
+    let question = Request::run(takeover::fold(unknown.iter().copied()), POWER, vec!["status".to_owned()]);
+    if may_ask
+        && !unknown.is_empty()
+        && let Some(Response::Ran(ran)) = cx.ask_besides(&question, ASKED_WITHIN)
+    {
+        for result in ran.results.iter().filter(|result| trouble(result).is_none()) {
+            let said = result.lines(false).next().and_then(|line| line.split_whitespace().last());
+            if let Some(state) = said.map(str::to_lowercase).filter(|state| ["on", "off"].contains(&&**state)) {
+                *power.entry(state).or_default() += 1;
+                unknown.remove(&result.node);
+            }
+        }
+    }
+    power.extend((!unknown.is_empty()).then(|| (STATE_UNKNOWN.to_owned(), unknown.len())));
+    (power, last_known)
+}
+
+/// Counts the nodes in each place.
+fn places(cx: &mut Context<'_, '_>, nodes: &[NodeName]) -> BTreeMap<&'static str, BTreeMap<String, usize>> {
+    let (target, names) = (Target::Nodes(takeover::fold(nodes)), PLACES.map(|(name, _)| name.to_owned()).into());
+    let request = Request::Attributes { target, names, blame: false, stale: false };
+    let mut places: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    let Some(Response::Attributes(found)) = cx.ask_besides(&request, ANSWER_TIMEOUT) else { return places };
+    for (name, value) in found.nodes.iter().flat_map(|node| &node.attributes) {
+        let Some((_, word)) = PLACES.iter().find(|(attribute, _)| *attribute == name.as_str()) else { continue };
+        let value = value.value.as_deref().unwrap_or_default();
+        for place in value.split(|letter| letter == ',' && *word == "groups").filter(|place| !place.is_empty()) {
+            *places.entry(*word).or_default().entry(place.to_owned()).or_default() += 1;
+        }
+    }
+    places
+}

@@ -1,0 +1,66 @@
+//! The question before an action changes several machines.
+
+use super::preview::Preview;
+use super::{Manner, Order, known_actions};
+use crate::cli::context::{Context, Failure, refuse};
+use crate::cli::data;
+use crate::cli::machines::nodes_of;
+use crate::cli::shared::ask_above;
+use crate::nodes::count::count;
+use crate::proto::request::{ErrorCode, NODES_UNASKED_MAX};
+
+/// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
+pub(super) fn ask_first(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> Result<Option<Preview>, Failure> {
+    if !manner.yes {
+        if let Some(agreed) = ask_at_terminal(cx, order, manner)? {
+            return Ok(Some(agreed));
+        }
+        if !ask_above(cx, manner.maxnodes, &order.nodes)? && !cx.io.is_attended {
+            refuse_very_many(cx, order)?;
+        }
+    }
+    data::note_expansion(cx, &order.nodes, "means")?;
+    Ok(None)
+}
+
+/// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.
+fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> Result<Option<Preview>, Failure> {
+    if !cx.io.is_attended {
+        return Ok(None);
+    }
+    let nodes = match nodes_of(cx, &order.nodes) {
+        Ok(nodes) if nodes.len() > manner.maxnodes.unwrap_or(1) => nodes,
+        // A member that cannot tell the nodes now may run the action a moment later, without any question.
+        Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::NotFound => return Err(refusal.into()),
+        // What is wrong with the noderange, the answer to the action says.
+        _ => return Ok(None),
+    };
+    let known = known_actions(cx);
+    // An action that only the managers have may change machines.
+    if order.changes(&known) == Some(false) {
+        return Ok(None);
+    }
+    let preview = Preview::of(cx, order, nodes, &known, manner.anyway)?;
+    let text = preview.text(&manner.words_for(order));
+    if preview.nodes.is_empty() {
+        cx.io.stderr.write_all(text.as_bytes())?;
+        return Err(refuse(ErrorCode::NeedsForce, "nothing was done: all are reserved", "insist with --anyway"));
+    }
+    match cx.confirm(&format!("{text}Go on?"))? {
+        true => Ok(Some(preview)),
+        false => Err(refuse(ErrorCode::NeedsForce, "nothing was done", "--yes skips the question")),
+    }
+}
+
+/// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless a yes comes.
+fn refuse_very_many(cx: &mut Context<'_, '_>, order: &Order) -> Result<(), Failure> {
+    let nodes = nodes_of(cx, &order.nodes).map_or(0, |nodes| nodes.len());
+    if nodes <= NODES_UNASKED_MAX || order.changes(&known_actions(cx)) == Some(false) {
+        return Ok(());
+    }
+    let message = format!("this would run {} on {}", order.action, count(nodes, "node"));
+    match cx.confirm(&format!("{message}. Go on?"))? {
+        true => Ok(()),
+        false => Err(refuse(ErrorCode::NeedsForce, message, "look with --dry-run, then insist with --yes")),
+    }
+}

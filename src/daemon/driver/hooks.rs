@@ -1,0 +1,47 @@
+//! What hooks and actions need from the core: the shared ones, and whether this member runs the hooks for an event.
+
+use super::Driver;
+use crate::proto::document::ShardId;
+use crate::proto::hooks::Source;
+use crate::proto::request::LoggedEvent;
+use crate::proto::time::Instant;
+
+/// An event about another member, for whose hooks it is not known yet who runs them.
+#[derive(Debug)]
+pub(super) struct Undecided {
+    event: LoggedEvent,
+    source: Source,
+    since: Instant,
+}
+
+impl Driver {
+    /// Passes the shared actions and hooks on, if the settings have changed.
+    pub(super) fn share_definitions(&mut self) {
+        let digest = Some(self.core.documents().digest(ShardId::SETTINGS));
+        if std::mem::replace(&mut self.shared_digest, digest) != digest {
+            let parts = self.core.parts();
+            self.jobs.share(&parts.shared_actions(), &parts.shared_hooks());
+        }
+    }
+
+    /// Lets an event about another member wait until it is known who runs its hooks.
+    pub(super) fn await_hook_duty(&mut self, event: &LoggedEvent) {
+        let since = self.machine.now().boot;
+        let undecided = |source| Undecided { event: event.clone(), source, since };
+        self.undecided.extend([Source::Own, Source::Shared].map(undecided));
+    }
+
+    /// Runs the hooks for those events for which it is this member's turn.
+    pub(super) fn do_hook_duty(&mut self) {
+        let Some(me) = self.undecided.first().and_then(|_| self.core.name()) else { return };
+        let (parts, now) = (self.core.parts(), self.machine.now().boot);
+        self.undecided.retain(|Undecided { event, source, since }| {
+            let is_here =
+                event.member.as_ref().map_or(Some(true), |it| parts.runs_hooks_about(it, *source, *since, now));
+            if is_here == Some(true) {
+                self.jobs.run_hooks(*source, event, me.clone());
+            }
+            is_here.is_none()
+        });
+    }
+}

@@ -1,0 +1,88 @@
+//! The hooks that all members share, and which member runs a hook for an event that all of them see.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use crate::nodes::name::{MemberName, NodeName};
+use crate::proto::api::plans::PlannedWrite;
+use crate::proto::document::{Entity, Put};
+use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, Source, is_hook_file};
+use crate::proto::liveness::Liveness;
+use crate::proto::parts::Parts;
+use crate::proto::release;
+use crate::proto::request::{ErrorCode, Refusal};
+use crate::proto::roster::Member;
+use crate::proto::time::Instant;
+
+/// The beginning of the settings' names. The hook's name follows.
+const PREFIX: &str = "!hook/";
+/// How long a member waits to learn whether one before it is there. In a large collective, most seldom hear each other.
+const KNOWN_WITHIN: Duration = Duration::from_secs(30);
+
+impl Parts<'_> {
+    /// Returns the script of each shared hook, by its name.
+    pub fn shared_hooks(&self) -> BTreeMap<&str, &str> {
+        let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();
+        settings.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value))).collect()
+    }
+
+    /// Computes what stores or removes a shared hook. The daemon has checked its script.
+    pub(crate) fn plan_share_hook(&self, hook: &str, script: Option<&String>) -> Result<PlannedWrite, Refusal> {
+        let name = match hook.split_once('/') {
+            Some((BATCH_DIR | SERVICE_DIR, name)) => name,
+            _ => hook,
+        };
+        if NodeName::new(name).is_err() || !is_hook_file(Path::new(name)) {
+            let hint = "use letters, digits, dots, dashes and underscores, and not the ending of a copy";
+            return Err(Refusal::new(ErrorCode::BadData, format!("{hook:?} is no name for a hook"), hint));
+        }
+        let message = match (script, self.shared_hooks().contains_key(hook)) {
+            (Some(_), true) => format!("the hook {hook} is replaced on all members"),
+            (Some(_), false) => format!("all members have the hook {hook} now"),
+            (None, true) => format!("the hook {hook} is removed from all members"),
+            (None, false) => {
+                return Err(Refusal::new(
+                    ErrorCode::NotFound,
+                    format!("no hook {hook} is shared"),
+                    "collective hooks list",
+                ));
+            }
+        };
+        if script.is_some() {
+            self.refuse_earlier("shared hooks")?;
+        }
+        let put = Put::setting(format!("{PREFIX}{hook}"), script.cloned());
+        Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
+    }
+
+    /// Returns whether this member runs the hooks for what it learned at `since` about another one; none if that is not known
+    /// yet.
+    ///
+    /// Of the members that have the same hooks, it is the first by name that is there. One that has failed at the same time
+    /// still seems alive, so it must be heard after the event.
+    pub fn runs_hooks_about(&self, subject: &MemberName, source: Source, since: Instant, now: Instant) -> Option<bool> {
+        let has_same = |member: &&Member| {
+            let facts = self.peers.facts.get(&member.id).map(|(facts, _)| facts);
+            member.id == self.cx.me
+                || facts.is_some_and(|facts| match source {
+                    Source::Own => facts.files == self.cx.files && facts.files != [0; 8],
+                    Source::Shared => !release::is_earlier(&facts.software),
+                })
+        };
+        let is_overdue = now.since(since) >= KNOWN_WITHIN;
+        let after = since + self.cx.roster.timing.lease() / 2;
+        for member in self.cx.roster.members().filter(|member| member.name != *subject).filter(has_same) {
+            if member.id == self.cx.me {
+                return Some(true);
+            }
+            match self.peers.swim.view().get(member.id).map(|belief| (belief.state, belief.last_heard)) {
+                Some((Liveness::Alive, heard)) if is_overdue || heard >= Some(after) => return Some(false),
+                Some((Liveness::Down | Liveness::Left, _)) => {}
+                _ if is_overdue => {}
+                _ => return None,
+            }
+        }
+        Some(false)
+    }
+}

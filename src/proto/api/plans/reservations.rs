@@ -1,0 +1,105 @@
+//! Reservations that people make and end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::nodes::count::count;
+use crate::nodes::name::NodeName;
+use crate::proto::api::lookups::fold;
+use crate::proto::api::plans::PlannedWrite;
+use crate::proto::data::machines::ReservationRecord;
+use crate::proto::parts::Parts;
+use crate::proto::request::{ErrorCode, Refusal, owner_of};
+use crate::proto::time::{WallTime, time_text};
+
+/// How long a reservation may last, in milliseconds: a year.
+const FOR_MS_MAX: u64 = 366 * 86_400_000;
+/// How many characters its reason may have. It is stored with each node.
+const REASON_CHARS_MAX: usize = 200;
+
+impl Parts<'_> {
+    /// Computes what reserves nodes for a user. It replaces the reservations that the user has there.
+    pub(crate) fn plan_reserve(
+        &self,
+        nodes: &str,
+        by: String,
+        for_ms: u64,
+        reason: &str,
+    ) -> Result<PlannedWrite, Refusal> {
+        let reason = reason.split_whitespace().collect::<Vec<_>>().join(" ");
+        let wrong =
+            |message: &str| Err(Refusal::new(ErrorCode::Usage, message, "collective reserve NODES --for 2h REASON"));
+        if !(1_000..=FOR_MS_MAX).contains(&for_ms) {
+            return wrong("a reservation lasts from a second to a year");
+        }
+        if !(1..=REASON_CHARS_MAX).contains(&reason.chars().count()) || reason.contains(char::is_control) {
+            return wrong(&format!("a reservation needs a reason: text of up to {REASON_CHARS_MAX} characters"));
+        }
+        self.refuse_earlier("reservations")?;
+        let (nodes, now) = (self.some_nodes(nodes)?, self.cx.now.wall.0);
+        let new = ReservationRecord { by, since_ms: now, until_ms: now.saturating_add(for_ms), reason };
+        let (mut puts, mut others) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for node in &nodes {
+            puts.push(new.put(node));
+            for old in ReservationRecord::all_of(self.data.documents.values(), node) {
+                if old.is_of(&new.by) {
+                    continue;
+                }
+                if old.until_ms <= now {
+                    puts.push(old.removal(node));
+                } else {
+                    others.entry((old.by, old.reason)).or_default().push(node.clone());
+                }
+            }
+        }
+        let also =
+            |((by, reason), nodes): (_, Vec<_>)| format!("{} is also reserved by {by}: {reason}", some_of(&nodes));
+        let mut notes: Vec<_> = others.into_iter().map(also).collect();
+        if owner_of(&new.by) == new.by {
+            notes.push(format!("it holds back nobody who is {}; with sudo, it belongs to you alone", new.by));
+        }
+        let (nodes, until) = (count(nodes.len(), "node"), time_text(WallTime(new.until_ms)));
+        let message = format!("{nodes} reserved for {} until {until}", owner_of(&new.by));
+        Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
+    }
+
+    /// Computes what ends the reservations of a user, or with `anyway` those of all.
+    pub(crate) fn plan_release(&self, nodes: &str, by: &str, anyway: bool) -> Result<PlannedWrite, Refusal> {
+        let (mut puts, mut released, mut others) = (Vec::new(), BTreeSet::new(), BTreeMap::<_, Vec<_>>::new());
+        for node in self.some_nodes(nodes)? {
+            for old in ReservationRecord::all_of(self.data.documents.values(), &node) {
+                let holds = old.until_ms > self.cx.now.wall.0;
+                if !holds || anyway || old.is_of(by) {
+                    puts.push(old.removal(&node));
+                    released.extend(holds.then(|| node.clone()));
+                }
+                if holds && !old.is_of(by) {
+                    others.entry((old.by, old.reason)).or_default().push(node.clone());
+                }
+            }
+        }
+        let is = if anyway { "was" } else { "stays" };
+        let told = |((by, reason), nodes): (_, Vec<_>)| format!("{} {is} reserved by {by}: {reason}", some_of(&nodes));
+        let notes: Vec<_> = others.into_iter().map(told).collect();
+        if let Some(first) = notes.first().filter(|_| released.is_empty()) {
+            return Err(Refusal::new(ErrorCode::NeedsForce, first, "to end the reservations of others, add --anyway"));
+        }
+        let message = match released.len() {
+            0 => "nothing was reserved".to_owned(),
+            nodes => format!("{} released", count(nodes, "node")),
+        };
+        Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
+    }
+
+    fn some_nodes(&self, expression: &str) -> Result<Vec<NodeName>, Refusal> {
+        let nodes = self.select_nodes(expression)?.nodes;
+        if nodes.is_empty() {
+            return Err(Refusal::new(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));
+        }
+        Ok(nodes)
+    }
+}
+
+/// Names nodes in a note, or only counts them if that would take more than a line.
+fn some_of(nodes: &[NodeName]) -> String {
+    Some(fold(nodes)).filter(|folded| folded.len() <= 100).unwrap_or_else(|| format!("a set of {} nodes", nodes.len()))
+}

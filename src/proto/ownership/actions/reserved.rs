@@ -1,0 +1,59 @@
+//! What keeps an action from changing a machine: another one that is under way, or somebody's reservation.
+//!
+//! Only the manager knows the first, and that is enough: no action outlives the claim on its node (R5).
+
+use std::collections::BTreeMap;
+
+use super::{Actions, Batch, Receipt};
+use crate::nodes::name::NodeName;
+use crate::nodes::noderange;
+use crate::proto::context::Context;
+use crate::proto::data::Data;
+use crate::proto::data::machines::ReservationRecord;
+use crate::proto::request::{MachineSummary, Machines, Refusal, Reservation, ReservedNodes};
+use crate::proto::safeguards::ONE_CHANGE;
+
+impl Batch {
+    /// Returns whether reservations apply to it. Consoles stay open while machines are switched.
+    pub(super) fn heeds_reservations(&self) -> bool {
+        !(self.by.anyway || self.is_console())
+    }
+}
+
+impl Actions {
+    /// Returns why the action of a batch must not begin on a node, if there is a reason.
+    pub(super) fn hindrance(&self, cx: &Context, data: &Data, key: u64, node: &NodeName) -> Option<Refusal> {
+        let changes = |batch: &&Batch| matches!(batch.receipt, Receipt::Kept(_)) && batch.heeds_reservations();
+        let batch = self.batches.get(&key).filter(changes)?;
+        let under_way = self.changes().find(|(on, _)| *on == node).map(|(_, reservation)| reservation);
+        if under_way.is_some() && batch.by.part_of.as_ref() == Some(node) {
+            return None;
+        }
+        if let Some(under_way) = under_way.filter(|_| ONE_CHANGE.forbids(true)) {
+            return Some(under_way.refusal());
+        }
+        let user = cx.signature(batch.by.user.as_deref(), batch.asked_on(cx));
+        let mut in_force = ReservationRecord::in_force(data.documents.values(), node, cx.now.wall);
+        in_force.find(|record| !record.is_of(&user)).map(|record| record.shown().refusal())
+    }
+
+    /// Returns the actions that change machines and whose processes are not gone yet, each with its node.
+    fn changes(&self) -> impl Iterator<Item = (&NodeName, &Reservation)> {
+        self.begun.values().filter_map(|begun| Some((&begun.node, begun.reservation.as_ref()?)))
+    }
+
+    /// Lists these actions, on all nodes or only on some.
+    pub(crate) fn changing(&self, only: Option<&[NodeName]>) -> Machines {
+        let mut found: BTreeMap<&Reservation, Vec<&str>> = BTreeMap::new();
+        for (node, reservation) in self.changes().filter(|(node, _)| only.is_none_or(|only| only.contains(node))) {
+            found.entry(reservation).or_default().push(node.as_str());
+        }
+        let entry = |(reservation, nodes): (&Reservation, Vec<&str>)| ReservedNodes {
+            reservation: reservation.clone(),
+            nodes: nodes.len(),
+            folded: noderange::fold(nodes),
+        };
+        let summary = MachineSummary { reserved: found.into_iter().map(entry).collect(), states: Vec::new() };
+        Machines { summary, ..Machines::default() }
+    }
+}

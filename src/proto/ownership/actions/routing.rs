@@ -1,0 +1,231 @@
+//! Takes the nodes of a request to their managers. What one of them has not begun goes to the next, while the user waits.
+//!
+//! A manager asks before it begins with more nodes (`starting.rs`). So the member that waits knows on which nodes nothing can
+//! have begun, even if the manager dies, and nothing begins there once it has given the call up.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{ActionInputs, Actions, Batch, Lane, Receipt, SEE_HOW_FAR};
+use crate::nodes::name::NodeName;
+use crate::proto::calls::words::{ActionOrder, Task};
+use crate::proto::calls::{self, Arrived, Asker, Call, pieces};
+use crate::proto::context::Context;
+use crate::proto::identity::MemberId;
+use crate::proto::message::RemoteResponse;
+use crate::proto::request::{ActionResult, ErrorCode, Refusal};
+use crate::proto::time::Instant;
+
+/// For how many leases a node waits for its next manager. A takeover takes one.
+const PATIENCE: u32 = 4;
+/// How often the manager of such a node is looked up.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// The nodes of a batch whose results another member owes.
+#[derive(Debug)]
+pub(super) struct Elsewhere {
+    pub(super) batch: u64,
+    pub(super) nodes: Vec<NodeName>,
+    /// Those on which it may have begun; none if it does not ask first.
+    permitted: Option<BTreeSet<NodeName>>,
+}
+
+/// The nodes of a batch on which nothing was begun, because their manager was lost or had lost them.
+#[derive(Debug, Default)]
+pub(super) struct Strays {
+    /// Those that wait, each with its result if no manager comes.
+    waiting: Vec<ActionResult>,
+    due: Option<Instant>,
+    /// Since when each has had no manager, and when that was last so.
+    times: BTreeMap<NodeName, (Instant, Instant)>,
+}
+
+impl Strays {
+    pub(super) const fn due(&self) -> Option<Instant> {
+        self.due
+    }
+
+    pub(super) fn take(&mut self) -> Vec<ActionResult> {
+        self.due = None;
+        std::mem::take(&mut self.waiting)
+    }
+}
+
+impl ActionInputs<'_> {
+    fn manager_of(self, cx: &Context, node: &NodeName) -> Option<MemberId> {
+        self.ownership.manager_of(cx, self.peers, self.leases, self.data, node)
+    }
+}
+
+impl Actions {
+    /// Sends nodes of a batch to their acting managers.
+    pub(super) fn dispatch(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64, nodes: Vec<NodeName>) {
+        let mut by_manager: BTreeMap<MemberId, Vec<NodeName>> = BTreeMap::new();
+        for node in nodes {
+            let manager =
+                if parts.ownership.is_about_to_act(&node) { Some(cx.me) } else { parts.manager_of(cx, &node) };
+            match manager {
+                Some(member) if member == cx.me || cx.links.contains_key(&member) => {
+                    by_manager.entry(member).or_default().push(node);
+                }
+                Some(member) => {
+                    let name = cx.name_of(member);
+                    let refusal = Refusal::new(
+                        ErrorCode::Unreachable,
+                        format!("{name} manages {node}, but does not answer this member"),
+                        format!("collective ping {name}"),
+                    );
+                    self.await_manager(cx, key, ActionResult::not_run(node, Some(name), refusal));
+                }
+                None => {
+                    let had_one = self.batches.get(&key).is_some_and(|batch| batch.strays.times.contains_key(&node));
+                    let refusal = Refusal::new(
+                        ErrorCode::TryAgain,
+                        format!("no member acts for {node}"),
+                        format!("after a change wait a moment; if it stays so: collective managers {node} --why"),
+                    );
+                    let result = ActionResult::not_run(node, None, refusal);
+                    if had_one { self.await_manager(cx, key, result) } else { self.close(key, result) }
+                }
+            }
+        }
+        if let (Some(nodes), Some(batch)) = (by_manager.remove(&cx.me), self.batches.get_mut(&key)) {
+            let is_listed = matches!(batch.receipt, Receipt::Writing { .. } | Receipt::Kept(_));
+            if is_listed { &mut batch.unlisted } else { &mut batch.queue }.extend(nodes.into_iter().rev());
+        }
+        for (member, nodes) in by_manager {
+            for nodes in pieces::split_nodes(nodes) {
+                self.send_elsewhere(cx, key, member, nodes);
+            }
+        }
+    }
+
+    fn send_elsewhere(&mut self, cx: &mut Context, key: u64, member: MemberId, nodes: Vec<NodeName>) {
+        let Some(batch) = self.batches.get(&key) else { return };
+        let (task, within, by) = (batch.task.clone(), calls::time_for_call(cx, batch.until), batch.by.clone());
+        let permitted = batch.asks_first(cx, member).then(BTreeSet::new);
+        let what = ActionOrder { nodes: nodes.clone(), task, within, by }.into_command();
+        self.elsewhere.begin(cx, member, what, Elsewhere { batch: key, nodes, permitted });
+    }
+
+    /// Takes in the result of a node. `TryAgain` says that nothing was begun there.
+    pub(super) fn on_result(&mut self, cx: &Context, key: u64, result: ActionResult) {
+        if result.error.as_ref().is_some_and(|error| error.code == ErrorCode::TryAgain) {
+            self.await_manager(cx, key, result);
+        } else {
+            self.close(key, result);
+        }
+    }
+
+    /// Lets a node on which nothing was begun wait for a manager. If it has waited long enough, this is its result.
+    fn await_manager(&mut self, cx: &Context, key: u64, result: ActionResult) {
+        let Some(batch) = self.batches.get_mut(&key).filter(|batch| batch.open.contains(&result.node)) else { return };
+        let (now, lease) = (cx.now.boot, cx.roster.timing.lease());
+        let known = batch.strays.times.get(&result.node).filter(|(_, last)| now.since(*last) < lease * PATIENCE);
+        // Whoever asks for anything but an action tries again by himself.
+        let is_patient = matches!(batch.task, Task::Run { .. }) && !batch.is_console();
+        let is_over = known.is_some_and(|(since, _)| !is_patient || now.since(*since) >= lease * PATIENCE);
+        let is_asked_here = matches!(batch.asker, Asker::Request(_)) && batch.lane != Lane::Monitors;
+        if is_over || !is_asked_here || cx.stopping.is_some() {
+            return self.close(key, result);
+        }
+        let since = known.map_or(now, |(since, _)| *since);
+        batch.strays.times.insert(result.node.clone(), (since, now));
+        batch.strays.waiting.push(result);
+        batch.strays.due.get_or_insert(now + LOOK_EVERY);
+    }
+
+    /// Looks for the managers of the nodes that wait for one, if it is time for that.
+    pub(super) fn dispatch_strays(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64) {
+        let Some(Batch { strays, .. }) = self.batches.get_mut(&key) else { return };
+        if cx.stopping.is_some() {
+            strays.take().into_iter().for_each(|result| self.close(key, result));
+        } else if strays.due.is_some_and(|due| due <= cx.now.boot) {
+            let nodes = strays.take().into_iter().map(|result| result.node).collect();
+            self.dispatch(cx, parts, key, nodes);
+        }
+    }
+
+    /// Answers a manager that is about to begin on some nodes of a call: with no result if it may.
+    pub(crate) fn on_may_begin(&mut self, cx: &mut Context, from: MemberId, id: u64, call: u64, nodes: Vec<NodeName>) {
+        let results = match self.elsewhere.purpose_mut(call, from) {
+            Some(Elsewhere { permitted, .. }) => {
+                permitted.iter_mut().for_each(|permitted| permitted.extend(nodes.iter().cloned()));
+                Vec::new()
+            }
+            None => vec![ActionResult::not_run(cx.name_of(cx.me).as_node(), None, Self::nobody_waits())],
+        };
+        self.unsent.answer(cx, from, id, results);
+    }
+
+    /// Takes in a response, if it is about actions or their receipts.
+    pub(crate) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
+        match self.elsewhere.on_response(cx, from, response) {
+            Some(Arrived::Part(Elsewhere { batch, nodes, .. }, results)) => {
+                let (batch, done) = (*batch, results.iter().map(|result| result.node.clone()).collect::<BTreeSet<_>>());
+                let asked = nodes.extract_if(.., |node| done.contains(node)).collect();
+                self.on_results(cx, batch, asked, results);
+            }
+            Some(Arrived::Last(Elsewhere { batch, nodes, .. }, results)) => self.on_results(cx, batch, nodes, results),
+            None => {
+                self.on_keeping_response(cx, from, response);
+                self.on_permission(cx, from, response);
+            }
+        }
+    }
+
+    /// Takes in the results of these nodes, and of no others: on those the action may be running.
+    fn on_results(&mut self, cx: &Context, key: u64, nodes: Vec<NodeName>, results: Vec<ActionResult>) {
+        let mut results: BTreeMap<_, _> = results.into_iter().map(|result| (result.node.clone(), result)).collect();
+        for node in nodes {
+            let hint = "look at the log of the node's manager: journalctl -u collectived";
+            let refusal = || Refusal::new(ErrorCode::Failure, "the manager sent no result", hint);
+            let result = results.remove(&node).unwrap_or_else(|| ActionResult::not_run(node, None, refusal()));
+            self.on_result(cx, key, result);
+        }
+    }
+
+    /// Ends the calls from and to a member whose link was lost, because it was stopped or for another reason: no response can
+    /// arrive.
+    pub(crate) fn lose_calls(&mut self, cx: &mut Context, member: MemberId, was_stopped: bool) {
+        self.unsent.forget(member, None);
+        self.permissions.give_up(|call| call.member == member);
+        let is_its = |(_, batch): &(&u64, &Batch)| batch.asked_on(cx) == member;
+        for key in self.batches.iter().filter(is_its).map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.begin_no_more(cx, key, &Self::nobody_waits());
+        }
+        for call in self.elsewhere.give_up(|call| call.member == member) {
+            self.lose_call(cx, call, was_stopped);
+        }
+    }
+
+    /// Ends the calls to members that have been silent for a lease, and have lost the nodes. Their links last much longer.
+    pub(super) fn lose_silent_managers(&mut self, cx: &Context, parts: ActionInputs<'_>) {
+        let is_lost = |call: &Call<Elsewhere>| {
+            parts.peers.silent_for(cx, call.member).is_some_and(|silent| silent >= cx.roster.timing.lease())
+                && call.purpose.nodes.first().is_some_and(|node| parts.manager_of(cx, node) != Some(call.member))
+        };
+        for call in self.elsewhere.give_up(is_lost) {
+            self.lose_call(cx, call, false);
+        }
+    }
+
+    fn lose_call(&mut self, cx: &Context, call: Call<Elsewhere>, was_stopped: bool) {
+        let Call { member, purpose: Elsewhere { batch, nodes, permitted }, .. } = call;
+        let name = cx.name_of(member);
+        let why = if was_stopped {
+            format!("{name} was stopped while the action ran")
+        } else {
+            format!("contact with {name} was lost; it is not known whether the action ran to its end")
+        };
+        for node in nodes {
+            let refusal = if permitted.as_ref().is_none_or(|permitted| permitted.contains(&node)) {
+                Refusal::new(ErrorCode::Indeterminate, why.clone(), SEE_HOW_FAR)
+            } else {
+                let message = format!("contact with {name} was lost before the action began");
+                Refusal::new(ErrorCode::TryAgain, message, "collective members")
+            };
+            self.on_result(cx, batch, ActionResult::not_run(node, Some(name.clone()), refusal));
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Starts the actions that wait on this member: a few in each turn, while there is room, the lease is renewed on time, and
+//! the user still waits.
+
+use std::collections::BTreeSet;
+
+use super::{ActionInputs, Actions, Batch};
+use crate::nodes::name::NodeName;
+use crate::nodes::{attributes, schema};
+use crate::proto::calls::words::{self, Task};
+use crate::proto::calls::{Arrived, Asker};
+use crate::proto::context::Context;
+use crate::proto::event::{Effect, Job, JobId, Work};
+use crate::proto::identity::MemberId;
+use crate::proto::leases::Leases;
+use crate::proto::message::RemoteResponse;
+use crate::proto::ownership::Ownership;
+use crate::proto::request::{ActionResult, ErrorCode, Refusal};
+use crate::proto::safeguards::ASK_EACH_TIME;
+use crate::proto::time::Instant;
+
+/// How many actions of a batch start in one turn. Leases wait for that.
+const STARTS_A_TURN: usize = 16;
+
+/// The actions that share places, so that they never wait behind others.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lane {
+    Usual,
+    /// Switching, and other short calls.
+    Urgent,
+    Monitors,
+    Consoles,
+}
+
+impl Lane {
+    const fn places(self) -> usize {
+        match self {
+            Self::Usual | Self::Urgent => 128,
+            Self::Monitors => 64,
+            Self::Consoles => usize::MAX,
+        }
+    }
+}
+
+/// How many places an action takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Weight {
+    /// A call of a management controller.
+    Light = 1,
+    Full = 4,
+}
+
+/// A job that runs here.
+#[derive(Debug)]
+pub(super) struct Running {
+    pub(super) batch: u64,
+    pub(super) node: NodeName,
+    pub(super) lane: Lane,
+    weight: Weight,
+    until: Instant,
+}
+
+/// On which nodes the member that asked has allowed a batch to begin.
+#[derive(Debug)]
+pub(super) enum Permission {
+    /// It is this member, or one that does not want to be asked.
+    Unneeded,
+    /// It is being asked about these.
+    Asked(BTreeSet<NodeName>),
+    Given(BTreeSet<NodeName>),
+}
+
+impl Permission {
+    /// Returns what the batch of a member's call begins with.
+    pub(super) fn of(cx: &Context, asker: MemberId, batch: &Batch) -> Self {
+        if batch.asks_first(cx, asker) { Self::Given(BTreeSet::new()) } else { Self::Unneeded }
+    }
+}
+
+impl Batch {
+    /// Returns whether the manager asks before it begins, if this member and the other one are the two concerned.
+    pub(super) fn asks_first(&self, cx: &Context, other: MemberId) -> bool {
+        matches!(self.task, Task::Run { .. }) && !self.is_console() && !cx.is_earlier(other)
+    }
+
+    /// Returns what the daemon does for each node; none if the core does it.
+    fn work(&self) -> Option<Work> {
+        match &self.task {
+            Task::Run { action, .. } if self.lane == Lane::Monitors => Some(Work::Monitor { action: action.clone() }),
+            task => task.work(),
+        }
+    }
+}
+
+impl Actions {
+    /// Starts a batch's actions while there is room. If this member is about to act for a node, the node stays in the
+    /// queue, so that a request right after a takeover need not be repeated.
+    pub(super) fn start_queued(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64) {
+        let Some(work) = self.batches.get(&key).and_then(Batch::work) else { return };
+        if !self.has_receipt(cx, parts, key) {
+            return;
+        }
+        let Some(batch) = self.batches.get(&key) else { return };
+        let taken: usize = self.jobs.values().filter(|job| job.lane == batch.lane).map(|job| job.weight as usize).sum();
+        let mut room = batch.lane.places().saturating_sub(taken) / batch.weight as usize;
+        let (mut later, mut to_ask, mut started) = (Vec::new(), Vec::new(), 0);
+        while room > 0
+            && let Some(batch) = self.batches.get_mut(&key)
+            && let Some(node) = batch.queue.pop()
+        {
+            // R5: checked at the moment of the start.
+            let until = parts.ownership.claim_valid_until(cx, parts.leases, &node);
+            let until = until.filter(|until| cx.removed.is_none() && ASK_EACH_TIME.requires(*until > cx.now.boot));
+            let is_early = parts.ownership.is_about_to_act(&node) || parts.ownership.is_leaving(&node);
+            let is_permitted = match &batch.permission {
+                Permission::Unneeded => true,
+                Permission::Asked(_) => false,
+                Permission::Given(nodes) => nodes.contains(&node),
+            };
+            let hindrance = match until {
+                _ if is_early => None,
+                None => Some(not_managed(cx, &node)),
+                Some(_) => self.hindrance(cx, parts.data, key, &node),
+            };
+            if let Some(refusal) = hindrance {
+                self.note_not_begun(cx, key, &node, &refusal);
+                self.on_result(cx, key, ActionResult::not_run(node, cx.name.clone(), refusal));
+                continue;
+            }
+            room -= 1;
+            match until.filter(|until| !is_early && ASK_EACH_TIME.requires(Ownership::is_renewed(cx, *until))) {
+                Some(until) if is_permitted && started < STARTS_A_TURN => {
+                    started += 1;
+                    self.start(cx, parts, (key, node), work.clone(), until);
+                    continue;
+                }
+                Some(_) if is_permitted => self.has_more = true,
+                Some(_) => to_ask.push(node.clone()),
+                None => {}
+            }
+            later.push(node);
+        }
+        if let Some(batch) = self.batches.get_mut(&key) {
+            batch.queue.extend(later.into_iter().rev());
+        }
+        if !(to_ask.is_empty() || self.has_more) {
+            self.ask_permission(cx, key, to_ask);
+        }
+    }
+
+    fn start(
+        &mut self,
+        cx: &mut Context,
+        parts: ActionInputs<'_>,
+        (key, node): (u64, NodeName),
+        work: Work,
+        until: Instant,
+    ) {
+        let Some(Batch { lane, weight, .. }) = self.batches.get(&key) else { return };
+        let id = JobId(cx.next_number());
+        let mut keyring = None;
+        let attributes = attributes::all_of(&parts.data.documents, &node).into_iter().filter_map(|(name, shown)| {
+            let value = shown.value.ok()?;
+            if !schema::is_sealed(name) || value.is_empty() {
+                return Some((name.to_owned(), value.into_owned()));
+            }
+            let ring = keyring.get_or_insert_with(|| parts.data.keyring(cx.me));
+            Some((name.to_owned(), ring.read(name, &value)?))
+        });
+        let token = parts.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
+        let job = Job { token, attributes: attributes.collect(), node: node.clone(), work };
+        self.jobs.insert(id, Running { batch: key, node: node.clone(), lane: *lane, weight: *weight, until });
+        self.note_begin(cx, id, key, node);
+        cx.out.push(Effect::Run { id, job, until });
+    }
+
+    /// Asks the member on which the user waits whether the action may begin on these nodes, unless a question is under way.
+    fn ask_permission(&mut self, cx: &mut Context, key: u64, nodes: Vec<NodeName>) {
+        if let Some(Batch { asker: Asker::Call(from, call), permission: permission @ Permission::Given(_), .. }) =
+            self.batches.get_mut(&key)
+        {
+            *permission = Permission::Asked(nodes.iter().cloned().collect());
+            self.permissions.begin(cx, *from, words::may_begin(*call, nodes), key);
+        }
+    }
+
+    /// Takes in a response, if it says whether a batch may begin on more nodes.
+    pub(super) fn on_permission(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
+        let Some(Arrived::Last(key, objections)) = self.permissions.on_response(cx, from, response) else { return };
+        if !objections.is_empty() {
+            self.begin_no_more(cx, key, &Self::nobody_waits());
+        } else if let Some(Batch { permission, .. }) = self.batches.get_mut(&key)
+            && let Permission::Asked(nodes) = permission
+        {
+            *permission = Permission::Given(std::mem::take(nodes));
+        }
+    }
+
+    /// Extends running actions after the lease was renewed.
+    pub(crate) fn extend(&mut self, cx: &mut Context, leases: &Leases, ownership: &Ownership) {
+        for (id, job) in &mut self.jobs {
+            if let Some(until) = ownership.claim_valid_until(cx, leases, &job.node).filter(|until| *until > job.until) {
+                job.until = until;
+                cx.out.push(Effect::Extend { id: *id, until });
+            }
+        }
+    }
+}
+
+fn not_managed(cx: &Context, node: &NodeName) -> Refusal {
+    let message = match &cx.name {
+        Some(me) if cx.stopping.is_some() => format!("{me} was stopped before the action began on {node}"),
+        _ => format!("this member does not act for {node}"),
+    };
+    Refusal::new(ErrorCode::TryAgain, message, format!("collective managers {node} --why"))
+}

@@ -1,0 +1,238 @@
+//! Services: what hooks keep on the manager of a node, such as an address. One member has it at a time.
+//!
+//! ```text
+//!   the election names another member ─> stop ─> "stopped" is written, the node released ─> the next one starts at once
+//!   the lease ends, or the daemon     ─> stop, beside the takeover                       ─> the next one waits first
+//! ```
+//! A member that is cut off cannot say that it has stopped. So R15: the next manager leaves it the time for that.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::nodes::attributes;
+use crate::nodes::name::NodeName;
+use crate::nodes::schema::{self, SERVICE, SERVICE_TIMEOUT};
+use crate::proto::context::Context;
+use crate::proto::data::Data;
+use crate::proto::data::machines::family;
+use crate::proto::document::{Entity, Put};
+use crate::proto::election::FencingToken;
+use crate::proto::event::{Effect, JobId, Service, ServiceNews};
+use crate::proto::leases::Leases;
+use crate::proto::ownership::Ownership;
+use crate::proto::ownership::states::{Found, States};
+use crate::proto::request::SERVICE_STATE;
+use crate::proto::safeguards::SERVICES_STOP_FIRST;
+use crate::proto::time::Instant;
+
+/// For how many nodes a member runs services. All of them must stop within a moment when it is cut off.
+const NODES_MAX: usize = 64;
+/// How long a service waits after its hook has failed.
+const AGAIN_AFTER: Duration = Duration::from_secs(10);
+/// The attribute with the term of the last manager that stopped all services of the node before it released it.
+const STOPPED: &str = "!stopped";
+
+/// The services of the nodes that this member manages, or has just managed.
+#[derive(Debug, Default)]
+pub(super) struct Services {
+    by_node: BTreeMap<NodeName, OfNode>,
+    /// When this member last began to manage any node.
+    pub(super) last_takeover: Instant,
+    /// The services that do not run because there are too many.
+    refused: Vec<(NodeName, String)>,
+}
+
+/// The services of one node.
+#[derive(Debug, Default)]
+struct OfNode {
+    /// What should run: the value for each hook.
+    wanted: BTreeMap<String, String>,
+    running: BTreeMap<String, Running>,
+    /// When the former manager has had its time to stop them.
+    free_at: Instant,
+    /// When those are tried again whose hooks have failed.
+    again_at: BTreeMap<String, Instant>,
+    /// Whether the node is released once all have stopped.
+    is_leaving: bool,
+    /// Whether one of them may have been left running here.
+    is_in_doubt: bool,
+}
+
+/// A service from before its start until after its stop.
+#[derive(Debug)]
+struct Running {
+    id: JobId,
+    value: String,
+    /// Its deadline; none once it is being stopped.
+    until: Option<Instant>,
+}
+
+impl Services {
+    /// Begins to stop the services of a node that goes to another member. Returns false if none runs.
+    pub(super) fn leave(&mut self, node: &NodeName) -> bool {
+        let of_node = self.by_node.get_mut(node).filter(|of_node| of_node.is_leaving || !of_node.running.is_empty());
+        of_node.map(|of_node| of_node.is_leaving = true).is_some()
+    }
+
+    pub(super) fn is_leaving(&self, node: &NodeName) -> bool {
+        self.by_node.get(node).is_some_and(|of_node| of_node.is_leaving)
+    }
+
+    /// Notes that this member does not manage a node any more. [`Effect::Cease`] stops its services.
+    pub(super) fn on_ceased(&mut self, node: &NodeName) {
+        let Some(OfNode { mut running, .. }) = self.by_node.remove(node) else { return };
+        running.values_mut().for_each(|running| running.until = None);
+        self.by_node.insert(node.clone(), OfNode { running, ..OfNode::default() });
+    }
+
+    /// Returns when a service may start that waits.
+    pub(super) fn next_due(&self, now: Instant) -> Option<Instant> {
+        let of =
+            |of_node: &OfNode| of_node.again_at.values().copied().chain([of_node.free_at]).filter(|at| *at > now).min();
+        self.by_node.values().filter_map(of).min()
+    }
+}
+
+impl Ownership {
+    /// Reads which services a node should have, if this member manages it.
+    pub(super) fn review_services(&mut self, cx: &Context, data: &Data, node: &NodeName) {
+        let Some(token) = self.token(node) else { return };
+        let wanted = family(data.documents.values(), node, SERVICE);
+        let Services { by_node, last_takeover, refused } = &mut self.services;
+        if !by_node.contains_key(node) && (wanted.is_empty() || by_node.len() >= NODES_MAX) {
+            return refused.extend(wanted.into_keys().map(|name| (node.clone(), name.to_owned())));
+        }
+        let of_node = by_node.entry(node.clone()).or_default();
+        if of_node.wanted.is_empty() && of_node.running.values().all(|running| running.until.is_none()) {
+            let given = attributes::effective(&data.documents, node, SERVICE_TIMEOUT);
+            let wait = given.and_then(|given| schema::time(given.value)).unwrap_or(cx.roster.timing.lease() / 2);
+            // R15: the former manager may only begin to stop them now.
+            of_node.free_at = *last_takeover + SERVICES_STOP_FIRST.prefers(wait, || Duration::ZERO);
+        }
+        if has_stopped_before(data, node, token) {
+            of_node.free_at = Instant::ZERO;
+        }
+        let wanted = wanted.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        if of_node.wanted != wanted {
+            of_node.again_at.clear();
+            of_node.wanted = wanted;
+        }
+    }
+
+    /// Stops the services that are not wanted, starts those that are, and releases the nodes that waited for a stop.
+    pub(crate) fn update_services(
+        &mut self,
+        cx: &mut Context,
+        leases: &mut Leases,
+        data: &mut Data,
+        states: &mut States,
+    ) {
+        for (node, name) in std::mem::take(&mut self.services.refused) {
+            let why = format!("a member runs the services of at most {NODES_MAX} nodes");
+            states.note(cx, node, format!("{SERVICE_STATE}{name}"), Some(Found::new("failed", &why)));
+        }
+        for node in self.services.by_node.keys().cloned().collect::<Vec<_>>() {
+            let Some(mut of_node) = self.services.by_node.remove(&node) else { continue };
+            let OfNode { wanted, running, is_leaving, .. } = &mut of_node;
+            for (name, running) in running {
+                if (*is_leaving || wanted.get(name) != Some(&running.value)) && running.until.take().is_some() {
+                    cx.out.push(Effect::Extend { id: running.id, until: cx.now.boot });
+                }
+            }
+            // After a stop that failed, the node stays for a while: only its manager can store and announce that.
+            let is_told = !of_node.is_in_doubt || of_node.again_at.values().all(|at| *at <= cx.now.boot);
+            if of_node.is_leaving && of_node.running.is_empty() && is_told {
+                self.release_stopped(cx, leases, data, &node, of_node.is_in_doubt);
+            } else if of_node.is_leaving || !(of_node.wanted.is_empty() && of_node.running.is_empty()) {
+                self.start_services(cx, leases, &node, &mut of_node);
+                self.services.by_node.insert(node, of_node);
+            }
+        }
+    }
+
+    fn start_services(&self, cx: &mut Context, leases: &Leases, node: &NodeName, of_node: &mut OfNode) {
+        let now = cx.now.boot;
+        // R5: checked at the moment of the start.
+        let until = self.acts_until(cx, leases, node).filter(|until| Self::is_renewed(cx, *until));
+        let (Some(until), Some(token)) = (until, self.token(node)) else { return };
+        for (name, value) in of_node.wanted.iter().filter(|_| !of_node.is_leaving && of_node.free_at <= now) {
+            if of_node.running.contains_key(name) || of_node.again_at.get(name).is_some_and(|at| *at > now) {
+                continue;
+            }
+            // It may still be stopping under the former name of the node.
+            let is_stopping = |other: &Running| other.value == *value && other.until.is_none();
+            if self.services.by_node.values().any(|other| other.running.get(name).is_some_and(is_stopping)) {
+                continue;
+            }
+            let id = JobId(cx.next_number());
+            of_node.running.insert(name.clone(), Running { id, value: value.clone(), until: Some(until) });
+            let service =
+                Service { node: node.clone(), name: name.clone(), value: value.clone(), token: token.to_string() };
+            cx.out.push(Effect::Serve { id, service, until });
+        }
+    }
+
+    /// Releases a node whose services have ended, and spares the next manager the wait.
+    fn release_stopped(
+        &mut self,
+        cx: &mut Context,
+        leases: &mut Leases,
+        data: &mut Data,
+        node: &NodeName,
+        is_in_doubt: bool,
+    ) {
+        let entity = Entity::Node(node.clone());
+        if let Some(token) = self.token(node).filter(|_| !is_in_doubt && data.documents.entity(&entity).is_some()) {
+            let put = Put { entity, attribute: STOPPED.into(), value: Some(token.term.to_string()) };
+            data.write_in_background(cx, vec![put]);
+        }
+        self.give_up(cx, leases, node);
+        // The election may name this member again by now.
+        cx.changed.nodes.insert(node.clone());
+    }
+
+    /// Moves the deadlines of services after the lease was renewed.
+    pub(crate) fn extend_services(&mut self, cx: &mut Context, leases: &Leases) {
+        let renewed: Vec<_> = self.services.by_node.keys().map(|node| self.acts_until(cx, leases, node)).collect();
+        for (of_node, until) in self.services.by_node.values_mut().zip(renewed) {
+            let Some(until) = until.filter(|until| *until > cx.now.boot) else { continue };
+            for running in of_node.running.values_mut().filter(|running| running.until.is_some_and(|it| it < until)) {
+                running.until = Some(until);
+                cx.out.push(Effect::Extend { id: running.id, until });
+            }
+        }
+    }
+
+    /// Notes that a service has started or ended.
+    pub(crate) fn on_service(&mut self, cx: &Context, id: JobId, news: ServiceNews, states: &mut States) {
+        let mut all = self.services.by_node.iter_mut();
+        let found = all.find_map(|(node, of_node)| {
+            let name = of_node.running.iter().find(|(_, running)| running.id == id)?.0.clone();
+            Some((node, of_node, name))
+        });
+        let Some((node, of_node, name)) = found else { return };
+        let mut note = |found| states.note(cx, node.clone(), format!("{SERVICE_STATE}{name}"), found);
+        match news {
+            ServiceNews::Started => note(Some(Found::new("started", ""))),
+            ServiceNews::Ended(outcome) => {
+                let was_stopped = of_node.running.remove(&name).is_some_and(|running| running.until.is_none());
+                match outcome {
+                    Ok(()) if of_node.wanted.contains_key(&name) => {}
+                    Ok(()) => note(None),
+                    Err(why) => {
+                        note(Some(Found::new("failed", &why)));
+                        of_node.is_in_doubt |= was_stopped;
+                        of_node.again_at.insert(name, cx.now.boot + AGAIN_AFTER);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// Returns whether the manager just before the one with this token has stopped all services. Terms rise with each manager, so
+/// none can have been between the two.
+fn has_stopped_before(data: &Data, node: &NodeName, token: FencingToken) -> bool {
+    let term = data.documents.get(&Entity::Node(node.clone()), STOPPED).and_then(|term| term.parse::<u64>().ok());
+    term.and_then(|term| term.checked_add(1)) == Some(token.term)
+}

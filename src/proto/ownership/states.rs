@@ -1,0 +1,225 @@
+//! The states of machines: what monitors find is stored when it changes, and then it is an event.
+//!
+//! ```text
+//!   found ─(another state than the stored one)─> written ─(a majority has it)─> machine-changed, and its hooks
+//! ```
+//! In this order the next manager knows the state, and does not tell of it again.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use crate::nodes::attributes::Source;
+use crate::nodes::name::NodeName;
+use crate::proto::context::{About, Context};
+use crate::proto::data::Data;
+use crate::proto::data::machines::StateRecord;
+use crate::proto::data::writes::OnConfirmed;
+use crate::proto::document::Entity;
+use crate::proto::ownership::Ownership;
+use crate::proto::request::{ActionResult, ErrorCode, EventKind, STATE_UNKNOWN, StateChange, Wait};
+use crate::proto::time::Instant;
+
+/// How long states gather for one write. Thousands of machines change together.
+const GATHER: Duration = Duration::from_millis(250);
+/// How many states one write has.
+const STATES_MAX: usize = 500;
+/// How many characters of a state are kept, and of its detail.
+const CHARS_MAX: usize = 200;
+/// The action whose exit status is its verdict, and the words for it.
+const HEALTH: &str = "health";
+const VERDICTS: [&str; 3] = ["ok", "warning", "critical"];
+
+/// A state as it was found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Found {
+    state: String,
+    detail: String,
+}
+
+impl Found {
+    pub(crate) fn new(state: &str, detail: &str) -> Self {
+        let short = |text: &str| text.chars().take(CHARS_MAX).collect();
+        Self { state: short(state), detail: short(detail) }
+    }
+
+    /// Returns what the result of a monitor says about the machine; nothing if this member was kept from looking.
+    pub(crate) fn of(monitor: &str, result: &ActionResult) -> Option<Self> {
+        let said = |on_stderr| {
+            result.lines(on_stderr).map(str::trim).filter(|line| !line.is_empty()).collect::<Vec<_>>().join("; ")
+        };
+        let (printed, status) = (said(false), result.status.and_then(|status| usize::try_from(status).ok()));
+        if let Some(error) = &result.error {
+            let is_about_member = [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Failure].contains(&error.code);
+            return (!is_about_member).then(|| Self::new(STATE_UNKNOWN, &error.message));
+        }
+        let verdict = status.and_then(|status| VERDICTS.get(status)).filter(|_| monitor == HEALTH);
+        Some(match (verdict, status?) {
+            (Some(verdict), 0) => Self::new(verdict, ""),
+            (Some(verdict), _) => Self::new(verdict, &printed.replace(&format!("{verdict}: "), "")),
+            (None, 0) if printed.is_empty() => Self::new(VERDICTS[0], ""),
+            (None, _) if monitor != HEALTH && !printed.is_empty() => Self::new(&printed, ""),
+            (None, status) => {
+                let cause = [said(true), printed].into_iter().find(|said| !said.is_empty());
+                Self::new(STATE_UNKNOWN, &cause.unwrap_or_else(|| format!("exit status {status}")))
+            }
+        })
+    }
+
+    /// Returns whether it is news. Another part that fails is; another temperature, or another way not to answer, is not.
+    fn differs_from(&self, known: &StateRecord) -> bool {
+        // A number that stands before a colon, as in `Fan 2:`, is part of a name.
+        let words = |detail: &str| {
+            let is_reading = |word: &&str| word.parse::<f64>().is_ok();
+            detail.split(' ').filter(|word| !is_reading(word)).map(str::to_owned).collect::<Vec<_>>()
+        };
+        self.state != known.state || (self.state != STATE_UNKNOWN && words(&self.detail) != words(&known.detail))
+    }
+}
+
+/// A change that is written, and not told yet.
+#[derive(Debug)]
+struct News {
+    node: NodeName,
+    record: StateRecord,
+    change: StateChange,
+}
+
+/// The states that this member has found and not told yet.
+#[derive(Debug, Default)]
+pub(crate) struct States {
+    /// By node and monitor; none if the state is to be forgotten.
+    found: BTreeMap<(NodeName, String), Option<Found>>,
+    /// What waits for its write, by the number of that.
+    written: BTreeMap<u64, Vec<News>>,
+    /// What no majority has confirmed in time. It is on this member's disk, so no later look would find it new.
+    unconfirmed: Vec<News>,
+    due: Option<Instant>,
+}
+
+impl States {
+    /// Notes the state of a node, or that it has none any more.
+    pub(crate) fn note(&mut self, cx: &Context, node: NodeName, monitor: String, found: Option<Found>) {
+        self.found.insert((node, monitor), found);
+        self.due.get_or_insert(cx.now.boot + GATHER);
+    }
+
+    /// Writes the states that have changed, if it is time for that.
+    pub(crate) fn update(&mut self, cx: &mut Context, data: &mut Data, ownership: &Ownership) {
+        if self.due.take_if(|due| *due <= cx.now.boot).is_none() {
+            return;
+        }
+        let mut news = std::mem::take(&mut self.unconfirmed);
+        news.retain(|news| stored(data, &news.node, &news.change.monitor).as_ref() == Some(&news.record));
+        let mut puts = Vec::new();
+        for _ in 0..STATES_MAX {
+            let Some(((node, monitor), found)) = self.found.pop_first() else { break };
+            let Some(token) = ownership.token(&node).filter(|_| data.documents.ahead().node_exists(&node)) else {
+                continue;
+            };
+            match (found, stored(data, &node, &monitor)) {
+                (None, Some(_)) => puts.push(StateRecord::put(&node, &monitor, None)),
+                (Some(found), known) if known.as_ref().is_none_or(|known| found.differs_from(known)) => {
+                    let Found { state, detail } = found;
+                    let same = known.as_ref().filter(|known| known.state == state);
+                    let since_ms = same.map_or(cx.now.wall.0, |known| known.since_ms);
+                    let record = StateRecord {
+                        token: token.to_string(),
+                        since_ms,
+                        state: state.clone(),
+                        detail: detail.clone(),
+                    };
+                    let change = StateChange { monitor, state, before: known.map(|known| known.state), detail };
+                    news.push(News { node, record, change });
+                }
+                _ => {}
+            }
+        }
+        if !self.found.is_empty() {
+            self.due = Some(cx.now.boot);
+        }
+        puts.extend(news.iter().map(|news| StateRecord::put(&news.node, &news.change.monitor, Some(&news.record))));
+        // A write has each attribute once, and the last one counts.
+        let puts: BTreeMap<_, _> =
+            puts.into_iter().map(|put| ((put.entity.clone(), put.attribute.clone()), put)).collect();
+        if puts.is_empty() {
+            return;
+        }
+        let (number, within) = (cx.next_number(), cx.roster.timing.lease() * 4);
+        // If it cannot be written, the next look finds it new again.
+        if data.write(cx, puts.into_values().collect(), Wait::Majority, within, OnConfirmed::Announce(number)).is_ok() {
+            self.written.insert(number, news);
+        }
+    }
+
+    /// Tells of the states of a write if a majority has it. Otherwise they are written again.
+    pub(crate) fn on_written(&mut self, cx: &mut Context, number: u64, is_confirmed: bool) {
+        let news = self.written.remove(&number).unwrap_or_default();
+        if !is_confirmed {
+            self.unconfirmed.extend(news);
+            self.due.get_or_insert(cx.now.boot + GATHER);
+            return;
+        }
+        for News { node, record, change } in news {
+            let before = change.before.as_ref().map(|before| format!(" (was {before})")).unwrap_or_default();
+            let message = format!("{node}: {} {}{before}", change.monitor, change.words());
+            let (member, token) = (cx.name.clone(), Some(record.token));
+            let about = About { member, node: Some(node), token, change: Some(change), until: None };
+            cx.log(EventKind::MachineChanged, about, message);
+        }
+    }
+
+    pub(crate) const fn next_due(&self) -> Option<Instant> {
+        self.due
+    }
+}
+
+/// Returns the state of a node as it will be once all accepted changes are durable.
+fn stored(data: &Data, node: &NodeName, monitor: &str) -> Option<StateRecord> {
+    StateRecord::latest(&data.documents.all_ahead(&Entity::Node(node.clone()), &StateRecord::attribute(monitor)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::proto::request::Refusal;
+
+    fn found(monitor: &str, status: i32, stdout: &[&str], stderr: &[&str]) -> Option<Found> {
+        let output = stdout.iter().chain(stderr).map(|&line| line.to_owned()).collect();
+        let stderr = (stdout.len()..stdout.len() + stderr.len()).collect();
+        let node = NodeName::new("n1").expect("a name");
+        Found::of(monitor, &ActionResult { status: Some(status), output, stderr, ..ActionResult::new(node, None) })
+    }
+
+    #[test]
+    fn a_machine_that_does_not_say_is_in_no_known_state() {
+        for (found, state, detail) in [
+            (found("power", 0, &["on"], &[]), "on", ""),
+            (found("power", 69, &[], &["no answer"]), "unknown", "no answer"),
+            (found("alive", 1, &["no_ping"], &[]), "no_ping", ""),
+            (found("check", 0, &[], &[]), "ok", ""),
+            (found("check", 4, &[], &[]), "unknown", "exit status 4"),
+            (found("health", 2, &["critical: Fan 1: 0 RPM"], &[]), "critical", "Fan 1: 0 RPM"),
+            (found("health", 3, &["unknown", "not read: fans"], &[]), "unknown", "unknown; not read: fans"),
+        ] {
+            assert_eq!(found, Some(Found::new(state, detail)));
+        }
+    }
+
+    #[test]
+    fn a_look_that_was_ended_says_nothing_about_the_machine() {
+        let of = |code| {
+            let node = NodeName::new("n1").expect("a name");
+            Found::of("power", &ActionResult::not_run(node, None, Refusal::new(code, "why", "")))
+        };
+        assert_eq!(of(ErrorCode::NoQuorum), None);
+        assert_eq!(of(ErrorCode::TimedOut), Some(Found::new("unknown", "why")));
+    }
+
+    #[test]
+    fn another_part_is_news_and_another_reading_is_not() {
+        let (state, detail) = ("critical".to_owned(), "Fan 1: 200 RPM".to_owned());
+        let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
+        let is_news = |detail| Found::new("critical", detail).differs_from(&known);
+        assert_eq!([is_news("Fan 1: 180.5 RPM"), is_news("Fan 2: 200 RPM")], [false, true]);
+    }
+}

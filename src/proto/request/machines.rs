@@ -1,0 +1,150 @@
+//! What is known about machines without asking them: their last states, and their reservations.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::refusal::{ErrorCode, Refusal};
+use super::shapes::MachinesSchema;
+use crate::nodes::name::{MemberName, NodeName};
+
+/// The state of a machine that does not answer, or whose monitor fails.
+pub const STATE_UNKNOWN: &str = "unknown";
+/// What stands for the state until a monitor has looked.
+pub const STATE_AWAITED: &str = "not looked at yet";
+/// The beginning of the name under which the state of a service is kept, beside those of monitors.
+pub const SERVICE_STATE: &str = "service.";
+
+/// What is known about machines.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Machines {
+    /// `collective.machines/1`.
+    pub schema: MachinesSchema,
+    /// Whether this was answered without quorum.
+    pub stale: bool,
+    /// The nodes that have a monitor, a service or a reservation, if each was asked for.
+    pub nodes: Vec<MachineStatus>,
+    /// The same, with equal nodes together, unless each was asked for.
+    pub summary: MachineSummary,
+}
+
+/// What is known about one machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineStatus {
+    /// The node.
+    pub node: NodeName,
+    /// Its manager. Without one, nobody looks whether its states still hold.
+    pub manager: Option<MemberName>,
+    /// Its last states, by monitor or service.
+    pub states: BTreeMap<String, KnownState>,
+    /// How often its attributes let each monitor look, in milliseconds; 0 for never.
+    pub monitors: BTreeMap<String, u64>,
+    /// Its reservations.
+    pub reserved: Vec<Reservation>,
+}
+
+/// The last state that a monitor found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownState {
+    /// The state, such as `off` or `critical`.
+    pub state: String,
+    /// When it was found first, RFC 3339 UTC; none if nobody has looked.
+    pub since: Option<String>,
+    /// What the monitor said besides at that time, such as the part that has failed.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+}
+
+/// Why actions that change a machine are refused.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Reservation {
+    /// Since when, RFC 3339 UTC.
+    pub since: String,
+    /// Until when; none for an action under way.
+    pub until: Option<String>,
+    /// Who made it, as `user@member`.
+    pub by: String,
+    /// The reason as it was typed, or the action with its arguments.
+    pub reason: String,
+}
+
+impl Reservation {
+    /// Returns what an action is told that it holds back.
+    pub fn refusal(&self) -> Refusal {
+        let Self { since, until, by, reason } = self;
+        let (message, hint) = match until {
+            None => (
+                format!("{reason} is under way, for {by} since {since}"),
+                "wait for its end: collective reserve; or insist with --anyway",
+            ),
+            Some(until) => (
+                format!("reserved by {by} since {since}, until {until}: {reason}"),
+                "ask who reserved it; or insist with --anyway",
+            ),
+        };
+        Refusal { needs_flag: true, ..Refusal::new(ErrorCode::NeedsForce, message, hint) }
+    }
+}
+
+/// The states and reservations of many machines.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MachineSummary {
+    /// One entry for each state of each monitor.
+    pub states: Vec<NodesInState>,
+    /// One entry for each reservation, the oldest first.
+    pub reserved: Vec<ReservedNodes>,
+}
+
+impl MachineSummary {
+    /// Returns whether no machine has a state or a reservation.
+    pub fn is_empty(&self) -> bool {
+        self.states.is_empty() && self.reserved.is_empty()
+    }
+}
+
+/// The machines that a monitor found in one state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodesInState {
+    /// The monitor, or `service.NAME`.
+    pub monitor: String,
+    /// The state.
+    pub state: String,
+    /// Whether they have a manager, which goes on looking.
+    pub watched: bool,
+    /// When the last of them came into this state.
+    pub since: Option<String>,
+    /// Their number.
+    pub nodes: usize,
+    /// Their names, as a noderange.
+    pub folded: String,
+}
+
+impl NodesInState {
+    /// Returns the state, and that it may be out of date if nobody looks.
+    pub fn words(&self) -> String {
+        match self.since {
+            Some(_) if !self.watched => format!("{} when last watched", self.state),
+            _ => self.state.clone(),
+        }
+    }
+}
+
+/// The machines of one reservation.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservedNodes {
+    /// The reservation.
+    pub reservation: Reservation,
+    /// Their number.
+    pub nodes: usize,
+    /// Their names, as a noderange.
+    pub folded: String,
+}
+
+/// Returns who owns the reservations that `user@member` makes: the user, on whatever member. Root is nobody in particular,
+/// so it is another owner on each member.
+pub fn owner_of(by: &str) -> &str {
+    match by.rsplit_once('@') {
+        Some((user, _)) if user != "root" => user,
+        _ => by,
+    }
+}

@@ -1,0 +1,69 @@
+//! Monitors: the last known states of machines, and the events and hooks for their changes.
+
+use crate::actions::{manager, script};
+use crate::metrics::get;
+use crate::site::{PATIENCE, Site, three, wait_until};
+use crate::switching::{lines_of, managed};
+
+/// Shares a hook that appends a line to a file for one kind of event.
+fn tell(site: &Site, kind: &str, line: &str) -> std::path::PathBuf {
+    let (hook, told) = (site.home().join("tell"), site.home().join("told"));
+    script(&hook, &format!("[ $COLLECTIVE_EVENT != {kind} ] || echo \"{line}\" >>{}", told.display()));
+    site.ok(&["hooks", "add", &hook.to_string_lossy()]);
+    told
+}
+
+#[test]
+fn a_change_of_a_machine_is_shown_everywhere_and_told_once() {
+    let mut sites = three();
+    let (machine, definition) = (sites[0].home().join("machine"), sites[0].home().join("power.toml"));
+    let text = format!("[ $1 = status ] || echo $1 >{0}; cat {0}", machine.display());
+    let rest = "args = ['{0}']\nreads = ['', 'status']\ndefaults = { 0 = 'status' }";
+    std::fs::write(&definition, format!("script = '''#!/bin/sh\n{text}'''\n{rest}")).expect("our own directory");
+    std::fs::write(&machine, "on\n").expect("our own directory");
+    sites[0].ok(&["action", "add", &definition.to_string_lossy()]);
+    let told = tell(&sites[0], "machine-changed", "$COLLECTIVE_MEMBER $COLLECTIVE_NODE $COLLECTIVE_STATE");
+    managed(&sites[0], "n1", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
+    assert!(sites[0].refuses(&["monitor", "n1", "bmcreset"], 64).contains("cannot be a monitor"));
+
+    sites[0].ok(&["monitor", "n1", "power", "--every", "1h"]);
+    wait_until("the monitor has looked", PATIENCE * 2, || lines_of(&told) == ["mgt2 n1 on"]);
+    sites[0].ok(&["power", "n1", "off"]);
+    wait_until("it looks again after a switch", PATIENCE, || lines_of(&told) == ["mgt2 n1 on", "mgt2 n1 off"]);
+    wait_until("others know", PATIENCE, || sites[0].ok(&["node", "list", "--state", "power=off"]) == "n1\n");
+    assert!(sites[0].ok(&["status"]).contains("Machines  power: 1 off\n"));
+    assert!(sites[0].ok(&["node", "list", "-l"]).contains("n1    off ("));
+    assert!(get(&sites[0], "/metrics").contains("collective_machines{monitor=\"power\",state=\"off\"} 1"));
+    assert!(get(&sites[0], "/").contains("<td>power</td><td><span>off</span>"));
+
+    sites[1].kill();
+    wait_until("the node is taken over", PATIENCE, || manager(&sites[0], "n1").as_deref() == Some("mgt3"));
+    let looked = || get(&sites[2], "/metrics").contains("action=\"power\"");
+    wait_until("the next manager has looked", PATIENCE * 2, looked);
+    std::fs::remove_file(machine).expect("it is there");
+    sites[0].ok(&["monitor", "n1", "power", "--every", "5s"]);
+    wait_until("a machine that does not say is unknown", PATIENCE * 2, || lines_of(&told).len() > 2);
+    assert_eq!(lines_of(&told), ["mgt2 n1 on", "mgt2 n1 off", "mgt3 n1 unknown"]);
+
+    sites[0].ok(&["monitor", "n1", "--off"]);
+    assert!(!sites[0].ok(&["status"]).contains("Machines"));
+}
+
+#[test]
+fn the_loss_of_a_member_runs_a_hook_on_one_other() {
+    let mut sites = three();
+    let told = tell(&sites[0], "member-down", "$COLLECTIVE_MEMBER");
+    sites[0].ok(&["wait", "--converged"]);
+    assert!(sites[2].ok(&["hooks", "list"]).contains("tell  ok, shared"));
+    let has_seen = |site: &Site| site.ok(&["events", "--kind", "member-down"]).contains("mgt1");
+
+    sites[0].kill();
+    wait_until("both have seen it", PATIENCE, || has_seen(&sites[1]) && has_seen(&sites[2]));
+    wait_until("the hook has run", PATIENCE, || !lines_of(&told).is_empty());
+
+    // The same hook for a later event shows that mgt3 has had its time.
+    let later = tell(&sites[2], "attribute-changed", "$COLLECTIVE_MEMBER");
+    sites[2].ok(&["node", "define", "n1", "custom.x=1"]);
+    wait_until("mgt3 has run hooks since", PATIENCE, || lines_of(&later).contains(&"mgt3".to_owned()));
+    assert_eq!(lines_of(&told), ["mgt2"]);
+}

@@ -1,0 +1,237 @@
+//! Actions that change many machines: the question before them, reservations, and what a lost manager leaves behind.
+
+use std::io::{Read as _, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Stdio};
+
+use crate::actions::{action, manager};
+use crate::lab::Lab;
+use crate::metrics::get;
+use crate::site::{COLLECTIVE, Output, PATIENCE, Site, clean, run, three, wait_until};
+
+/// Defines nodes, and waits until all are managed.
+pub(crate) fn managed(site: &Site, nodes: &str, assignments: &[&str]) {
+    site.ok(&[&["node", "define", nodes], assignments].concat());
+    site.ok(&["wait", "--managed", "--converged", "--timeout", "60s"]);
+}
+
+pub(crate) fn lines_of(file: &Path) -> Vec<String> {
+    std::fs::read_to_string(file).unwrap_or_default().lines().map(str::to_owned).collect()
+}
+
+/// Defines the action `work`, which notes its node and member, and ends once a gate is there. Returns both files.
+fn work(sites: &[Site]) -> (PathBuf, PathBuf) {
+    let (begun, gate) = (sites[0].home().join("begun"), sites[0].home().join("gate"));
+    let note = format!("echo $COLLECTIVE_NODE $COLLECTIVE_MEMBER >>{}", begun.display());
+    action(sites, "work", &format!("{note}; until [ -e {} ]; do sleep 0.2; done", gate.display()), "");
+    (begun, gate)
+}
+
+/// Runs an action that must end with this exit code, and returns what it said on standard error.
+fn fails(site: &Site, words: &[&str], code: i32) -> String {
+    let output = run(site.client().args(words));
+    assert_eq!(output.code, code, "{output:?}");
+    output.stderr
+}
+
+fn in_background(site: &Site, words: &[&str]) -> Child {
+    let mut client = site.client();
+    client.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts")
+}
+
+/// Runs a command as root does for a person; none if the tests do not run as root.
+fn with_sudo(site: &Site, person: &str, words: &[&str]) -> Option<Output> {
+    rustix::process::geteuid().is_root().then(|| run(site.client().env("SUDO_USER", person).args(words)))
+}
+
+/// Runs a command line at a terminal on which this is typed. Returns its exit code and the screen.
+fn at_terminal(site: &Site, line: &str, typed: &str) -> (Option<i32>, String) {
+    answer(begin_at_terminal(site, line), typed)
+}
+
+fn begin_at_terminal(site: &Site, line: &str) -> Child {
+    let line = format!("{COLLECTIVE} --socket {} {line}", site.socket().display());
+    let mut script = clean("script");
+    script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux")
+}
+
+fn answer(mut script: Child, typed: &str) -> (Option<i32>, String) {
+    let mut keyboard = script.stdin.take().expect("piped");
+    keyboard.write_all(typed.as_bytes()).expect("it reads on");
+    let output = script.wait_with_output().expect("our own child");
+    (output.status.code(), String::from_utf8_lossy(&output.stdout).replace('\r', ""))
+}
+
+#[test]
+fn at_a_terminal_it_names_what_it_would_hit_and_asks() {
+    let sites = [Site::on_loopback("mgt1")];
+    let (site, switched) = (&sites[0], sites[0].home().join("switched"));
+    let power = format!("[ $1 = status ] || echo $COLLECTIVE_NODE >>{}; echo on", switched.display());
+    action(&sites, "power", &power, ", \"{0}\"]\nreads = [\"status\"");
+    site.ok(&["group", "define", "gpu"]);
+    managed(site, "n[1-3]", &["location.rack=R7", "groups=gpu"]);
+    site.ok(&["reserve", "n3", "--for", "1h", "water leak"]);
+
+    let shown = site.ok(&["power", "gpu", "off", "--dry-run"]);
+    for part in ["power off would hit 3 machines: n[1:3]", "R7 (3)", "gpu (3)", "3 on", "n3 by ", ": water leak"] {
+        assert!(shown.contains(part), "{part} in {shown}");
+    }
+    let (code, screen) = at_terminal(site, "power gpu off", "n\n");
+    assert!(code == Some(107) && screen.contains(&format!("{shown}Go on? [y/N]")), "{screen}");
+    for line in ["setboot gpu hd", "eventlog gpu clear", "bmcreset gpu", "shell gpu true", "run gpu power reset"] {
+        let (code, screen) = at_terminal(site, line, "\n");
+        assert!(code == Some(107) && screen.contains("would hit 3 machines"), "{line}: {screen}");
+    }
+    assert_eq!(lines_of(&switched), [""; 0]);
+
+    for (line, typed, nodes) in [("power gpu off", "y\n", 3), ("power n1 off", "", 4), ("power gpu status", "", 4)] {
+        let (code, screen) = at_terminal(site, line, typed);
+        assert_eq!((code, lines_of(&switched).len()), (Some(0), nodes), "{line}: {screen}");
+    }
+    site.ok(&["power", "gpu", "off"]);
+    assert_eq!(lines_of(&switched).len(), 7, "a script is not asked");
+}
+
+#[test]
+fn a_yes_holds_for_the_machines_that_were_shown() {
+    let sites = [Site::on_loopback("mgt1")];
+    let (site, switched) = (&sites[0], sites[0].home().join("switched"));
+    action(&sites, "flash", &format!("echo $COLLECTIVE_NODE >>{}", switched.display()), "");
+    managed(site, "n[1-4]", &[]);
+    site.ok(&["attrib", "n[1-3]", "custom.state=old"]);
+    // Without root, the user cannot be somebody else; an action under way holds back everybody.
+    let go = site.home().join("go");
+    action(&sites, "hold", &format!("until [ -e {} ]; do sleep 0.05; done", go.display()), "");
+    let holding = begin_at_terminal(site, "run n3 hold");
+    wait_until("n3 is held", PATIENCE, || site.ok(&["reserve"]).contains("hold"));
+
+    let mut asking = begin_at_terminal(site, "run custom.state=old flash");
+    let mut screen = Vec::new();
+    while !screen.ends_with(b"[y/N]") {
+        let mut letter = [0];
+        asking.stdout.as_mut().expect("piped").read_exact(&mut letter).expect("it asks");
+        screen.extend(letter);
+    }
+    let screen = String::from_utf8_lossy(&screen);
+    assert!(screen.contains("would hit 2 machines") && screen.contains("left out  1 machine: n3"), "{screen}");
+    site.ok(&["attrib", "n4", "custom.state=old"]);
+    std::fs::write(&go, "").expect("a file");
+    assert_eq!(answer(holding, "").0, Some(0));
+
+    let (code, screen) = answer(asking, "y\n");
+    assert!(code == Some(107) && screen.contains("n3: hold is under way"), "{screen}");
+    let mut nodes = lines_of(&switched);
+    nodes.sort();
+    assert_eq!(nodes, ["n1", "n2"]);
+}
+
+#[test]
+fn a_second_change_is_refused_while_one_is_under_way() {
+    let sites = three();
+    let (begun, gate) = work(&sites);
+    action(&sites, "step", "echo done", "");
+    action(&sites, "whole", &format!("{COLLECTIVE} run $COLLECTIVE_NODE step"), "");
+    managed(&sites[0], "n1", &["collective.managercandidates=mgt2"]);
+    assert_eq!(sites[0].ok(&["run", "n1", "whole"]), "n1: n1: done\n", "an action does not hold back its own steps");
+
+    let first = in_background(&sites[0], &["run", "n1", "work"]);
+    wait_until("it has begun", PATIENCE, || !lines_of(&begun).is_empty());
+    let refusal = fails(&sites[2], &["run", "n1", "step"], 107);
+    assert!(refusal.contains("n1: work is under way, for ") && refusal.contains("@mgt1 since 20"), "{refusal}");
+    let listed = sites[2].ok(&["reserve"]);
+    assert!(listed.contains("it ends  work  n1"), "{listed}");
+    sites[2].ok(&["run", "--anyway", "n1", "step"]);
+
+    std::fs::write(gate, "").expect("our own directory");
+    assert!(first.wait_with_output().expect("it ends").status.success());
+    sites[2].ok(&["run", "n1", "step"]);
+}
+
+#[test]
+fn a_reservation_holds_for_all_but_its_owner_also_after_a_takeover() {
+    let mut sites = three();
+    action(&sites, "step", "echo done", "");
+    managed(&sites[0], "n[1-2]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
+    let Some(made) = with_sudo(&sites[0], "anna", &["reserve", "n1", "--for", "2h", "water <leak>"]) else { return };
+    assert!(made.good().starts_with("1 node reserved for anna until 20"));
+    let is_refused = |site: &Site| {
+        let output = site.run(&["run", "n[1-2]", "step"]);
+        assert_eq!((output.code, &*output.stdout), (107, "n2: done\n"), "{output:?}");
+        assert!(output.stderr.contains("n1: reserved by anna@mgt1 since 20"), "{output:?}");
+        assert!(output.stderr.contains("1 of 2 nodes failed; again: collective "), "{output:?}");
+    };
+    is_refused(&sites[2]);
+    let (status, page) = (sites[0].ok(&["status"]), get(&sites[0], "/"));
+    assert!(status.contains("Reserved  n1 by anna@mgt1 until"), "{status}");
+    assert!(page.contains("water &lt;leak&gt;") && !page.contains("anna"), "{page}");
+
+    sites[1].kill();
+    let is_taken_over = |node| manager(&sites[0], node).as_deref() == Some("mgt3");
+    wait_until("the nodes are taken over", PATIENCE, || is_taken_over("n1") && is_taken_over("n2"));
+    is_refused(&sites[0]);
+    with_sudo(&sites[2], "anna", &["run", "n1", "step"]).expect("root").good();
+    assert!(sites[2].refuses(&["release", "n1"], 107).contains("--anyway"));
+
+    with_sudo(&sites[2], "anna", &["reserve", "n1", "--for", "1s", "nearly dry"]).expect("root").good();
+    wait_until("it ends by itself", PATIENCE, || sites[0].run(&["run", "n1", "step"]).code == 0);
+}
+
+#[test]
+fn what_a_lost_manager_had_not_begun_is_begun_by_the_next_one() {
+    let Some(lab) = Lab::build(3) else { return };
+    let sites = lab.three();
+    let (begun, gate) = work(&sites);
+    managed(&sites[0], "n[1-40]", &["collective.managercandidates=mgt2,mgt3", "collective.managerpolicy=ordered"]);
+    let client = in_background(&sites[0], &["run", "n[1-40]", "work"]);
+    wait_until("as many run as may", PATIENCE, || lines_of(&begun).len() == 32);
+
+    lab.isolate(2);
+    wait_until("the others have begun", PATIENCE, || lines_of(&begun).len() == 40);
+    std::fs::write(gate, "").expect("our own directory");
+
+    let output = client.wait_with_output().expect("it ends");
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(109), "{said}");
+    assert!(said.contains("n[1-32]: contact with mgt2 was lost"), "{said}");
+    assert!(said.contains("what happened: collective log --since 1h 'n[1:32]'"), "{said}");
+    let mut by_next = lines_of(&begun).split_off(32);
+    by_next.sort();
+    assert_eq!(by_next, (33..=40).map(|node| format!("n{node} mgt3")).collect::<Vec<_>>());
+}
+
+#[test]
+fn nothing_begins_after_the_member_of_the_user_has_died() {
+    let mut sites = three();
+    let (begun, gate) = work(&sites);
+    managed(&sites[0], "n[1-40]", &["collective.managercandidates=mgt2"]);
+    let client = in_background(&sites[0], &["run", "n[1-40]", "work"]);
+    wait_until("as many run as may", PATIENCE, || lines_of(&begun).len() == 32);
+
+    sites[0].kill();
+    assert!(!client.wait_with_output().expect("it ends").status.success());
+    std::fs::write(gate, "").expect("our own directory");
+
+    wait_until("nothing is under way", PATIENCE * 2, || sites[1].ok(&["-q", "jobs"]).is_empty());
+    assert_eq!(lines_of(&begun).len(), 32);
+}
+
+#[test]
+fn machines_are_switched_in_groups_and_a_cause_is_told_once() {
+    let sites = [Site::on_loopback("mgt1")];
+    let (site, times) = (&sites[0], sites[0].home().join("times"));
+    let failing = "case $COLLECTIVE_NODE in n[45]) echo \"10.0.0.${COLLECTIVE_NODE#n}: no answer\" >&2; exit 69;; esac";
+    action(&sites, "power", &format!("date +%s%3N >>{}; {failing}", times.display()), ", \"{0}\"");
+    managed(site, "n[1-5]", &["collective.managercandidates=mgt1"]);
+
+    let said = fails(site, &["power", "n[1-5]", "on", "--at-once", "2", "--every", "300ms"], 1);
+
+    assert!(said.contains("n[4-5]: ...: no answer (exit status 69)\n"), "{said}");
+    assert!(said.contains("2 of 5 nodes were not switched; again: collective "), "{said}");
+    assert!(said.ends_with("power 'n[4:5]' on --at-once 2 --every 300ms\n"), "{said}");
+    let mut times: Vec<u64> = lines_of(&times).iter().map(|time| time.parse().expect("milliseconds")).collect();
+    times.sort_unstable();
+    assert!(times[2] - times[1] >= 300 && times[4] - times[3] >= 300, "{times:?}");
+
+    let said = fails(site, &["power", "n[1-3]", "on", "--every", "1h", "--timeout", "3s"], 124);
+    assert!(said.contains("-3]: the time ran out before the action could start"), "{said}");
+}
