@@ -1,6 +1,9 @@
-//! `node import`: sends an inventory to the daemon.
+//! `node import`: shows how an inventory is read, and sends it to the daemon.
 
+mod corrections;
 mod progress;
+mod prune;
+mod shown;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,17 +11,21 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use data_encoding::BASE64;
+use serde::{Deserialize, Serialize};
 
+use self::corrections::Corrections;
 use self::progress::Progress;
-use super::context::{Context, Failure, refuse};
+use super::context::{Context, Failure, refuse, unexpected};
 use super::options::Format;
-use crate::nodes::inventory::{DumpKey, DumpKeyError, FileFormat, Reading};
-use crate::proto::request::{ErrorCode, Import, ImportFormat, Request};
+use crate::nodes::inventory::{self, DumpKey, DumpKeyError, FileFormat, Inventory, Reading};
+use crate::proto::request::{Done, ErrorCode, Import, ImportFormat, Request, Response};
 
 /// How long an import may take.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of an inventory in bytes: what the daemon accepts, minus the quoting.
 const IMPORT_BYTES_MAX: u64 = 47 << 20;
+/// How many warnings, and how many changes of a dry run, a terminal shows without -v.
+const LINES_MAX: usize = 8;
 /// The file of a Confluent dump that contains the nodes.
 const DUMP_FILES: [&str; 3] = ["main.json", "main.yaml", "main.yml"];
 /// The file beside it that contains the key of its secrets.
@@ -36,6 +43,30 @@ pub(super) struct ImportArgs {
     /// How its letters are encoded, such as windows-1252 or macintosh, where the file does not tell
     #[arg(long, value_name = "NAME")]
     encoding: Option<String>,
+    /// Say where a column or key goes: 'VM=node', 'Cabinet=rack', 'Host=custom.host'; 'Comment=' leaves it out
+    #[arg(long, value_name = "NAME=TO")]
+    column: Vec<String>,
+    /// Put the nodes into groups by the values of these columns or attributes
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    group_by: Vec<String>,
+    /// Read only this sheet of a workbook, or the list at this path in JSON or YAML, such as data.hosts
+    #[arg(long, value_name = "NAME")]
+    part: Option<String>,
+    /// Take --column, --group-by, --part, --format and --encoding from this file; those on the command line go first
+    #[arg(long, value_name = "FILE")]
+    reading: Option<PathBuf>,
+    /// Write these options and the guessed columns to a file for --reading
+    #[arg(long, value_name = "FILE")]
+    save_reading: Option<PathBuf>,
+    /// Import only new nodes and groups, and leave the others as they are
+    #[arg(long)]
+    new_only: bool,
+    /// Remove the nodes that the file lacks from its groups, or from this noderange
+    #[arg(long, value_name = "NODERANGE", num_args = 0..=1, require_equals = true, default_missing_value = "")]
+    prune: Option<String>,
+    /// Do not ask about guesses, or before nodes are removed
+    #[arg(short, long)]
+    yes: bool,
     /// Refuse the whole file if anything in it does not fit, instead of leaving that out
     #[arg(long)]
     strict: bool,
@@ -47,18 +78,21 @@ pub(super) struct ImportArgs {
     password_file: Option<PathBuf>,
 }
 
-const HELP: &str = "An import defines nodes and groups and sets attributes; it removes nothing. Invalid names and \
+const HELP: &str =
+    "An import first shows how it reads the file, and asks at a terminal if it had to guess; -v shows all \
+columns. It defines nodes and groups and sets attributes; without --prune it removes nothing. Invalid names and \
 values are skipped with a warning. What looks like a secret is kept as one, and shown as ********.
 
 Ansible: print the inventory with `ansible-inventory --list --export`. Without --export the variables of groups are \
 copied into every host, and later changes of a group do not reach its nodes.";
 
 /// Formats of an inventory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 enum ImportArg {
     /// What `ansible-inventory --list --export` prints, or an inventory in YAML or INI
     Ansible,
-    /// A table whose header has a column node, name or hostname; any usual separator
+    /// A table, with any usual separator or aligned with blanks
     Csv,
     /// A workbook with such a table: xlsx, xls or ods
     Excel,
@@ -94,6 +128,7 @@ impl From<ImportArg> for FileFormat {
 
 /// Imports an inventory.
 pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
+    let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };
     let bytes = cx.read_bytes(&file, IMPORT_BYTES_MAX)?;
@@ -107,22 +142,97 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
     let base64 = text.is_err();
     let document = text.unwrap_or_else(|bytes| BASE64.encode(&bytes));
     let reading = Reading {
-        format: args.format.map(Into::into),
+        format: corrections.format.map(Into::into),
         file: file.file_name().filter(|name| *name != "-").map(|name| name.to_string_lossy().into_owned()),
-        encoding: args.encoding.clone(),
+        encoding: corrections.encoding.clone(),
+        columns: corrections.columns.clone(),
+        group_by: corrections.group_by.clone(),
+        part: corrections.part.clone(),
+        new_only: args.new_only,
+        regroup: args.prune.is_some(),
         base64,
         strict: args.strict,
         key,
         ..Reading::default()
     };
     let import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
+    // If it cannot be read, the daemon refuses it, too, and says why.
+    let (mut told, mut gone) = (Vec::new(), Vec::new());
+    if let Ok(inventory) = inventory::read(&import) {
+        told = show(cx, &file, &inventory)?;
+        if let Some(path) = &args.save_reading {
+            corrections.save(cx, path, &inventory)?;
+        }
+        let is_guess = !inventory.guesses.is_empty() || inventory.columns.iter().any(|column| column.is_guess);
+        let asks = (is_guess || inventory.is_misnamed) && !args.yes && !args.dry_run && !cx.quiet;
+        if asks && can_ask(cx, args) && !cx.confirm("Import it like this?")? {
+            let hint = "correct the reading with --column, --part or --format; -y accepts it";
+            return Err(refuse(ErrorCode::NeedsForce, "nothing was imported", hint));
+        }
+        gone = prune::plan(cx, args, &inventory)?;
+    }
     let request = Arc::new(Request::Import(import));
     let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
     let progress =
         is_shown.then(|| Progress::start(cx.socket().to_owned(), Arc::clone(&request), file.display().to_string()));
     let answer = cx.ask(&request, IMPORT_TIMEOUT);
     drop(progress);
-    cx.print_change(&answer?)
+    let Response::Done(mut done) = answer? else { return Err(unexpected()) };
+    if is_shown {
+        let is_told =
+            |note: &String| note.starts_with("read as ") || note.starts_with("guessed: ") || told.contains(note);
+        done.notes.retain(|note| !is_told(note));
+        cut(cx, &mut done.changes);
+    }
+    note_undo(&mut done);
+    let removed = prune::remove(cx, &gone, args.dry_run);
+    if let Ok(Some(removed)) = &removed {
+        done.changes.extend(removed.changes.iter().cloned());
+        done.notes.extend(removed.notes.iter().map(|note| note.replace("to undo it", "to undo the removal")));
+        done.message = match done.message.starts_with("nothing ") {
+            true => removed.message.clone(),
+            false => format!("{}; {}", done.message, removed.message),
+        };
+    }
+    // What was imported is told, also if the removal failed.
+    cx.print_change(&Response::Done(done))?;
+    removed.map(|_| 0)
+}
+
+/// Prints how an inventory was read. At a terminal its warnings follow, so that they are seen before a question; they are
+/// returned.
+fn show(cx: &mut Context<'_, '_>, file: &Path, inventory: &Inventory) -> Result<Vec<String>, Failure> {
+    shown::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
+    if !cx.io.stdin_is_terminal && !cx.io.stdout_is_terminal {
+        return Ok(Vec::new());
+    }
+    // The reading shows where secrets go.
+    let mut lines = inventory.warnings.clone();
+    lines.retain(|line| !line.contains("kept as the secret"));
+    cut(cx, &mut lines);
+    lines.iter().try_for_each(|line| cx.note(line))?;
+    Ok(inventory.warnings.clone())
+}
+
+/// Shortens lines that would push the reading off a terminal.
+fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>) {
+    if cx.io.stdout_is_terminal && !cx.verbose && lines.len() > LINES_MAX + 1 {
+        let more = lines.drain(LINES_MAX..).count();
+        lines.push(format!("and {more} more lines; -v shows all"));
+    }
+}
+
+/// Returns whether somebody can answer a question: stdin is a terminal, and was not read as the file.
+fn can_ask(cx: &Context<'_, '_>, args: &ImportArgs) -> bool {
+    cx.io.stdin_is_terminal && args.file != Path::new("-")
+}
+
+/// Adds the command that takes a change back. The daemon names it only for changes of several nodes.
+fn note_undo(done: &mut Done) {
+    if let Some(change) = done.change.as_ref().filter(|_| !done.notes.iter().any(|note| note.starts_with("to undo it")))
+    {
+        done.notes.push(format!("to undo it: collective attrib undo --change {change}"));
+    }
 }
 
 /// Returns the file in a folder that contains the nodes.

@@ -1,12 +1,15 @@
 //! Reads inventories in the formats of other tools: their nodes, groups and attributes.
 //!
-//! The bytes of a file become an [`Inventory`], and [`changes`] returns what it would change in a store. An import only
-//! adds and sets: nothing that the inventory lacks is removed. Each format has its own file and passes what it finds to
-//! the `intake`, which decides what is valid and records the rest.
+//! The bytes of a file become an [`Inventory`], and [`changes`] returns what it would change in a store. Whatever has a
+//! row, record or line for each node becomes a `table`, whose `columns` are judged in one way. Only formats with groups
+//! of their own need more. All pass what they find to the `intake`, which obeys the user's corrections, decides what is
+//! valid, and records how it read.
 //!
 //! ```text
-//! bytes -> text (encoding, line ends) -> format -> ansible, ini, csv, confluent, ... -> intake -> Inventory
-//!       -> workbook ------------------------------> table
+//! bytes -> text -> format -> ansible, ini, confluent, slurm ------------------> intake -> Inventory
+//!                         -> evidence -> records (JSON, YAML) --> table, columns -^
+//!                         -> csv, aligned --> grid -------------^
+//!       -> workbook -----------------------^
 //! ```
 
 mod aligned;
@@ -21,6 +24,7 @@ mod exported;
 mod fields;
 mod findings;
 mod format;
+mod grid;
 mod hierarchy;
 mod import;
 mod ini;
@@ -36,6 +40,7 @@ mod slurm;
 mod table;
 mod text;
 mod tree;
+mod values;
 mod warewulf;
 mod workbook;
 mod xcat;
@@ -45,14 +50,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::exported::ansible_host;
-pub use self::fields::hardware_address;
+pub use self::fields::NODE;
 pub use self::import::{Import, ImportFormat};
-pub use self::reading::{FileFormat, Reading, Replace};
-pub use self::table::is_no_value;
+pub use self::intake::ColumnReading;
+pub use self::reading::{FileFormat, Reading, Replace, destination};
+pub use self::values::{hardware_address, is_date, is_no_value, is_rounded};
 
-use self::format::Document;
 use self::intake::{Intake, Weight};
-use self::tree::Value;
 use super::attributes::plan::Draft;
 use super::attributes::{
     Assignment, AttributeError, Change, EVERYTHING, GROUPS, NODERANGE, Owner, Source, leave_repeated,
@@ -76,6 +80,20 @@ pub struct Inventory {
     pub assignments: BTreeMap<Owner, Vec<(AttributeName, String)>>,
     /// What the document was taken for, such as "an Ansible inventory".
     pub read_as: &'static str,
+    /// Where in the document its records are, unless they are all of it.
+    pub part: String,
+    /// How its columns, keys or variables were read.
+    pub columns: Vec<ColumnReading>,
+    /// What was guessed, apart from columns.
+    pub guesses: Vec<String>,
+    /// Whether the user named columns that the file lacks.
+    pub is_misnamed: bool,
+    /// Whether the file has rows that name no node, or is one of several pages.
+    pub is_partial: bool,
+    /// Whether nodes and groups that exist are left as they are.
+    pub new_only: bool,
+    /// Whether nodes leave those of its groups in which it does not list them.
+    pub regroup: bool,
     /// Notes for the user, such as what was left out and why.
     pub warnings: Vec<String>,
     /// Whether the format has no attributes of groups, as in a table. Then a value that a node already has, from its
@@ -132,6 +150,11 @@ impl InventoryError {
     }
 }
 
+/// Returns the error for a text that is not in its format.
+fn refuse(place: impl Into<String>, cause: impl Into<String>) -> InventoryError {
+    InventoryError::at(place, InventoryProblem::Format(cause.into()))
+}
+
 /// Reads a text and requires all of it to be valid.
 ///
 /// # Errors
@@ -148,12 +171,13 @@ pub fn read(import: &Import) -> Result<Inventory, InventoryError> {
     let reading = import.format.reading();
     let mut bytes = Cow::Borrowed(import.document.as_bytes());
     if reading.base64 {
-        let decoded = data_encoding::BASE64.decode(&bytes).map_err(|error| {
-            InventoryError::at("", InventoryProblem::Format(format!("the document is not base64: {error}")))
-        })?;
+        let decoded = data_encoding::BASE64
+            .decode(&bytes)
+            .map_err(|error| refuse("", format!("the document is not base64: {error}")))?;
         bytes = Cow::Owned(decoded);
     }
-    let mut inventory = Inventory { replace: reading.replace, ..read_bytes(&bytes, &reading)? };
+    let Reading { replace, new_only, regroup, .. } = reading;
+    let mut inventory = Inventory { replace, new_only, regroup, ..read_bytes(&bytes, &reading)? };
     if inventory.replace == Replace::All {
         // This group always exists, and may have attributes that the inventory lacks.
         inventory.groups.extend(GroupName::new(EVERYTHING));
@@ -179,72 +203,24 @@ pub(crate) fn shared_name_note(name: &str) -> String {
 }
 
 fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryError> {
-    let mut intake = Intake::default();
+    let mut intake = Intake::new(reading.clone());
+    for (name, to) in &mut intake.reading.columns {
+        *to = destination(to).map_err(|cause| refuse(format!("column {name}"), cause))?;
+    }
     if reading.format == Some(FileFormat::Excel) || workbook::is_workbook(bytes) {
         workbook::read(bytes, &mut intake)?;
-        return Ok(Inventory { is_flat: true, read_as: "a workbook", ..intake.finish(reading.strict)? });
+        return intake.finish();
     }
     let read = text::read(bytes, reading.encoding.as_deref()).map_err(|problem| InventoryError::at("", problem))?;
     if let Some(assumed) = &read.assumed {
         intake.report(Weight::Note, "", assumed.clone());
     }
-    let (is_flat, read_as) =
-        read_text(&read.text, reading, &mut intake).map_err(|error| match (error.problem, read.assumed) {
-            // In another encoding, letters look like signs that a format does not allow.
-            (InventoryProblem::Format(cause), Some(assumed)) => {
-                InventoryError { problem: InventoryProblem::Format(format!("{cause}\n  {assumed}")), ..error }
-            }
-            (problem, _) => InventoryError { problem, ..error },
-        })?;
-    Ok(Inventory { is_flat, read_as, ..intake.finish(reading.strict)? })
-}
-
-/// Reads a text in any format. Returns whether the format has no attributes of groups, and what it is called.
-fn read_text(text: &str, reading: &Reading, intake: &mut Intake) -> Result<(bool, &'static str), InventoryError> {
-    let document = format::recognise(text, reading.format, reading.file.as_deref())?;
-    let name = document.name();
-    let is_flat = !matches!(
-        document,
-        Document::Groups(_)
-            | Document::Ini
-            | Document::Dump(_)
-            | Document::Warewulf(_)
-            | Document::Lines(FileFormat::Xcat)
-    );
-    match document {
-        Document::Groups(tree) => ansible::read(&tree, intake)?,
-        Document::Ini => ini::read(text, intake)?,
-        Document::Dump(tree) => confluent::read(&tree, reading.key.as_ref(), intake)?,
-        Document::Attributes => lists::read_attributes(text, intake)?,
-        Document::Sources(tree) => lists::read_sources(&tree, intake)?,
-        Document::Warewulf(tree) => warewulf::read(&tree, intake)?,
-        Document::Slurm => slurm::read(text, intake)?,
-        Document::SlurmTable => slurm::read_table(text, intake)?,
-        Document::Ethers => lists::read_ethers(text, intake)?,
-        Document::Ssh => lists::read_ssh(text, intake)?,
-        Document::Records { tree, missing, .. } => {
-            if let Some(missing) = missing {
-                intake.report(Weight::Misfit, "", missing);
-            }
-            if let Value::List(items) = &*tree.open() {
-                records::read(items, intake)?;
-            }
-        }
-        Document::Lines(FileFormat::Xcat) => xcat::read(text, intake)?,
-        Document::Lines(FileFormat::Hosts) => lists::read_hosts(text, intake)?,
-        Document::Lines(FileFormat::Names) => lists::read_names(text, intake)?,
-        Document::Lines(FileFormat::Clustershell) => lists::read_groups(text, intake)?,
-        Document::Lines(FileFormat::Genders) => {
-            if reading.format.is_none() && reading.file.as_deref().is_none_or(|file| !file.contains("genders")) {
-                let note = "read as genders: a node, then its groups and attributes; --format names another format";
-                intake.report(Weight::Note, "", note.to_owned());
-            }
-            lists::read_genders(text, intake)?;
-        }
-        Document::Aligned(table) => csv::read(&table, intake)?,
-        Document::Lines(_) => csv::read(text, intake)?,
-    }
-    Ok((is_flat, name))
+    format::read(&read.text, &mut intake).map_err(|error| match (error.problem, read.assumed) {
+        // In another encoding, letters look like signs that a format does not allow.
+        (InventoryProblem::Format(cause), Some(assumed)) => refuse(error.place, format!("{cause}\n  {assumed}")),
+        (problem, _) => InventoryError { problem, ..error },
+    })?;
+    intake.finish()
 }
 
 /// Returns the changes that an inventory makes: new nodes and groups are defined, and different values are set. Values
@@ -277,6 +253,13 @@ pub fn changes(
         draft.define(&entity);
         let Ok(attribute) = AttributeName::new(GROUPS) else { continue };
         let items: Vec<String> = groups.iter().map(ToString::to_string).collect();
+        let is_left =
+            |name: &&str| GroupName::new(name).is_ok_and(|group| known.contains(&group) && !groups.contains(&group));
+        let stored = source.node_attribute(node, GROUPS).filter(|_| plan.regroup).unwrap_or_default().split(',');
+        let left: Vec<String> = stored.filter(is_left).map(str::to_owned).collect();
+        if !left.is_empty() {
+            draft.assign(&entity, &Assignment::Remove { attribute: attribute.clone(), items: left })?;
+        }
         if plan.replace != Replace::Nothing {
             draft.clear_all_but(&entity, kept(&entity));
             draft.assign(&entity, &Assignment::Set { attribute, value: items.join(",") })?;
@@ -307,7 +290,7 @@ pub fn changes(
 impl Inventory {
     /// Adds a part that was [taken](Self::take_part) from an inventory.
     pub fn append(&mut self, part: Self) {
-        (self.is_flat, self.replace) = (part.is_flat, part.replace);
+        (self.is_flat, self.replace, self.regroup) = (part.is_flat, part.replace, part.regroup);
         self.groups.extend(part.groups);
         self.nodes.extend(part.nodes);
         self.assignments.extend(part.assignments);
@@ -352,7 +335,8 @@ impl Inventory {
     /// time. Returns `None` if nothing is left.
     pub fn take_part(&mut self, nodes: usize) -> Option<Self> {
         let groups = std::mem::take(&mut self.groups);
-        let mut part = Self { groups, is_flat: self.is_flat, replace: self.replace, ..Self::default() };
+        let mut part =
+            Self { groups, is_flat: self.is_flat, replace: self.replace, regroup: self.regroup, ..Self::default() };
         while let Some(entry) = self.assignments.last_entry().filter(|entry| matches!(entry.key(), Owner::Group(_))) {
             let (group, attributes) = entry.remove_entry();
             part.assignments.insert(group, attributes);

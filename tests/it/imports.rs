@@ -4,7 +4,7 @@ use crate::site::{Output, Site};
 
 impl Site {
     /// Writes a file and imports it.
-    fn import(&self, name: &str, bytes: &[u8], flags: &[&str]) -> Output {
+    pub(crate) fn import(&self, name: &str, bytes: &[u8], flags: &[&str]) -> Output {
         let file = self.in_clear(name);
         std::fs::write(&file, bytes).expect("a file can be written");
         let file = file.to_string_lossy().into_owned();

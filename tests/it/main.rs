@@ -24,6 +24,7 @@ mod networks;
 mod nodes;
 mod partitions;
 mod past;
+mod readings;
 mod rebalance;
 mod receipts;
 mod recovery;

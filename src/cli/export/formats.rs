@@ -6,7 +6,7 @@ use serde_json::{Value as Json, json};
 
 use crate::nodes::attributes::GROUPS;
 use crate::nodes::expression::Expression;
-use crate::nodes::inventory::is_no_value;
+use crate::nodes::inventory::{self, is_no_value};
 use crate::nodes::schema;
 
 /// The nodes and groups of an export.
@@ -87,7 +87,8 @@ pub(in crate::cli) fn cell(value: String) -> String {
     let is_date =
         value.contains(['-', '/', ':']) && value.bytes().all(|sign| matches!(sign, b'0'..=b'9' | b'-' | b'/' | b':'));
     let has_blanks = value.trim() != value;
-    if is_formula || is_other_number || is_date || has_blanks || is_no_value(&value) {
+    let seems_changed = inventory::is_date(&value) || inventory::is_rounded(&value);
+    if is_formula || is_other_number || is_date || seems_changed || has_blanks || is_no_value(&value) {
         format!("=\"{}\"", value.replace('"', "\"\""))
     } else {
         value

@@ -203,3 +203,26 @@ fn a_token_is_recognised_wherever_it_stands() {
     }
     assert_eq!(daemon.run(&format!("collective join mgt1 mgt2 -i {token}")).code, 64);
 }
+
+#[test]
+fn a_terminal_is_asked_about_an_import_only_if_something_was_guessed() {
+    let dir = tempfile::tempdir().expect("writable");
+    let file = dir.path().join("hosts.csv");
+    let guests = "VM,Host\nweb,hv1\ndb,hv1\n";
+    for (table, flags, terminal, typed, is_asked, is_sent) in [
+        (guests, "", true, "n\n", true, false),
+        (guests, "", true, "y\n", true, true),
+        (guests, "", false, "", false, true),
+        (guests, "-y", true, "", false, true),
+        (guests, "--column VM=node", true, "", false, true),
+        ("hostname,rack\nn1,r1\n", "", true, "", false, true),
+    ] {
+        let daemon = Daemon::start(|_| Response::Done(Done::default()));
+        std::fs::write(&file, table).expect("writable");
+        let call = Call::new(&format!("collective node import {} {flags}", file.display()));
+        let call = call.variable("COLLECTIVE_SOCKET", &daemon.socket().to_string_lossy()).stdin(typed);
+        let answer = Call { terminal, ..call }.run();
+        assert_eq!(answer.err.contains("like this?"), is_asked, "{flags}: {answer:?}");
+        assert_eq!((daemon.asked().len(), answer.code), if is_sent { (1, 0) } else { (0, 107) }, "{answer:?}");
+    }
+}

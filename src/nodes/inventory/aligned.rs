@@ -1,53 +1,49 @@
 //! Tables whose columns are aligned with blanks, as many programs print them.
 
-/// Splits a line into its cells.
-type Split<'s> = Box<dyn Fn(&str) -> Vec<String> + 's>;
+use super::grid::Line;
 
-/// Returns such a table with tabs between its cells; none if the lines have no columns in common.
+/// Splits lines, of which the first is the header, into cells; none if they have no columns in common.
 ///
-/// A cell begins below its column's name. Where the lines are not aligned, each word is a cell, if every line has as many
-/// as the header.
-pub(super) fn with_tabs(text: &str) -> Option<String> {
-    let lines: Vec<&str> = text.lines().collect();
-    let filled = || lines.iter().filter(|line| !line.trim().is_empty());
-    let header = filled().next()?;
-    if filled().nth(1).is_none() || header.contains('\t') || header.split_whitespace().nth(1).is_none() {
-        return None;
+/// Columns end where the lines are blank. Where the lines are not aligned, each word is a cell, if a line has as many as
+/// the header.
+pub(super) fn split(lines: &[(usize, &str)]) -> Option<Vec<Line>> {
+    let ((_, header), rows) = lines.split_first().filter(|(_, rows)| !rows.is_empty())?;
+    let words = |line: &str| line.split_whitespace().map(str::to_owned).collect::<Vec<_>>();
+    let count = words(header).len();
+    if !header.trim().contains("  ") && rows.iter().all(|(_, line)| line.split_whitespace().count() == count) {
+        return Some(lines.iter().map(|(number, line)| (*number, words(line))).collect());
     }
-    let starts = starts(header);
-    let is_aligned = |line: &&&str| {
-        let letters: Vec<char> = line.chars().collect();
-        let is_blank = |at: usize| letters.get(at).is_none_or(|letter| *letter == ' ');
-        starts.iter().skip(1).all(|start| is_blank(start - 1))
-    };
-    let cells: Split<'_> = if starts.len() > 1 && filled().all(|line| is_aligned(&line)) {
-        Box::new(|line| {
-            let letters: Vec<char> = line.chars().collect();
-            let ends = starts.iter().skip(1).copied().chain([usize::MAX]);
-            let cell = |(start, end): (&usize, usize)| {
-                let end = end.min(letters.len());
-                letters
-                    .get(*start..end)
-                    .map_or_else(String::new, |cell| cell.iter().collect::<String>().trim().to_owned())
-            };
-            starts.iter().zip(ends).map(cell).collect()
-        })
-    } else {
-        let count = header.split_whitespace().count();
-        if !filled().all(|line| line.split_whitespace().count() == count) {
-            return None;
+    let letters: Vec<Vec<char>> = lines.iter().map(|(_, line)| line.chars().collect()).collect();
+    let is_blank = |line: &[char], at: usize| line.get(at).is_none_or(|letter| *letter == ' ');
+    let (head, body) = letters.split_first()?;
+    let crossing = |at: &usize| body.iter().filter(|line| !is_blank(line, *at)).count();
+    let indent = head.iter().take_while(|letter| **letter == ' ').count();
+    let mut cuts = vec![0];
+    for start in (indent + 2..head.len().min(2_000)).filter(|at| !is_blank(head, *at) && is_blank(head, at - 1)) {
+        let cut = (0..start).rev().take_while(|at| is_blank(head, *at)).min_by_key(crossing)?;
+        // One blank may be within a name. Then values cross it, or none stands below the next word.
+        let has_values = (start..).take_while(|at| !is_blank(head, *at)).any(|at| crossing(&at) > 0);
+        if is_blank(head, start - 2) || crossing(&cut) == 0 && has_values {
+            cuts.push(cut);
         }
-        Box::new(|line| line.split_whitespace().map(str::to_owned).collect())
+    }
+    let cells = |line: &[char], text: &str| -> Option<Vec<String>> {
+        if cuts[1..].iter().all(|cut| is_blank(line, *cut)) {
+            let ends = cuts[1..].iter().copied().chain([line.len()]);
+            let cell = |(start, end): (&usize, usize)| {
+                line.iter().take(end).skip(*start).collect::<String>().trim().to_owned()
+            };
+            return Some(cuts.iter().zip(ends).map(cell).collect());
+        }
+        let apart = text.split("  ").map(str::trim).filter(|cell| !cell.is_empty()).map(str::to_owned).collect();
+        [apart, words(text)].into_iter().find(|cells| cells.len() == cuts.len())
     };
-    Some(lines.iter().map(|line| cells(line).join("\t") + "\n").collect())
-}
-
-/// Returns where the names of the columns begin, in letters. A name may have a blank if two separate the columns.
-fn starts(header: &str) -> Vec<usize> {
-    let letters: Vec<char> = header.chars().collect();
-    let gap = if header.trim().contains("  ") { 2 } else { 1 };
-    let is_start = |at: usize| letters[at] != ' ' && letters[..at].iter().rev().take(gap).all(|letter| *letter == ' ');
-    (0..letters.len()).filter(|at| is_start(*at)).collect()
+    let found: Vec<_> = letters.iter().zip(lines).map(|(line, (_, text))| cells(line, text)).collect();
+    let is_table = cuts.len() > 1 && found.iter().flatten().count() * 4 > lines.len() * 3;
+    let line = |(cells, (number, text)): (Option<_>, &(usize, &str))| {
+        (*number, cells.unwrap_or_else(|| vec![(*text).to_owned()]))
+    };
+    is_table.then(|| found.into_iter().zip(lines).map(line).collect())
 }
 
 #[cfg(test)]

@@ -7,15 +7,53 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::evidence::PARTS;
 use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::intake::{Intake, Weight};
 use super::tree::{Place, Tree, Value};
-use super::{InventoryError, InventoryProblem, OUR_SECTION, exported, fields, ranges};
+use super::{InventoryError, InventoryProblem, OUR_SECTION, exported, fields};
 use crate::nodes::attributes::Owner;
+use crate::nodes::name::NodeName;
 use crate::nodes::schema;
 
 const META: &str = "_meta";
+/// The fields that a group may have.
+const PARTS: [&str; 3] = ["hosts", "children", "vars"];
+
+/// Returns whether most entries of a document are groups or hosts, and something in them is Ansible's own. Of several
+/// documents, each must have groups.
+pub(super) fn is_one(tree: &Tree<'_>) -> bool {
+    // Other programs have lists of records under these names.
+    let is_part = |(field, tree): &(Cow<'_, str>, Tree<'_>)| {
+        PARTS.contains(&&**field) && tree.items().first().is_none_or(|item| item.text().is_some())
+    };
+    if tree.is_list() {
+        let has_groups = |document: &Tree<'_>| {
+            document.entries().first().is_some_and(|(_, group)| group.entries().iter().any(is_part))
+        };
+        return !tree.items().is_empty() && tree.items().iter().all(has_groups);
+    }
+    let is_name = |item: &Tree<'_>| {
+        item.text().is_some_and(|name| NodeName::new(name.split('[').next().unwrap_or_default()).is_ok())
+    };
+    let (entries, mut own, mut hosts, mut others) = (tree.entries(), 0, 0, 0);
+    for (name, part) in &entries {
+        match &*part.open() {
+            _ if name == META => return true,
+            Value::Nothing => {}
+            Value::Map(fields) if fields.is_empty() => {}
+            Value::Map(fields) if fields.iter().any(|field| is_part(field) || field.0.starts_with("ansible_")) => {
+                own += 1;
+            }
+            Value::Map(_) if is_host(part) => hosts += 1,
+            // The oldest form of a group.
+            Value::List(items) if !items.is_empty() && items.iter().all(is_name) => own += 1,
+            _ => others += 1,
+        }
+        others += usize::from(NodeName::new(name).is_err());
+    }
+    own > 0 && own + hosts > others
+        || hosts + others == 0 && entries.iter().any(|(name, _)| name.contains(char::is_numeric))
+}
 
 /// Reads an Ansible inventory.
 ///
@@ -23,15 +61,15 @@ const META: &str = "_meta";
 /// [`InventoryError`] if the document is not an inventory, or if groups contain one another.
 pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
     let is_json = tree.is_json();
-    let opened = tree.open();
-    let Value::Map(entries) = &*opened else {
-        return Err(InventoryError::at("", InventoryProblem::Expected("an inventory with groups of hosts")));
+    intake.taken_for("an Ansible inventory", false);
+    let entries = &match tree.open().into_owned() {
+        Value::Map(entries) => entries,
+        Value::List(documents) => documents.iter().flat_map(Tree::entries).collect(),
+        _ => return Err(InventoryError::at("", InventoryProblem::Expected("an inventory with groups of hosts"))),
     };
     let meta = entries.iter().find(|(name, _)| name == META).map(|(_, meta)| meta);
     let ours = meta.and_then(|meta| meta.get(OUR_SECTION));
-    if ours.is_some() {
-        intake.trust_names();
-    }
+    intake.is_export = ours.is_some();
     let names = ours.as_ref().and_then(|ours| ours.get("names"));
     let real = |kind: &str| names.as_ref().and_then(|names| names.get(kind)).map(|tree| exported::names(&tree));
     let group_names = real("groups").unwrap_or_default();
@@ -97,19 +135,6 @@ fn is_host(part: &Tree<'_>) -> bool {
         && fields.iter().any(|(name, tree)| tree.text().is_some() && (part.is_json() || is_known(name)))
 }
 
-/// Refuses the output of `--host NAME`, which has the variables of one host but not its name.
-pub(super) fn refuse_variables_alone(tree: &Tree<'_>) -> Result<(), InventoryError> {
-    let opened = tree.open();
-    let Value::Map(entries) = &*opened else { return Ok(()) };
-    let is_plain = |tree: &Tree<'_>| matches!(&*tree.open(), Value::Text(_) | Value::Plain(_));
-    if !entries.is_empty() && entries.iter().all(|(_, tree)| is_plain(tree)) {
-        let cause =
-            "these are names with values and no hosts; an inventory is what `ansible-inventory --list --export` prints";
-        return Err(InventoryError::at("", InventoryProblem::Format(cause.to_owned())));
-    }
-    Ok(())
-}
-
 struct Reader<'i> {
     intake: &'i mut Intake,
     groups: Hierarchy,
@@ -137,11 +162,11 @@ impl Reader<'_> {
                         "hosts" => self.hosts(name, part, &place)?,
                         "children" => self.children(name, part, &place)?,
                         "vars" => self.group_variables(name, part, &place),
-                        _ => self.misfit(&place, "a group has hosts, children and vars"),
+                        _ => self.intake.leave_out(place, "a group has hosts, children and vars"),
                     }
                 }
             }
-            _ => self.misfit(place, "a group is expected: hosts, children and vars"),
+            _ => self.intake.leave_out(place, "a group is expected: hosts, children and vars"),
         }
         self.depth -= 1;
         Ok(())
@@ -156,7 +181,7 @@ impl Reader<'_> {
                     let place = place.item(index, item);
                     match item.text() {
                         Some(name) => self.host(&name, None, group, &place)?,
-                        None => self.misfit(&place, "the name of a host is expected"),
+                        None => self.intake.leave_out(place, "the name of a host is expected"),
                     }
                 }
             }
@@ -165,7 +190,7 @@ impl Reader<'_> {
                     self.host(name, Some(variables), group, &place.key(name, variables))?;
                 }
             }
-            _ => self.misfit(place, "a list of hosts is expected"),
+            _ => self.intake.leave_out(place, "a list of hosts is expected"),
         }
         Ok(())
     }
@@ -178,19 +203,7 @@ impl Reader<'_> {
         group: &str,
         place: &Place<'_>,
     ) -> Result<(), InventoryError> {
-        let names: Vec<Cow<'_, str>> = if pattern.contains([':', '[']) {
-            match ranges::expand(pattern) {
-                Ok(names) => names.into_iter().map(Cow::Owned).collect(),
-                Err(problem) => {
-                    self.intake.report(Weight::Misfit, place, format!("left out: {problem}"));
-                    return Ok(());
-                }
-            }
-        } else {
-            vec![pattern.into()]
-        };
-        for name in names {
-            let Some(node) = self.intake.node(&name, place)? else { continue };
+        for node in self.intake.hosts(pattern, place)? {
             if let Some(variables) = variables {
                 self.intake.variables(&Owner::Node(node.clone()), variables, place);
             }
@@ -207,7 +220,7 @@ impl Reader<'_> {
                     let place = place.item(index, item);
                     match item.text() {
                         Some(child) => self.groups.add_child(group, &child, &place),
-                        None => self.misfit(&place, "the name of a group is expected"),
+                        None => self.intake.leave_out(place, "the name of a group is expected"),
                     }
                 }
             }
@@ -218,7 +231,7 @@ impl Reader<'_> {
                     self.group(child, part, &place)?;
                 }
             }
-            _ => self.misfit(place, "a list of groups is expected"),
+            _ => self.intake.leave_out(place, "a list of groups is expected"),
         }
         Ok(())
     }
@@ -228,7 +241,7 @@ impl Reader<'_> {
             return;
         }
         if group == UNGROUPED {
-            return self.misfit(place, "there is no group for nodes without one");
+            return self.intake.leave_out(place, "there is no group for nodes without one");
         }
         if let Some(priority) = tree.get(GROUP_PRIORITY) {
             let place = place.key(GROUP_PRIORITY, &priority);
@@ -238,10 +251,6 @@ impl Reader<'_> {
             let renamed = exported::with_names(tree, &self.names);
             self.intake.variables(&Owner::Group(group), &renamed, place);
         }
-    }
-
-    fn misfit(&mut self, place: &Place<'_>, cause: &str) {
-        self.intake.report(Weight::Misfit, place, format!("left out: {cause}"));
     }
 }
 

@@ -1,133 +1,254 @@
-//! Columns: which attribute each column of a table sets, and which column takes precedence if several set the same one.
+//! Columns: decides by their names and values which one names the nodes, and where the others go.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use super::fields::{self, Field};
-use crate::nodes::schema;
+use super::fields::{self, ADDRESS, FAR, HWADDR, NODE};
+use super::intake::Intake;
+use super::table::Table;
+use super::{InventoryError, ranges, refuse, secrets, values};
+use crate::nodes::attributes::GROUPS;
+use crate::nodes::name::NodeName;
+use crate::nodes::schema::{self, CONTROLLER};
 
-/// The attributes that a column of addresses may set.
-const ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
+/// How many rows give evidence. The others are taken to be alike.
+const LOOKED_AT: usize = 500;
+/// Words in the names of columns whose addresses are those of something else.
+const OF_OTHERS: &str = "gateway gw mask netmask subnet dns ntp switch pdu router vip old last hypervisor parent";
 
-/// Attributes with whole numbers. Spreadsheets and data frames also write 12 as `12.0` or `1.2E+01`.
-const NUMBERS: [&str; 7] = [
-    "hardwaremanagement.port",
-    "hardwaremanagement.vlan",
-    "id.index",
-    "location.height",
-    "location.u",
-    "net.mtu",
-    "net.vlan_id",
-];
-
-/// A column of a table, or a field of a record.
+/// Where a column goes.
 #[derive(Debug)]
 pub(super) struct Column {
-    /// Its name, without surrounding blanks.
-    pub(super) name: String,
-    /// What it stands for, unless its name is that of an attribute.
-    pub(super) field: Option<Field>,
-    /// Whether its name is that of an attribute, such as `location.rack`.
-    pub(super) is_ours: bool,
-    /// The attribute that it sets. None for groups, and for addresses, where it depends on the value.
-    attribute: Option<String>,
-    /// Whether the name comes from other programs. Then a value can also be stored under the column's own name.
-    is_foreign: bool,
+    /// The attribute; empty to leave it out, none for the custom one of its name.
+    pub(super) to: Option<String>,
+    pub(super) is_told: bool,
+    /// Whether it has the name of its attribute.
+    pub(super) is_own: bool,
+    pub(super) is_secret: bool,
+    /// Of several columns with one attribute, the lowest counts.
+    pub(super) precedence: u8,
 }
 
-impl Column {
-    pub(super) fn new(name: &str) -> Self {
-        let name = name.trim();
-        let small = name.to_ascii_lowercase();
-        // An attribute's name is case-sensitive, unless it includes the family.
-        let is_written_so = schema::is_known(schema::canonical(name));
-        let canonical = schema::canonical(if small.contains('.') && !is_written_so { &small } else { name });
-        if canonical != "groups" && schema::is_known(canonical) {
-            let attribute = Some(canonical.to_owned());
-            return Self { name: name.to_owned(), field: None, is_ours: true, attribute, is_foreign: false };
-        }
-        let field = fields::column(name);
-        let foreign = match field {
-            Some(Field::To(attribute)) => Some(attribute),
-            Some(_) => None,
-            None => fields::secret(name),
-        };
-        let attribute = match field {
-            Some(Field::Groups | Field::Address) => None,
-            _ => foreign.map(str::to_owned).or_else(|| fields::custom(name)),
-        };
-        let is_foreign = foreign.is_some() || field == Some(Field::Address);
-        Self { name: name.to_owned(), field, is_ours: false, attribute, is_foreign }
-    }
-
-    /// Makes it stand for an attribute that its name alone would not tell.
-    pub(super) fn stand_for(&mut self, attribute: &'static str) {
-        self.field = Some(Field::To(attribute));
-        self.attribute = Some(attribute.to_owned());
-        self.is_foreign = true;
-    }
-
-    /// Returns a value as people write it: whole numbers without a point.
-    pub(super) fn tidy<'v>(&self, value: &'v str) -> Cow<'v, str> {
-        let is_number = self.attribute.as_deref().is_some_and(|attribute| NUMBERS.contains(&attribute));
-        let number =
-            Some(value).filter(|value| is_number && value.contains(['.', 'e', 'E'])).and_then(|v| v.parse().ok());
-        match number {
-            Some(number) if (0.0..1e9).contains(&number) && f64::fract(number) == 0.0 => number.to_string().into(),
-            _ => value.into(),
+/// Returns the values of each column in the first rows, each with the number of its row.
+fn samples<'t>(table: &'t Table<'_>) -> Vec<Vec<(usize, &'t str)>> {
+    let mut samples = vec![Vec::new(); table.names.len()];
+    for (at, row) in table.rows.iter().enumerate().take(LOOKED_AT) {
+        for cell in row.cells.iter().filter(|cell| !values::is_no_value(&cell.text)) {
+            samples[cell.column].push((at, cell.text.lines().next().unwrap_or_default()));
         }
     }
-
-    /// Returns the attribute that it sets with this value.
-    fn attribute(&self, value: &str) -> Option<&str> {
-        if self.field == Some(Field::Address) { fields::address(value) } else { self.attribute.as_deref() }
-    }
-
-    /// Returns the column that takes precedence over this one in a row, and the attribute that both set.
-    pub(super) fn chosen_instead<'s>(
-        &self,
-        chosen: &BTreeMap<&'s str, usize>,
-        index: usize,
-        value: &str,
-    ) -> Option<(&'s str, usize)> {
-        let attribute = self.attribute(value).filter(|_| self.is_foreign)?;
-        let (attribute, other) = chosen.get_key_value(attribute)?;
-        (*other != index && schema::check_value(attribute, value).is_ok()).then_some((*attribute, *other))
-    }
+    samples
 }
 
-/// The attributes that several columns of a table may set, each with these columns in order of precedence. The first
-/// one with a value counts. Columns with names from other programs come last; otherwise the order is from left to
-/// right.
-#[derive(Debug)]
-pub(super) struct Shared(BTreeMap<String, Vec<usize>>);
+/// Returns whether no row has values in both columns. Then they are two spellings of one.
+fn are_apart(one: &[(usize, &str)], other: &[(usize, &str)]) -> bool {
+    !one.iter().any(|(row, _)| other.binary_search_by_key(row, |(row, _)| *row).is_ok())
+}
 
-impl Shared {
-    pub(super) fn among(columns: &[Column]) -> Self {
-        let mut shared: BTreeMap<String, Vec<usize>> = BTreeMap::new();
-        let (ours, others): (Vec<_>, Vec<_>) = columns.iter().enumerate().partition(|(_, column)| !column.is_foreign);
-        for (index, column) in ours.into_iter().chain(others) {
-            let addresses = ADDRESSES.into_iter().filter(|_| column.field == Some(Field::Address));
-            for attribute in column.attribute.as_deref().into_iter().chain(addresses) {
-                shared.entry(attribute.to_owned()).or_default().push(index);
-            }
-        }
-        shared.retain(|_, columns| columns.len() > 1);
-        Self(shared)
+/// Returns whether values differ, apart from a few slips.
+fn differ<T: Ord>(values: impl Iterator<Item = T> + Clone) -> bool {
+    let all = values.clone().count();
+    values.collect::<BTreeSet<_>>().len() >= all - all / 20
+}
+
+/// Returns the column that says which network card a row is about.
+pub(super) fn of_cards(table: &Table<'_>) -> Option<usize> {
+    let samples = samples(table);
+    (0..table.names.len()).filter(|at| !fields::is_known(&table.names[*at])).find(|at| {
+        let words: BTreeSet<String> = samples[*at].iter().map(|(_, text)| text.to_lowercase()).collect();
+        let is_part = |word: &String| fields::is_card(word) || fields::is_controller(word);
+        words.len() > 1 && words.iter().take(20).any(is_part)
+    })
+}
+
+/// Returns the column that names the nodes: one whose values are names that differ, and of those the one with the most
+/// likely name.
+///
+/// # Errors
+/// [`InventoryError`] with the names of the columns if there is none.
+pub(super) fn naming(table: &mut Table<'_>, intake: &mut Intake) -> Result<usize, InventoryError> {
+    let (names, samples, cards) = (&table.names, samples(table), of_cards(table));
+    if let Some(told) = names.iter().position(|name| intake.reading.told(name) == Some(NODE)) {
+        intake.explain(&names[told], "as you said".to_owned(), false);
+        return Ok(told);
     }
+    let free = || (0..names.len()).filter(|at| intake.reading.told(&names[*at]).is_none());
+    // Beside virtual machines, such a column says where they run.
+    let is_place = |at: usize| ["node", "host", "server"].contains(&&*fields::plain(&names[at]));
+    let has_guests =
+        names.iter().any(|name| fields::plain(name).starts_with("vm") || fields::rank(name) == fields::rank("vm"));
+    let rank = |at: usize| Some((fields::rank(&names[at])? + if has_guests && is_place(at) { FAR / 4 } else { 0 }, at));
+    let mut ranked: Vec<(usize, usize)> = free().filter_map(rank).collect();
+    ranked.sort_unstable();
+    let named: Vec<usize> = ranked.iter().map(|(_, at)| *at).collect();
+    if let (Some(first), Some(_)) = (named.first(), table.format) {
+        return Ok(*first);
+    }
+    let is_most = |at: usize, is_so: &dyn Fn(&str) -> bool| {
+        samples[at].iter().filter(|(_, text)| is_so(text)).count() * 2 >= table.rows.len().min(LOOKED_AT)
+    };
+    let has_names = |at: usize| is_most(at, &is_name);
+    let has_own = |at: usize| {
+        differ(samples[at].iter().map(|(row, text)| (text, cards.map(|cards| table.rows[*row].text(cards)))))
+    };
+    // A column with an unknown name needs more: names such as hosts have, and a sign that the rows are machines.
+    let is_machine = |at: usize| {
+        samples[at].first().is_some_and(|(_, text)| fields::is_of_machine(&names[at], text))
+            || by_values(&names[at], &samples[at]).is_some()
+    };
+    let is_unknown = |at: &usize| {
+        let has_addresses = |other: usize| is_most(other, &|text| values::address(text).is_some());
+        !fields::is_known(&names[*at])
+            && !secrets::is_secret_name(&names[*at])
+            && table.rows.len() > 1
+            && named.iter().all(|other| is_place(*other) && *at < *other || has_addresses(*other))
+            && is_most(*at, &|text| is_name(text) && text.contains(|sign: char| !sign.is_alphabetic()))
+            && has_own(*at)
+            && (0..names.len()).any(is_machine)
+    };
+    let mut unknown: Vec<usize> = free().filter(is_unknown).collect();
+    // Serial numbers have capitals. Without a header, any column but the first may have passwords.
+    unknown.sort_by_key(|at| !is_unnamed(&names[*at]) && is_most(*at, &|text| text.contains(char::is_uppercase)));
+    let weigh = |at: &usize| (!has_names(*at), has_names(*at) && !has_own(*at));
+    let Some(best) = named.iter().chain(&unknown).copied().min_by_key(weigh) else {
+        let shown: Vec<String> = names.iter().take(12).map(|name| name.chars().take(40).collect()).collect();
+        let cause = format!(
+            "no column names the nodes: say which one does with --column 'NAME=node'. There are: {}",
+            shown.join(", ")
+        );
+        return Err(refuse(&table.place, cause));
+    };
+    let short = |at: usize| samples[at].first().and_then(|(_, text)| text.split('.').next()).map(str::to_lowercase);
+    let is_rival = |(rank, at): &&(usize, usize)| {
+        *at != best && *rank < FAR && weigh(at) == weigh(&best) && short(*at) != short(best)
+    };
+    let expected = named.iter().min_by_key(|at| fields::rank(&names[**at])).filter(|at| weigh(at) != weigh(&best));
+    let (why, is_guess) = match (expected, ranked.iter().find(is_rival)) {
+        (Some(other), _) if has_names(*other) => {
+            (format!("its values differ, those of {} repeat", names[*other]), true)
+        }
+        (Some(other), _) => (format!("its values are names, those of {} are not", names[*other]), true),
+        _ if !named.contains(&best) => ("its values are names that differ".to_owned(), true),
+        (_, Some((_, other))) => (format!("by its name; {} could name them, too", names[*other]), true),
+        _ if !has_own(best) => ("by its name, though its values repeat".to_owned(), true),
+        _ => ("by its name".to_owned(), false),
+    };
+    intake.explain(&names[best], why, is_guess);
+    let same: Vec<usize> = ranked
+        .iter()
+        .filter(|(rank, at)| *rank < FAR && are_apart(&samples[*at], &samples[best]))
+        .map(|(_, at)| *at)
+        .collect();
+    for row in table.rows.iter_mut().filter(|row| row.cells.iter().all(|cell| cell.column != best)) {
+        row.cells.iter_mut().filter(|cell| same.contains(&cell.column)).take(1).for_each(|cell| cell.column = best);
+    }
+    Ok(best)
+}
 
-    /// Returns the column that counts for each of these attributes in a row. Values that the attribute does not accept
-    /// are ignored.
-    pub(super) fn chosen<'c>(&self, columns: &[Column], cell: impl Fn(usize) -> &'c str) -> BTreeMap<&str, usize> {
-        let is_filled = |attribute: &str, index: usize| {
-            let value = cell(index);
-            !value.is_empty()
-                && columns[index].attribute(value) == Some(attribute)
-                && schema::check_value(attribute, value).is_ok()
+/// Returns whether a text is a name, and neither a number, an address nor a UUID.
+fn is_name(text: &str) -> bool {
+    let is_uuid = text.len() == 36
+        && text.matches('-').count() == 4
+        && text.chars().all(|sign| sign == '-' || sign.is_ascii_hexdigit());
+    (NodeName::new(text).is_ok() || ranges::is_range(text))
+        && text.contains(char::is_alphabetic)
+        && !is_uuid
+        && !values::is_hardware_address(text)
+}
+
+/// Returns whether the header has no name for a column.
+fn is_unnamed(name: &str) -> bool {
+    name.strip_prefix("column ").is_some_and(|number| number.parse::<usize>().is_ok())
+}
+
+/// Returns where each column goes: where the user, the format or its name says, or else its values.
+pub(super) fn destinations(table: &Table<'_>, naming: usize, intake: &mut Intake) -> Vec<Column> {
+    let samples = samples(table);
+    let column = |(name, sample): (&String, &Vec<(usize, &str)>)| {
+        let known = intake.name(name);
+        let of_format = table.format.unwrap_or_default().iter().find(|(other, _)| other == name).map(|(_, to)| *to);
+        let told = known.told.as_deref().filter(|to| *to != NODE);
+        let own = known.own.as_deref().filter(|own| *own != GROUPS && told.is_none());
+        let texts = || sample.iter().map(|(_, text)| *text);
+        // Values can speak against a name: `iDRAC` may have the kind of licence, `Address` hardware addresses.
+        let is_refuted = |to: &str| match to {
+            _ if sample.is_empty() || table.format.is_some() => false,
+            CONTROLLER => !differ(texts()) && !texts().any(|text| text.contains(['.', ':', '{', '-'])),
+            ADDRESS => texts().all(values::is_hardware_address),
+            _ => false,
         };
-        let first = |(attribute, columns): (&'_ String, &Vec<usize>)| {
-            columns.iter().copied().find(|index| is_filled(attribute, *index))
+        let to = told.or(of_format).or(own).or(known.column.filter(|to| *to != NODE && !is_refuted(to)));
+        let to = to.map(str::to_owned).or_else(|| fields::of_card(name));
+        let is_secret = known.is_secret || to.as_deref().is_some_and(schema::is_sealed);
+        let (is_told, is_own) = (told.is_some(), own.is_some());
+        Column { to, is_told, is_own, is_secret, precedence: u8::from(!is_told) + u8::from(!is_told && !is_own) }
+    };
+    let mut columns: Vec<Column> = table.names.iter().zip(&samples).map(column).collect();
+    for (at, name) in table.names.iter().enumerate() {
+        if at == naming || columns[at].to.is_some() || columns[at].is_secret || table.format.is_some() {
+            continue;
+        }
+        let is_free = |to: &&str| {
+            let mut others = columns.iter().zip(&samples).filter(|(other, _)| other.to.as_deref() == Some(*to));
+            others.all(|(_, other)| are_apart(other, &samples[at]))
+                && is_unnamed(name) == is_unnamed(&table.names[naming])
         };
-        self.0.iter().filter_map(|entry| Some((entry.0.as_str(), first(entry)?))).collect()
+        let guess = by_values(name, &samples[at]).filter(is_free);
+        if let Some(to) = guess.filter(|_| !table.rows.iter().any(|row| row.is_part && !row.text(at).is_empty())) {
+            intake.explain(
+                name,
+                format!("its values are {}addresses", if to == HWADDR { "hardware " } else { "" }),
+                true,
+            );
+        }
+        // Nothing would tell that a column without a name has passwords.
+        columns[at].to = guess.or(is_unnamed(name).then_some("")).map(str::to_owned);
+    }
+    columns
+}
+
+/// Returns the attribute that the values of a column suggest: addresses, of which each row has its own.
+fn by_values(name: &str, sample: &[(usize, &str)]) -> Option<&'static str> {
+    let words = secrets::words(name);
+    if sample.is_empty() || words.iter().any(|word| OF_OTHERS.split(' ').any(|other| other == word)) {
+        return None;
+    }
+    let texts = || sample.iter().map(|(_, text)| *text);
+    let are_all = |found: &[&str]| found.len() * 5 >= sample.len() * 4 && differ(found.iter());
+    let is_url =
+        |text: &str| values::controller_url(text).is_some() && !text.starts_with("http") && !text.starts_with("ssh");
+    let is_controller =
+        words.iter().map(String::as_str).chain(name.split([' ', '_', '-', '.'])).any(fields::is_controller);
+    let addresses: Vec<&str> = texts()
+        .filter_map(values::address_in)
+        .filter(|found| !found.starts_with("255.") && !found.contains(".0/"))
+        .collect();
+    if are_all(&addresses) {
+        return if is_controller || texts().all(is_url) { Some(CONTROLLER) } else { values::address(addresses[0]) };
+    }
+    (are_all(&texts().filter(|text| values::is_hardware_address(text)).collect::<Vec<_>>()) && !is_controller)
+        .then_some(HWADDR)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::shown;
+    use super::super::{Reading, read_bytes};
+
+    #[test]
+    fn files_of_other_programs_are_read_by_their_names_and_values() {
+        let mut wrong = Vec::new();
+        for case in include_str!("testdata/readings.txt").split("\n### ").skip(1) {
+            let (head, rest) = case.split_once('\n').expect("a title");
+            let (file, expected) = rest.split_once("=>\n").expect("what it is read as");
+            let options = head.find('{').map(|at| serde_json::from_str(&head[at..]).expect("options"));
+            let found = read_bytes(file.as_bytes(), &options.unwrap_or_else(Reading::default)).map(|plan| {
+                let guesses = plan.columns.iter().filter(|it| it.is_guess).map(|it| format!("guess {}", it.name));
+                shown(&plan).into_iter().chain(guesses).chain(plan.warnings.clone()).collect::<Vec<_>>().join("\n")
+            });
+            let found = found.unwrap_or_else(|error| format!("refused: {error}"));
+            let holds = |line: &str| line.strip_prefix("not ").map_or(found.contains(line), |it| !found.contains(it));
+            wrong.extend(expected.lines().filter(|line| !holds(line)).map(|line| format!("{head}: {line}\n{found}")));
+        }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
     }
 }

@@ -46,6 +46,14 @@ impl Inventory {
         }
     }
 
+    /// Removes the nodes that exist, and the attributes of groups that exist. Returns the number of these nodes.
+    pub fn leave_existing(&mut self, source: &impl Source) -> usize {
+        let all = self.nodes.len();
+        self.nodes.retain(|node, _| !source.node_exists(node));
+        self.assignments.retain(|owner, _| !owner.exists(source));
+        all - self.nodes.len()
+    }
+
     /// Removes the noderanges of groups that would follow one another in a circle.
     ///
     /// # Errors

@@ -6,7 +6,7 @@
 
 use super::intake::{Intake, Weight};
 use super::tree::{Place, Tree, Value};
-use super::{DumpKey, InventoryError, InventoryProblem, OUR_SECTION};
+use super::{DumpKey, InventoryError, OUR_SECTION, refuse};
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::GroupName;
@@ -23,7 +23,7 @@ pub(super) fn is_dump(tree: &Tree<'_>) -> bool {
 /// Refuses the other files of a dump. The error states which file has the nodes.
 ///
 /// # Errors
-/// [`InventoryProblem::Format`] for the files without nodes.
+/// [`InventoryError`] for the files without nodes.
 pub(super) fn refuse_other_files(tree: &Tree<'_>) -> Result<(), InventoryError> {
     let opened = tree.open();
     let Value::Map(entries) = &*opened else { return Ok(()) };
@@ -31,7 +31,7 @@ pub(super) fn refuse_other_files(tree: &Tree<'_>) -> Result<(), InventoryError> 
     let is_members = !entries.is_empty() && entries.iter().all(|(_, tree)| is_member(tree));
     if is_members || tree.get("cryptkey").is_some() {
         let cause = "this file of a Confluent dump holds no nodes: import its main.json, or the whole folder";
-        return Err(InventoryError::at("", InventoryProblem::Format(cause.to_owned())));
+        return Err(refuse("", cause));
     }
     Ok(())
 }
@@ -45,12 +45,11 @@ const SECRET_PARTS: [&str; 3] = ["cryptvalue", "hashvalue", "grubhashvalue"];
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(tree: &Tree<'_>, key: Option<&DumpKey>, intake: &mut Intake) -> Result<(), InventoryError> {
-    intake.keep_all();
-    let ours = tree.get(OUR_SECTION);
-    if ours.is_some() {
-        intake.trust_names();
-    }
+pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("a dump of Confluent", false);
+    let (ours, key) = (tree.get(OUR_SECTION), intake.reading.key.clone());
+    let key = key.as_ref();
+    (intake.has_own_all, intake.is_export) = (true, ours.is_some());
     let mut groups = Vec::new();
     each(tree, "nodegroups", |name, tree, place| {
         if let Some(group) = intake.group(name, place) {
@@ -106,17 +105,9 @@ fn each(
     section: &str,
     mut take: impl FnMut(&str, &Tree<'_>, &Place<'_>) -> Result<(), InventoryError>,
 ) -> Result<(), InventoryError> {
-    let opened = tree.open();
-    let Value::Map(sections) = &*opened else { return Ok(()) };
-    for (name, part) in sections.iter().filter(|(name, _)| name == section) {
-        let above = Place::TOP.key(name, part);
-        let opened = part.open();
-        let Value::Map(entries) = &*opened else { continue };
-        for (name, tree) in entries {
-            take(name, tree, &above.key(name, tree))?;
-        }
-    }
-    Ok(())
+    let Some(part) = tree.get(section) else { return Ok(()) };
+    let above = Place::TOP.key(section, &part);
+    part.entries().iter().try_for_each(|(name, tree)| take(name, tree, &above.key(name, tree)))
 }
 
 /// Returns the groups that a node lists, in order of precedence.
@@ -139,8 +130,8 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place:
         if schema::is_sealed(name) || is_redacted || SECRET_PARTS.iter().any(|part| tree.get(part).is_some()) {
             match secret(name, tree, key) {
                 // An empty value hides those of the groups. There is nothing to seal.
-                Ok(value) if value.is_empty() => drop(intake.set(owner, name, Some(name), value.into(), place)),
-                Ok(value) => drop(intake.keep_secret(owner, name, Some(name), &value, place)),
+                Ok(value) if value.is_empty() => intake.set(owner, name, Some(name), "", place),
+                Ok(value) => intake.keep_secret(owner, name, Some(name), &value, &place),
                 Err(why) => intake.leave_secret(name, why, place),
             }
             continue;
@@ -149,8 +140,10 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place:
         let value = text("value").or_else(|| tree.text().map(|text| text.into_owned()));
         let value = match (text("expression"), value) {
             (Some(expression), value) => match Expression::parse(&expression) {
+                Ok(_) if intake.name(name).told.is_some() => expression,
+                // It cannot be a secret, because every node may have another value.
                 Ok(_) => {
-                    intake.set_expression(owner, name, expression, place);
+                    intake.store(owner, name, Some(name), &expression, &place);
                     continue;
                 }
                 Err(error) => {
@@ -167,7 +160,7 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place:
                     continue;
                 }
             },
-            (None, Some(value)) if intake.take_secret(owner, name, &value, place) => continue,
+            (None, Some(value)) if intake.is_secret(name, Some(name), &value) => value,
             (None, Some(value)) => Expression::literal(value),
             (None, None) => {
                 let message = format!("{name}: left out: it has neither a value nor an expression");
@@ -175,7 +168,7 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place:
                 continue;
             }
         };
-        intake.set(owner, name, Some(name), value.into(), place);
+        intake.set(owner, name, Some(name), &value, place);
     }
 }
 

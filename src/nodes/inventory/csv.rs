@@ -1,189 +1,161 @@
-//! CSV: what spreadsheets and databases export, with commas, semicolons, tabs or vertical bars between the cells.
+//! Tables in texts: with commas, semicolons, tabs or bars between the cells, or aligned with blanks.
 
-use std::borrow::Cow;
-
-use super::intake::{Intake, Weight};
-use super::table::{self, HEADER_ROWS, Header, Row};
-use super::{InventoryError, InventoryProblem, xcat};
+use super::grid::{self, HEADER_LINES, Line};
+use super::intake::Intake;
+use super::table::Table;
+use super::{InventoryError, Reading, aligned, refuse};
 
 /// The possible separators, the most common one first.
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [char; 6] = [',', ';', '\t', '|', '│', '┃'];
 
-/// How to read a text as a table.
-#[derive(Debug)]
-pub(super) struct Dialect {
-    separator: u8,
-    /// The number of lines before the table, such as Excel's `sep=;`.
-    skipped: usize,
-    pub(super) header: Header,
+/// How to split a text into cells.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Split {
+    At(char),
+    /// Into aligned columns, below so many lines with titles.
+    Aligned(usize),
 }
 
-/// Finds the separator and the header; none if no column names the nodes.
-pub(super) fn recognise(text: &str) -> Option<Dialect> {
-    let first = text.lines().next().unwrap_or_default().trim().trim_matches('"');
-    let named = first.strip_prefix("sep=").and_then(|sign| sign.bytes().next().or(Some(b'\t')));
-    let skipped = usize::from(named.is_some());
-    let mut best: Option<Dialect> = None;
-    for separator in SEPARATORS.into_iter().filter(|separator| named.is_none_or(|named| named == *separator)) {
-        let (text, _) = body(text, skipped);
-        let rows: Vec<Row> = rows(text, separator, skipped).take(HEADER_ROWS).filter_map(Result::ok).collect();
-        if let Some(header) = table::header(&rows)
-            && best.as_ref().is_none_or(|best| header.score > best.header.score)
-        {
-            best = Some(Dialect { separator, skipped, header });
-        }
-    }
-    best
+/// Finds how a text is split best, and how many columns of its header are known then; none if it is no table.
+pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)> {
+    let named = named_separator(text);
+    let separators = SEPARATORS.into_iter().filter(|_| named.is_none()).chain(named).map(Split::At);
+    let judged = separators.chain((0..5).map(Split::Aligned)).filter_map(|split| {
+        let (lines, _) = lines(text, split, 2 * HEADER_LINES);
+        let (at, known) = grid::header(&lines, reading)?;
+        let (width, below) = (lines[at].1.len(), &lines[at + 1..]);
+        let is_even = below.iter().filter(|(_, cells)| cells.len() == width).count() * 2 > below.len();
+        (known > 0 || is_even).then_some((split, known, if is_even { width } else { 0 }))
+    });
+    let best = judged.min_by_key(|(_, known, width)| std::cmp::Reverse((*known, *width)));
+    // Colons are in addresses, too, so only the user's word makes a table of lines that have nothing else.
+    let has_colons = || reading.names_nodes() && text.lines().all(|line| !line.contains(": ")) && text.contains(':');
+    best.map(|(split, known, _)| (split, known)).or_else(|| has_colons().then_some((Split::At(':'), 0)))
 }
 
-/// Reads a table.
-///
-/// A column must name the nodes. Groups are separated by commas, semicolons or blanks, and the first one takes
-/// precedence. Missing groups are defined. An empty cell sets nothing.
+/// Reads the tables in a text.
 ///
 /// # Errors
 /// [`InventoryError`] with the line where the text cannot be read as a table.
 pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
-    if let Some(objects) = racktables(text) {
-        return table::read(&objects.0, objects.1.into_iter().map(Ok), "line", intake);
-    }
-    let tables = xcat::tables(text);
-    if tables.len() > 1 {
-        return read_all(&tables, intake);
-    }
-    let Some(dialect) = recognise(text) else {
-        let cause = "no column of the header names the nodes: call one of them node, name or hostname".to_owned();
-        return Err(InventoryError::at("line 1", InventoryProblem::Format(cause)));
-    };
-    read_table(text, dialect, 0, intake)
-}
-
-/// Reads several tables, each with the number of lines before it. The one with the groups comes first, because it tells
-/// what is a group in the others.
-fn read_all(tables: &[(usize, &str)], intake: &mut Intake) -> Result<(), InventoryError> {
-    let mut found = Vec::new();
-    for (before, text) in tables {
-        match recognise(text) {
-            Some(dialect) => found.push((!dialect.header.has_groups(), *before, *text, dialect)),
-            None => {
-                let message = "left out: this table is not about nodes".to_owned();
-                intake.report(Weight::Note, format_args!("line {}", before + 1), message);
-            }
-        }
-    }
-    found.sort_by_key(|(is_without_groups, ..)| *is_without_groups);
-    found.into_iter().try_for_each(|(_, before, text, dialect)| read_table(text, dialect, before, intake))
-}
-
-/// Reads a table that has this number of lines before it.
-fn read_table(text: &str, dialect: Dialect, before: usize, intake: &mut Intake) -> Result<(), InventoryError> {
-    let Dialect { separator, skipped, header } = dialect;
-    let (body, _) = body(text, skipped);
-    let skipped = skipped + before;
-    let body = unpadded(body, separator, skipped)?;
-    for row in rows(&body, separator, skipped).take(header.rows.saturating_sub(1)) {
-        let (line, cells) = row?;
-        if cells.iter().filter(|cell| !cell.trim().is_empty()).count() > 1 {
-            intake.report(
-                Weight::Misfit,
-                format_args!("line {line}"),
-                "left out: it stands above the header".to_owned(),
+    intake.taken_for("a table", true);
+    // An export of RackTables has no header: `OBJECT;SERVER;name;label;asset number;...`.
+    if text.trim_start().starts_with("OBJECT;") {
+        let mut table = Table::of_format(&[]);
+        for (line, cells) in lines(text, Split::At(';'), usize::MAX).0.iter().filter(|(_, cells)| cells[0] == "OBJECT")
+        {
+            table.add(
+                *line,
+                ["objecttype", "name", "label", "asset"].into_iter().zip(cells[1..].iter().map(|cell| cell.trim())),
             );
         }
+        return table.read(intake);
     }
-    table::read(&header, rows(&body, separator, skipped).skip(header.rows), "line", intake)
+    let Some((split, _)) = recognise(text, &intake.reading) else {
+        return Err(refuse(
+            "line 1",
+            "no column of the header names the nodes: say which one does with --column 'NAME=node'",
+        ));
+    };
+    let (lines, unclosed) = lines(text, split, usize::MAX);
+    if let Some(line) = unclosed {
+        let cause = "the quote that begins here does not end; a quote within a cell is written twice";
+        return Err(refuse(format!("line {line}"), cause));
+    }
+    let above = &lines[..grid::header(&lines, &intake.reading).map_or(0, |(at, _)| at)];
+    for (line, _) in above.iter().filter(|(_, cells)| grid::filled(cells).count() > 1) {
+        intake.leave_out(format_args!("line {line}"), "it stands above the header");
+    }
+    grid::read(grid::tables(lines, "line", intake)?, intake)
 }
 
-/// Returns the text below the skipped line, if there is one, and where it begins.
-fn body(text: &str, skipped: usize) -> (&str, usize) {
-    if skipped == 0 { (text, 0) } else { text.split_once('\n').map_or(("", 0), |(line, rest)| (rest, line.len() + 1)) }
+/// Returns the separator that the first line names, as Excel's `sep=;` does.
+fn named_separator(text: &str) -> Option<char> {
+    Some(text.lines().next()?.trim().trim_matches('"').strip_prefix("sep=")?.chars().next().unwrap_or('\t'))
 }
 
-/// Splits a text into rows, each with the number of its first line. Empty rows are omitted.
-fn rows<'t>(text: &'t str, separator: u8, skipped: usize) -> impl Iterator<Item = Result<Row, InventoryError>> + 't {
-    let reader =
-        csv::ReaderBuilder::new().has_headers(false).flexible(true).delimiter(separator).from_reader(text.as_bytes());
-    reader.into_records().filter_map(move |record| match record {
-        Ok(record) => {
-            // The reader's position of a record is before the empty lines above it.
-            let (begun, line) = record.position().map_or((0, 1), |position| (position.byte(), position.line()));
-            let above = text.as_bytes().iter().skip(index(begun)).take_while(|byte| **byte == b'\n').count();
-            let line = index(line) + above + skipped;
-            let cells: Vec<String> = record.iter().map(str::to_owned).collect();
-            cells.iter().any(|cell| !cell.trim().is_empty()).then_some(Ok((line, cells)))
+/// Splits the first lines of a text, without empty ones, rules and a count at the end. Also returns the line of a quote
+/// that is not closed.
+fn lines(text: &str, split: Split, most: usize) -> (Vec<Line>, Option<usize>) {
+    let text = without_count(text);
+    match split {
+        Split::At(separator) => separated(text, separator, most),
+        Split::Aligned(titles) => {
+            let lines = (1..).zip(text.lines()).filter(|(_, line)| !grid::is_rule(line));
+            let lines: Vec<_> = lines.skip(titles).take(most).collect();
+            // These signs are in the lines of other formats.
+            let is_header = |line: &str| {
+                !line.contains(SEPARATORS)
+                    && !line.contains(['=', '{', '"'])
+                    && !line.contains(": ")
+                    && !line.starts_with('#')
+            };
+            (
+                lines
+                    .first()
+                    .filter(|(_, line)| is_header(line))
+                    .and_then(|_| aligned::split(&lines))
+                    .unwrap_or_default(),
+                None,
+            )
         }
-        Err(error) => Some(Err(InventoryError::at("", InventoryProblem::Format(error.to_string())))),
-    })
+    }
 }
 
-fn index(number: u64) -> usize {
-    usize::try_from(number).unwrap_or(usize::MAX)
+/// Removes a last line that counts the rows: `2 hosts in cluster`, `(2 rows)`, `Total: 2`.
+fn without_count(text: &str) -> &str {
+    let Some((above, last)) = text.trim_end().rsplit_once('\n') else { return text };
+    let words: Vec<&str> = last.trim().split(' ').map(|word| word.trim_matches(['(', ')', '.', ':'])).collect();
+    let is_number = |word: &str| word.parse::<usize>().is_ok();
+    let is_word = |word: &&str| {
+        is_number(word) || !word.is_empty() && word.chars().all(|sign| sign.is_alphabetic() || sign == '(')
+    };
+    let is_count = words.len() > 1 && words.iter().all(is_word) && words.iter().any(|word| is_number(word));
+    let before = above.trim_end().rsplit('\n').next().unwrap_or_default();
+    if is_count && (before.contains("  ") || before.contains(SEPARATORS) || grid::is_rule(before)) {
+        above
+    } else {
+        text
+    }
 }
 
-/// Removes blanks between a separator and a quote, which people often type. A quote has a meaning only at the beginning
-/// of a cell.
-///
-/// # Errors
-/// [`InventoryProblem::Format`] with the line of a quote that is not closed, because the rest of the text would be one
-/// cell.
-fn unpadded(text: &str, separator: u8, skipped: usize) -> Result<Cow<'_, str>, InventoryError> {
-    let bytes = text.as_bytes();
-    let mut cut: Vec<(usize, usize)> = Vec::new();
-    let (mut line, mut at) = (1 + skipped, 0);
-    while at < bytes.len() {
-        // A cell begins here.
-        let begun = at;
-        while at < bytes.len() && bytes[at] != separator && matches!(bytes[at], b' ' | b'\t') {
-            at += 1;
+/// Splits a text at a separator. People often type blanks before a quote, so it counts behind them, too.
+fn separated(text: &str, separator: char, most: usize) -> (Vec<Line>, Option<usize>) {
+    let (mut lines, mut cells): (Vec<Line>, Vec<String>) = (Vec::new(), Vec::new());
+    let (mut rest, mut line, mut begun) = (text, 1, 1);
+    while !rest.is_empty() && lines.len() < most {
+        let mut cell = String::new();
+        let mut quoted =
+            rest.trim_start_matches(|sign| sign != separator && matches!(sign, ' ' | '\t')).strip_prefix('"');
+        while let Some(inner) = quoted {
+            let Some((part, behind)) = inner.split_once('"') else { return (lines, Some(line)) };
+            (rest, quoted) = (behind, behind.strip_prefix('"'));
+            cell.extend([part, quoted.map_or("", |_| "\"")]);
         }
-        if bytes.get(at) == Some(&b'"') {
-            if at > begun {
-                cut.push((begun, at));
+        line += cell.matches('\n').count();
+        let (last, behind) = rest.split_at(rest.find([separator, '\n']).unwrap_or(rest.len()));
+        cells.push(cell + last);
+        rest = behind.strip_prefix([separator, '\n']).unwrap_or_default();
+        if behind.starts_with(separator) && !rest.is_empty() {
+            continue;
+        }
+        let cells = std::mem::take(&mut cells);
+        // In a box, a row goes on below its first line.
+        let is_boxed =
+            !matches!(separator, ',' | ';' | '\t') && cells.len() > 2 && grid::filled(&cells[..2]).count() == 0;
+        match lines.last_mut() {
+            _ if cells.iter().all(|cell| grid::is_rule(cell.trim()))
+                || begun == 1 && named_separator(text).is_some() => {}
+            Some((_, above)) if is_boxed && grid::filled(&cells).count() * 2 <= grid::filled(above).count() => {
+                let more = above.iter_mut().zip(&cells).filter(|(_, more)| !more.trim().is_empty());
+                more.for_each(|(cell, more)| *cell = format!("{}\n{}", cell.trim(), more.trim()));
             }
-            let opened = line;
-            at += 1;
-            loop {
-                match bytes.get(at) {
-                    None => {
-                        let cause = "the quote that begins here does not end; a quote within a cell is written twice"
-                            .to_owned();
-                        return Err(InventoryError::at(format!("line {opened}"), InventoryProblem::Format(cause)));
-                    }
-                    Some(b'"') if bytes.get(at + 1) == Some(&b'"') => at += 2,
-                    Some(b'"') => break,
-                    Some(byte) => {
-                        line += usize::from(*byte == b'\n');
-                        at += 1;
-                    }
-                }
-            }
+            _ => lines.push((begun, cells)),
         }
-        while at < bytes.len() && bytes[at] != separator && bytes[at] != b'\n' {
-            at += 1;
-        }
-        line += usize::from(bytes.get(at) == Some(&b'\n'));
-        at += 1;
+        line += 1;
+        begun = line;
     }
-    if cut.is_empty() {
-        return Ok(Cow::Borrowed(text));
-    }
-    let mut out = String::with_capacity(text.len());
-    let mut from = 0;
-    for (begun, ended) in cut {
-        out.push_str(&text[from..begun]);
-        from = ended;
-    }
-    out.push_str(&text[from..]);
-    Ok(Cow::Owned(out))
-}
-
-/// Reads an export of RackTables, which has no header: `OBJECT;SERVER;name;label;asset number;...`.
-fn racktables(text: &str) -> Option<(Header, Vec<Row>)> {
-    text.trim_start().starts_with("OBJECT;").then_some(())?;
-    let objects = rows(text, b';', 0).filter_map(Result::ok).filter(|(_, cells)| cells[0] == "OBJECT");
-    let objects = objects.map(|(line, cells)| (line, cells.into_iter().skip(1).take(4).collect())).collect();
-    let names = ["objecttype", "name", "label", "asset"].map(str::to_owned).to_vec();
-    Some((table::header(&[(0, names)])?, objects))
+    (lines, None)
 }
 
 #[cfg(test)]
@@ -252,8 +224,8 @@ mod tests {
         let warnings = told("node,groups,console.logging\na b,,\nn1,-x,loud\nn2,,,left over\n,web,\nn1,y,\n");
         for (warning, start) in warnings.iter().zip([
             "line 2, node: left out: \"a b\" is not a valid node name",
-            "line 3, groups: left out: \"-x\" is not a valid group name",
             "line 3, console.logging: left out: \"loud\" must be one of",
+            "line 3, groups: left out: \"-x\" is not a valid group name",
             "line 4, column 4: left out: the column has no name",
             "line 5: left out: the column node, which names the node, is empty",
             "line 6: n1 appears twice, first in line 3",

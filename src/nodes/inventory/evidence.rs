@@ -1,184 +1,166 @@
-//! Evidence: decides what a document in JSON or YAML is. An object is an inventory only if something in it shows that;
-//! the answers of most programs are objects, too.
+//! Evidence: finds the records of machines in JSON and YAML. Something in them must show what they are, because the
+//! answers of most programs are objects, too.
 
 use std::collections::BTreeMap;
 
-use super::format::Document;
-use super::records::{self, Shape};
-use super::tree::{Entries, Tree, Value};
-use super::{InventoryError, InventoryProblem, ansible, confluent, fields, kubernetes, lists, warewulf};
-use crate::nodes::name::NodeName;
+use super::fields::{self, KEY, NODE};
+use super::intake::{Intake, Weight};
+use super::records::{Record, Records, VALUE};
+use super::tree::{Tree, Value};
+use super::{InventoryError, Reading, kubernetes, refuse, values};
 use crate::nodes::schema;
 
-/// How deep lists of records are searched.
-const DEPTH_MAX: usize = 3;
+/// How deep records are searched.
+const DEPTH_MAX: usize = 6;
 /// How many records are looked at before the others are taken to be alike.
 const LOOKED_AT: usize = 20;
-/// Names of lists that have machines in them, whatever is known of each.
+/// Names of lists that have machines in them, whatever is known of each. The first four never have their parts.
 const LISTS_OF_MACHINES: [&str; 9] =
     ["nodes", "hosts", "machines", "servers", "devices", "systems", "computers", "baremetal", "inventory"];
-/// The fields that an Ansible group may have.
-pub(super) const PARTS: [&str; 3] = ["hosts", "children", "vars"];
 
-/// Returns what a document is.
+/// Reads the records of machines in a document.
 ///
 /// # Errors
-/// [`InventoryError`] if nothing shows that it is an inventory.
-pub(super) fn judge<'a>(tree: Tree<'a>) -> Result<Document<'a>, InventoryError> {
-    if matches!(&*tree.open(), Value::List(_)) {
-        let found = match kubernetes::read(&tree)? {
-            Some(found) => found,
-            None if is_about_others(&tree) => return Err(no_machines(&tree)),
-            None => (tree, "a list of records"),
-        };
-        return Ok(Document::Records { tree: found.0, name: found.1, missing: None });
+/// [`InventoryError`] if nothing shows where they are, or if there are too many.
+pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+    let reading = intake.reading.clone();
+    intake.taken_for("a list of records", true);
+    let first = tree.items().into_iter().next();
+    let has = |name: &str| first.as_ref().is_some_and(|first| first.get(name).is_some());
+    if has("tasks") || has("import_playbook") || has("roles") && has("hosts") {
+        return Err(refuse("", "this is a playbook of Ansible, not an inventory"));
     }
-    if let Some((found, name)) = kubernetes::read(&tree)? {
-        return Ok(Document::Records { missing: missing(&tree, &found), tree: found, name });
-    }
-    if confluent::is_dump(&tree) && !warewulf::is_one(&tree) {
-        return Ok(Document::Dump(tree));
-    }
-    if warewulf::is_one(&tree) {
-        return Ok(Document::Warewulf(tree));
-    }
-    ansible::refuse_variables_alone(&tree)?;
-    if is_ansible(&tree) {
-        return Ok(Document::Groups(tree));
-    }
-    match find(&tree, DEPTH_MAX, true) {
-        Some(found) => {
-            Ok(Document::Records { missing: missing(&tree, &found), tree: found, name: "a list of records" })
+    let (mut found, mut table) = (Vec::new(), Records::new(&reading));
+    match kubernetes::records(tree, intake)? {
+        Some(records) => {
+            table.table.format = Some(&[]);
+            found.push((String::new(), records));
         }
-        None if find(&tree, DEPTH_MAX, false).is_some() => {
-            let cause = "it has machines without names: give each a field name, and import it again";
-            Err(InventoryError::at("", InventoryProblem::Format(cause.to_owned())))
-        }
-        None => Err(no_inventory(&tree)),
+        None if tree.is_list() && first.is_none() => return Ok(()),
+        None => find("", vec![tree.clone()], &reading, &mut found),
     }
-}
-
-/// Returns whether most entries are groups or hosts of Ansible.
-fn is_ansible(tree: &Tree<'_>) -> bool {
-    let opened = tree.open();
-    let Value::Map(entries) = &*opened else { return false };
-    if entries.iter().any(|(name, _)| name == "_meta") {
-        return true;
-    }
-    let (mut fitting, mut blank, mut others) = (0, 0, 0);
-    for (name, part) in entries {
-        match &*part.open() {
-            Value::Nothing => blank += 1,
-            Value::Map(fields) if fields.is_empty() => blank += 1,
-            Value::Map(fields) if fields.iter().any(|(field, _)| PARTS.contains(&&**field)) => fitting += 1,
-            Value::Map(fields) if has_variables(fields) => fitting += 1,
-            // The oldest form of a group.
-            Value::List(items) if !items.is_empty() && items.iter().all(is_name) => fitting += 1,
-            _ => others += 1,
-        }
-        others += usize::from(NodeName::new(name).is_err());
-    }
-    let is_numbered = |(name, _): &(_, _)| AsRef::<str>::as_ref(name).contains(|sign: char| sign.is_ascii_digit());
-    fitting > others || others == 0 && blank > 0 && entries.iter().any(is_numbered)
-}
-
-fn is_name(item: &Tree<'_>) -> bool {
-    item.text().is_some_and(|name| NodeName::new(name.split('[').next().unwrap_or_default()).is_ok())
-}
-
-/// Returns whether these are variables of a host: Ansible's own, or names that other inventories have, too.
-pub(super) fn has_variables(variables: &Entries<'_>) -> bool {
-    variables.iter().any(|(name, value)| {
-        value.text().is_some()
-            && (name.starts_with("ansible_")
-                || schema::is_known(name) && name.contains('.')
-                || fields::column(name)
-                    .is_some_and(|field| fields::is_of_machine(field, &value.text().unwrap_or_default())))
-    })
-}
-
-/// Finds the longest list of records about machines in an object.
-fn find<'a>(tree: &Tree<'a>, depth: usize, need_names: bool) -> Option<Tree<'a>> {
-    let opened = tree.open().into_owned();
-    let Value::Map(entries) = opened else { return None };
-    let mut best: Option<(usize, Tree<'a>)> = None;
-    for (name, part) in entries {
-        let is_named = LISTS_OF_MACHINES.contains(&&*name.to_lowercase());
-        let found = match &*part.open() {
-            Value::List(items) if are_machines(items, is_named, need_names) => Some(part.clone()),
-            Value::Map(named) if is_named && are_machines(named.iter().map(|(_, tree)| tree), false, false) => {
-                Some(records::named(&part, named))
-            }
-            Value::Map(_) if depth > 0 => find(&part, depth - 1, need_names),
-            _ => None,
-        };
-        let length = |tree: &Tree<'_>| match &*tree.open() {
-            Value::List(items) => items.len(),
-            _ => 0,
-        };
-        if let Some(found) = found
-            && best.as_ref().is_none_or(|(most, _)| length(&found) > *most)
-        {
-            best = Some((length(&found), found));
-        }
-    }
-    best.map(|(_, tree)| tree)
-}
-
-/// Returns whether objects are about machines: something in them shows it, or the name of their list does.
-fn are_machines<'t, 'a: 't>(items: impl IntoIterator<Item = &'t Tree<'a>>, is_shown: bool, need_names: bool) -> bool {
-    let mut shape = Shape::default();
-    let (mut looked_at, mut named, mut is_shown) = (0, 0, is_shown);
-    for item in items.into_iter().take(LOOKED_AT) {
-        looked_at += 1;
-        let Value::Map(entries) = &*item.open() else { return false };
-        let mut has_name = false;
-        for (name, tree) in shape.flat(entries).iter() {
-            if let (Some(field), Some(value)) = (fields::column(name), records::first_text(tree)) {
-                has_name |= matches!(field, fields::Field::Node(_));
-                is_shown |= fields::is_of_machine(field, &value);
-            }
-        }
-        named += usize::from(has_name);
-    }
-    is_shown && looked_at > 0 && (!need_names || named * 2 > looked_at)
-}
-
-/// Returns whether a list has records with fields, of which none is about a machine: users and projects have names, too.
-fn is_about_others(tree: &Tree<'_>) -> bool {
-    let Value::List(items) = &*tree.open() else { return false };
-    // A playbook is told as such later.
-    let is_play = |name: &str| matches!(name, "hosts" | "tasks" | "roles" | "import_playbook");
-    let tells = |name: &str| is_play(name) || schema::is_known(name) || fields::is_named_for_machines(name);
-    let is_silent = |item: &Tree<'_>| match &*item.open() {
-        Value::Map(entries) => {
-            !entries.iter().any(|(name, _)| tells(name))
-                && !entries.iter().all(|(name, _)| fields::column(name).is_some())
-        }
-        _ => false,
+    // Lists of the same form belong together, such as `masters` and `workers`.
+    let form = |records: &[Record<'_>]| {
+        records[0].1.entries().into_iter().map(|(name, _)| name.into_owned()).collect::<Vec<_>>()
     };
-    !items.is_empty() && items.iter().take(LOOKED_AT).all(is_silent) && !are_machines(items, false, false)
+    found.sort_by_key(|(path, records)| std::cmp::Reverse((named_list(path).is_some(), records.len())));
+    let Some(best) = found.first().map(|(_, records)| form(records)) else {
+        let names = first
+            .as_ref()
+            .unwrap_or(tree)
+            .entries()
+            .into_iter()
+            .take(8)
+            .map(|(name, _)| name.chars().take(40).collect());
+        let cause = match &reading.part {
+            Some(part) => format!("there are no records at {part:?}; the path begins with one of"),
+            None => "this is not an inventory: nothing shows records of machines, or groups as `ansible-inventory --list --export` prints them. Say which key names the nodes with --column 'KEY=node', or where they are with --part PATH. There are".to_owned(),
+        };
+        return Err(refuse("", format!("{cause}: {}", names.collect::<Vec<String>>().join(", "))));
+    };
+    let (read, others): (Vec<_>, Vec<_>) =
+        found.iter().partition(|(_, records)| reading.part.is_some() || form(records) == best);
+    let paths =
+        |parts: &[&(String, _)]| parts.iter().take(5).map(|(path, _)| &**path).collect::<Vec<&str>>().join(", ");
+    intake.plan.part = paths(&read);
+    if !others.is_empty() {
+        intake.plan.guesses.push(format!("{} may have machines, too: --part names the list to read", paths(&others)));
+    }
+    read.iter().flat_map(|(_, records)| records).for_each(|record| table.add(record));
+    if let Some(missing) = missing(tree, table.table.rows.len()) {
+        intake.plan.is_partial = true;
+        intake.report(Weight::Misfit, "", missing);
+    }
+    table.table.read(intake)
 }
 
-/// Returns the error for such a list. Its fields are shown, but no values.
-fn no_machines(tree: &Tree<'_>) -> InventoryError {
-    let first = match &*tree.open() {
-        Value::List(items) => items.first().cloned(),
-        _ => None,
+/// Returns the position of a list's name among those of lists of machines.
+fn named_list(path: &str) -> Option<usize> {
+    LISTS_OF_MACHINES
+        .iter()
+        .position(|name| path.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case(name)))
+}
+
+/// Collects the records of machines among the values at a path, or below them: the items of lists, or the entries of maps.
+fn find<'a>(path: &str, values: Vec<Tree<'a>>, reading: &Reading, found: &mut Vec<(String, Vec<Record<'a>>)>) {
+    // Each of several documents may be a list.
+    let opened = |item: Tree<'a>| if item.is_list() { item.items() } else { vec![item] };
+    let listed: Vec<Record<'a>> =
+        values.iter().flat_map(Tree::items).flat_map(opened).map(|item| (None, item)).collect();
+    let mut is_taken = false;
+    let mut take = |records: &[Record<'a>]| {
+        let is_meant = match &reading.part {
+            _ if records.is_empty() => false,
+            Some(part) => schema::matches(part.trim_matches('.'), path),
+            None => are_machines(path, records, reading),
+        };
+        if is_meant && !is_taken {
+            found.push((path.to_owned(), records.to_vec()));
+        }
+        is_taken |= is_meant;
+        is_meant && records.len() > 1
     };
-    let names = match first.map(|first| first.open().into_owned()) {
-        Some(Value::Map(entries)) => entries.iter().take(5).map(|(name, _)| name.chars().take(40).collect()).collect(),
-        _ => Vec::<String>::new(),
+    if take(&listed) {
+        return;
+    }
+    let maps = values.iter().chain(listed.iter().map(|(_, item)| item));
+    let keyed: Vec<Record<'a>> = maps.flat_map(Tree::entries).map(|(key, tree)| (Some(key), tree)).collect();
+    if take(&keyed) || path.matches('.').count() >= DEPTH_MAX {
+        return;
+    }
+    let mut below: BTreeMap<String, Vec<Tree<'a>>> = BTreeMap::new();
+    let mut descend = |key: &str, tree: Tree<'a>| {
+        below.entry([path, key].join(".").trim_start_matches('.').to_owned()).or_default().push(tree);
     };
-    let cause = format!(
-        "nothing shows that these records are machines: there are {}, but no address, serial number, rack or the like; name the field of the nodes `node` if they are",
-        names.join(", ")
-    );
-    InventoryError::at("", InventoryProblem::Format(cause))
+    for (key, tree) in keyed.into_iter().filter(|(_, tree)| tree.text().is_none()) {
+        let key = key.unwrap_or_default();
+        // A single record with an address may be a cluster, which lists its machines.
+        let lists = |key: &str| named_list(key).is_some_and(|at| at < 4);
+        match is_taken {
+            true if !lists(&key) => tree
+                .entries()
+                .into_iter()
+                .filter(|(inner, _)| lists(inner))
+                .for_each(|(inner, tree)| descend(&format!("{key}.{inner}"), tree)),
+            _ => descend(&key, tree),
+        }
+    }
+    below.into_iter().for_each(|(path, values)| find(&path, values, reading, found));
+}
+
+/// Returns whether records are about machines: something in them shows it, or the name of their list does.
+fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
+    let mut sample = Records::new(reading);
+    records.iter().take(LOOKED_AT).for_each(|record| sample.add(record));
+    let (names, rows, is_list) = (&sample.table.names, &sample.table.rows, records[0].0.is_none());
+    let is_address =
+        |text: &str| values::address(text).is_some() && !text.contains(".0/") || values::is_hardware_address(text);
+    let has_name = names.iter().any(|name| !name.contains('.') && fields::rank(name).is_some());
+    let shows = |name: &str, text: &str| {
+        // An address within a record is its own if it has a name, and does not list machines.
+        let is_own = !name.contains('.') || has_name && name.split('.').all(|step| named_list(step).is_none());
+        let by_value = is_list && is_own && is_address(text);
+        ![KEY, VALUE].contains(&name)
+            && (reading.told(name) == Some(NODE) || fields::is_of_machine(name, text) || by_value)
+    };
+    let shown = rows.iter().filter(|row| row.cells.iter().any(|cell| shows(&names[cell.column], &cell.text))).count();
+    if !is_list {
+        let is_bare = |(_, tree): &&Record<'_>| match &*tree.open() {
+            Value::Text(text) | Value::Plain(text) => is_address(text),
+            Value::Map(fields) => fields.is_empty(),
+            other => matches!(other, Value::Nothing),
+        };
+        return shown > 0 && (shown + records.iter().take(LOOKED_AT).filter(is_bare).count()) * 2 > rows.len();
+    }
+    // A list by itself needs less than one that was searched for.
+    let is_ours = |name: &String| schema::is_known(name) || fields::column(name) == Some(fields::ADDRESS);
+    shown > 0
+        || named_list(path).is_some() && names.iter().any(|name| fields::rank(name).is_some())
+        || path.is_empty() && (names.iter().any(is_ours) || names.iter().all(|name| fields::is_known(name)))
 }
 
 /// Returns a warning if an API answered with only the first of several pages.
-fn missing(answer: &Tree<'_>, found: &Tree<'_>) -> Option<String> {
+pub(super) fn missing(answer: &Tree<'_>, found: usize) -> Option<String> {
     const COUNTS: [&str; 7] =
         ["count", "total", "totalCount", "total_count", "totalResults", "totalSize", "recordsTotal"];
     const NEXT: [&str; 8] = [
@@ -191,7 +173,6 @@ fn missing(answer: &Tree<'_>, found: &Tree<'_>) -> Option<String> {
         "@odata.nextLink",
         "continue",
     ];
-    let Value::List(items) = &*found.open() else { return None };
     let parts = [Some(answer.clone()), answer.get("metadata"), answer.get("meta"), answer.get("links")];
     let text = |names: &[&str]| {
         let places = names.iter().flat_map(|name| parts.iter().flatten().map(move |part| (part, *name)));
@@ -199,42 +180,14 @@ fn missing(answer: &Tree<'_>, found: &Tree<'_>) -> Option<String> {
             .filter_map(|(part, name)| Some(part.get(name)?.text()?.into_owned()))
             .find(|text| text != "false" && !text.is_empty())
     };
-    let total = text(&COUNTS).and_then(|total| total.parse::<usize>().ok()).filter(|total| *total > items.len());
+    let total = text(&COUNTS).and_then(|total| total.parse::<usize>().ok()).filter(|total| *total > found);
     match total {
         Some(total) => Some(format!(
-            "these are {} of {total} records: import the other pages as well, or ask for all of them at once",
-            items.len()
+            "these are {found} of {total} records: import the other pages as well, or ask for all of them at once"
         )),
-        None => text(&NEXT).map(|_| {
-            format!("these are only the {} records of the first page: import the next pages as well", items.len())
-        }),
+        None => text(&NEXT)
+            .map(|_| format!("these are only the {found} records of the first page: import the next pages as well")),
     }
-}
-
-/// Returns the error for an object in which nothing is known. Its names are shown, but no values.
-fn no_inventory(tree: &Tree<'_>) -> InventoryError {
-    let names = match &*tree.open() {
-        Value::Map(entries) => entries.iter().take(5).map(|(name, _)| name.chars().take(40).collect()).collect(),
-        _ => Vec::<String>::new(),
-    };
-    let cause = format!(
-        "this is not an inventory: below {} there are neither groups with hosts, children or vars, as in Ansible, nor records of machines with names and addresses",
-        names.join(", ")
-    );
-    InventoryError::at("", InventoryProblem::Format(cause))
-}
-
-/// Returns keywords with which several lines begin, as in the configuration of a program. Nodes have other names.
-pub(super) fn keywords(text: &str) -> Option<String> {
-    let mut words: BTreeMap<&str, usize> = BTreeMap::new();
-    for (_, line) in lists::lines(text) {
-        *words.entry(line.split([' ', '\t']).next().unwrap_or_default()).or_default() += 1;
-    }
-    let is_keyword = |word: &&str| word.chars().all(|letter| letter.is_alphabetic() || letter == '_');
-    let are_shouted = words.keys().all(|word| !word.chars().any(char::is_lowercase));
-    let is_repeated = words.values().sum::<usize>() >= words.len() * 2 || are_shouted;
-    (is_repeated && words.values().any(|lines| *lines > 1) && words.keys().all(is_keyword))
-        .then(|| words.keys().take(3).copied().collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
 use super::intake::Intake;
-use super::tree::{Entries, Place, Tree, Value};
+use super::tree::{Place, Tree, Value};
 use super::{Inventory, InventoryError};
 use crate::nodes::attributes::{
     self, CollectedRow, EVERYTHING, GROUPS, Owner, Rows, Source, collected_rows, leave_repeated,
@@ -33,14 +33,14 @@ pub fn ansible_host<'v>(value: impl Fn(&str) -> Option<&'v str>) -> Option<&'v s
 /// to the file, and counts.
 pub(super) fn read_groups(section: &Tree<'_>, place: &Place<'_>, intake: &mut Intake) {
     let Some(groups) = section.get("groups") else { return };
-    for (name, tree) in entries(&groups) {
+    for (name, tree) in groups.entries() {
         // A group that was taken out of the file is not imported.
-        let is_there = |group: &GroupName| group.as_str() == EVERYTHING || intake.plan().groups.contains(group);
+        let is_there = |group: &GroupName| group.as_str() == EVERYTHING || intake.plan.groups.contains(group);
         let Some(group) = GroupName::new(&name).ok().filter(is_there) else { continue };
         let owner = Owner::Group(group);
-        for (attribute, typed) in entries(&tree) {
-            if let Some(typed) = typed.text().filter(|_| !intake.has_value(&owner, &attribute)) {
-                intake.set(&owner, &attribute, Some(&attribute), typed, place.key(&attribute, &tree));
+        for (attribute, typed) in tree.entries() {
+            if let Some(typed) = typed.text().filter(|_| intake.value_of(&owner, &attribute).is_none()) {
+                intake.set(&owner, &attribute, Some(&attribute), &typed, place.key(&attribute, &tree));
             }
         }
     }
@@ -56,12 +56,12 @@ pub(super) fn read_hosts(
     place: &Place<'_>,
     intake: &mut Intake,
 ) -> Result<(), InventoryError> {
-    let hosts = section.get("hosts").map(|hosts| entries(&hosts)).unwrap_or_default();
+    let hosts = section.get("hosts").map(|hosts| hosts.entries()).unwrap_or_default();
     let hosts: BTreeMap<&str, &Tree<'_>> = hosts.iter().map(|(name, tree)| (&**name, tree)).collect();
-    for (name, variables) in entries(variables) {
+    for (name, variables) in variables.entries() {
         let place = place.key(&name, &variables);
         let Some(node) = intake.node(&name, place)? else { continue };
-        let ours = hosts.get(&*name).map(|tree| entries(tree)).unwrap_or_default();
+        let ours = hosts.get(&*name).map(|tree| tree.entries()).unwrap_or_default();
         let ours: BTreeMap<&str, String> =
             ours.iter().filter_map(|(name, tree)| Some((&**name, tree.text()?.into_owned()))).collect();
         if let Some(order) = ours.get(GROUPS) {
@@ -82,13 +82,13 @@ fn read_host(
 ) {
     let owner = Owner::Node(node.clone());
     let mut reached_at = None;
-    for (name, tree) in entries(variables) {
+    for (name, tree) in variables.entries() {
         let place = place.key(&name, &tree);
         match tree.text() {
             Some(address) if name == REACHED_AT => reached_at = Some(address),
             // A variable has a value, not an expression.
             Some(value) if !schema::is_sealed(&name) => {
-                intake.variable(&owner, &name, Expression::literal(value.into_owned()).into(), place);
+                intake.variable(&owner, &name, &Expression::literal(value.into_owned()), place);
             }
             _ => intake.value(&owner, &name, &tree, &place),
         }
@@ -96,8 +96,8 @@ fn read_host(
     let typed = ours.iter().filter(|(name, typed)| **name != GROUPS && schema::check_value(name, typed).is_ok());
     let typed = typed.filter_map(|(name, typed)| Some((AttributeName::new(name).ok()?, typed.clone())));
     let mut own: BTreeMap<AttributeName, String> = typed.collect();
-    let mut said = intake.take_values(&owner);
-    let plan = intake.plan();
+    let mut said = intake.plan.assignments.remove(&owner).unwrap_or_default();
+    let plan = &intake.plan;
     let groups = plan.nodes.get(node).map_or(&[][..], Vec::as_slice);
     let list = groups.iter().map(GroupName::as_str).collect::<Vec<_>>().join(",");
     let kept = Kept { plan, node, groups: &list, own: &own };
@@ -116,15 +116,15 @@ fn read_host(
     leave_repeated(&kept, node, groups, &mut said, &|_, secret| Some(secret.to_owned()));
     own.retain(|name, _| !gone.contains(name));
     own.extend(said);
-    intake.put_values(&owner, own);
+    intake.plan.assignments.extend((!own.is_empty()).then(|| (owner.clone(), own.into_iter().collect())));
     if let Some(address) = reached_at {
-        intake.variable(&owner, REACHED_AT, address, place);
+        intake.variable(&owner, REACHED_AT, &address, place);
     }
 }
 
 /// Returns the real name of each name that the export changed.
 pub(super) fn names(section: &Tree<'_>) -> BTreeMap<String, String> {
-    let entries = entries(section).into_iter();
+    let entries = section.entries().into_iter();
     entries.filter_map(|(name, real)| Some((name.into_owned(), real.text()?.into_owned()))).collect()
 }
 
@@ -133,14 +133,6 @@ pub(super) fn with_names<'a>(variables: &Tree<'a>, names: &BTreeMap<String, Stri
     let Value::Map(entries) = variables.open().into_owned() else { return variables.clone() };
     let real = |name: Cow<'a, str>| names.get(&*name).map_or(name, |real| Cow::Owned(real.clone()));
     variables.with(Value::Map(entries.into_iter().map(|(name, tree)| (real(name), tree)).collect()))
-}
-
-/// Returns the entries of a map.
-fn entries<'a>(tree: &Tree<'a>) -> Entries<'a> {
-    match tree.open().into_owned() {
-        Value::Map(entries) => entries,
-        _ => Entries::new(),
-    }
 }
 
 /// A node with some of its own attributes, and the groups of an inventory.

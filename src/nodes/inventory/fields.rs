@@ -1,25 +1,24 @@
-//! Fields: which attribute a variable or column of another tool stands for.
-
-use std::net::IpAddr;
+//! Fields: what the name of a column, key or variable says about its values.
 
 use deunicode::deunicode;
 
-use crate::nodes::expression::Expression;
-use crate::nodes::schema;
+use super::secrets::words;
+use super::values;
+use crate::nodes::attributes::GROUPS;
+use crate::nodes::schema::{self, CONTROLLER};
 
-/// What a column stands for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Field {
-    /// The node's name. If several columns may have it, the one with the lowest number counts.
-    Node(u8),
-    /// The node's groups.
-    Groups,
-    /// An IP address of the node.
-    Address,
-    /// An attribute.
-    To(&'static str),
-}
-use Field::{Address, Groups, Node, To};
+/// Where the column goes that names the nodes. Others go to an attribute, or nowhere.
+pub const NODE: &str = "node";
+/// Where addresses go. Those of the other family go to its attribute.
+pub(super) const ADDRESS: &str = "net.ipv4_address";
+pub(super) const HWADDR: &str = "net.hwaddr";
+pub(super) const METHOD: &str = "hardwaremanagement.method";
+pub(super) const USER: &str = "secret.hardwaremanagementuser";
+pub(super) const PASSWORD: &str = "secret.hardwaremanagementpassword";
+/// The column for names that a file gives no heading, such as the keys in `{"n1": {...}}`.
+pub(super) const KEY: &str = "(name)";
+/// From this rank on only a part of a column's name says that it names something, as in `metadata.name`.
+pub(super) const FAR: usize = 100;
 
 /// The words that names of columns and keys consist of, each with its spellings.
 const WORDS: &[(&str, &str)] = &[
@@ -31,21 +30,22 @@ const WORDS: &[(&str, &str)] = &[
     ("computer", "computer pscomputer"),
     ("system", "system"),
     ("asset", "asset"),
-    ("vm", "vm"),
+    ("vm", "vm virtualmachine guest instance container"),
     ("name", "name nombre nom"),
     ("range", "range list"),
     ("inventory", "inventory"),
     ("dns", "dns"),
     ("fqdn", "fqdn"),
     ("short", "short"),
-    ("group", "group groups gruppe gruppen"),
-    ("controller", "bmc ipmi ilo idrac drac xcc imm irmc cimc"),
+    ("display", "display"),
+    ("group", "group groups gruppe gruppen partition partitions"),
+    ("controller", "bmc ipmi ilo idrac drac xcc imm irmc cimc ilom"),
     ("management", "management mgmt oob outofband redfish pm"),
     ("power", "power"),
-    ("ip", "ip ips ip4 ip6 ipv4 ipv6 ipaddr ipaddress ipaddresses address addresses addr adresse dirección direccion"),
+    ("ip", "ip ips ip4 ip6 ipv4 ipv6 ipaddr ipaddress ipaddresses address addresses addr adresse direccion"),
     ("mac", "mac macs hwaddr hwaddress hardwareaddress"),
     ("user", "user username login benutzer benutzername usuario utilisateur"),
-    ("password", "password passwd passwort kennwort pass pw contraseña contrasena clave motdepasse mdp"),
+    ("password", "password passwd passwort kennwort pass pw contrasena clave motdepasse mdp"),
     ("port", "port"),
     ("type", "type"),
     ("snmp", "snmp"),
@@ -57,15 +57,15 @@ const WORDS: &[(&str, &str)] = &[
     ("switch", "switch"),
     ("vlan", "vlan"),
     ("id", "id"),
-    ("rack", "rack schrank armario baie"),
-    ("room", "room raum"),
+    ("rack", "rack cabinet schrank armario baie"),
+    ("room", "room raum salle"),
     ("row", "row"),
     ("unit", "unit u ru"),
     ("position", "position uposition"),
     ("height", "height uheight"),
-    ("serial", "serial sn servicetag seriennummer"),
+    ("serial", "serial sn servicetag seriennummer numerodeserie numerodiserie"),
     ("number", "number no nr"),
-    ("model", "model modell"),
+    ("model", "model modell modele modelo"),
     ("uuid", "uuid"),
     ("note", "note notes comment comments remark remarks kommentar bemerkung description"),
     ("pdu", "pdu"),
@@ -75,117 +75,69 @@ const WORDS: &[(&str, &str)] = &[
         "",
         "primary main internal default boot pxe nic interface interfaces networkdevices devicetype hardware bios smbios",
     ),
-    ("", "driver info details data properties parameters attributes metadata spec status labels"),
+    ("", "driver info details data properties parameters attributes metadata spec status labels nics tags"),
 ];
 
-/// What names mean, as the words in them. The order of the words does not matter.
-const MEANINGS: &[(&str, Field)] = &[
-    ("node", Node(0)),
-    ("node range", Node(0)),
-    ("node name", Node(1)),
-    ("host name", Node(2)),
-    ("host", Node(3)),
-    ("name", Node(4)),
-    ("server name", Node(5)),
-    ("server", Node(6)),
-    ("device name", Node(7)),
-    ("device", Node(8)),
-    ("machine name", Node(9)),
-    ("machine", Node(10)),
-    ("computer name", Node(11)),
-    ("computer", Node(12)),
-    ("system name", Node(13)),
-    ("vm name", Node(14)),
-    ("vm", Node(15)),
-    ("inventory host name", Node(16)),
-    ("fqdn", Node(17)),
-    ("dns name", Node(18)),
-    ("dns host name", Node(19)),
-    ("asset name", Node(20)),
-    ("group", Groups),
-    ("node group", Groups),
-    ("host group", Groups),
-    ("ip", Address),
-    ("host ip", Address),
-    ("node ip", Address),
-    ("server ip", Address),
-    ("ansible host", Address),
-    ("mac", To("net.hwaddr")),
-    ("mac ip", To("net.hwaddr")),
-    ("mtu", To("net.mtu")),
-    ("gateway", To("net.ipv4_gateway")),
-    ("switch", To("net.switch")),
-    ("switch port", To("net.switchport")),
-    ("vlan", To("net.vlan_id")),
-    ("vlan id", To("net.vlan_id")),
-    ("controller", To("hardwaremanagement.manager")),
-    ("controller ip", To("hardwaremanagement.manager")),
-    ("controller host", To("hardwaremanagement.manager")),
-    ("management ip", To("hardwaremanagement.manager")),
-    ("power ip", To("hardwaremanagement.manager")),
-    ("controller port", To("hardwaremanagement.port")),
-    ("management port", To("hardwaremanagement.port")),
-    ("management type", To("hardwaremanagement.method")),
-    ("power type", To("hardwaremanagement.method")),
-    ("controller user", To("secret.hardwaremanagementuser")),
-    ("management user", To("secret.hardwaremanagementuser")),
-    ("power user", To("secret.hardwaremanagementuser")),
-    ("controller password", To("secret.hardwaremanagementpassword")),
-    ("management password", To("secret.hardwaremanagementpassword")),
-    ("power password", To("secret.hardwaremanagementpassword")),
-    ("snmp community", To("secret.snmpcommunity")),
-    ("snmp read community", To("secret.snmpcommunity")),
-    ("rack", To("location.rack")),
-    ("rack name", To("location.rack")),
-    ("room", To("location.room")),
-    ("row", To("location.row")),
-    ("rack row", To("location.row")),
-    ("unit", To("location.u")),
-    ("rack unit", To("location.u")),
-    ("rack position", To("location.u")),
-    ("unit position", To("location.u")),
-    ("position", To("location.u")),
-    ("unit height", To("location.height")),
-    ("height", To("location.height")),
-    ("serial", To("id.serial")),
-    ("serial number", To("id.serial")),
-    ("model", To("id.model")),
-    ("model number", To("id.model")),
-    ("uuid", To("id.uuid")),
-    ("note", To("info.note")),
-    ("user note", To("info.note")),
-    ("pdu", To("power.pdu")),
-    ("outlet", To("power.outlet")),
+/// Where columns go, and their names as words in any order. Of those for nodes, an earlier one is the more likely.
+const MEANINGS: &[(&str, &str)] = &[
+    (
+        NODE,
+        "node, node range, node name, host name, host, name, server name, server, device name, device, machine name, \
+         machine, computer name, computer, system name, vm name, vm, inventory host name, fqdn, dns name, \
+         dns host name, asset name, display name",
+    ),
+    (GROUPS, "group, node group, host group"),
+    (ADDRESS, "ip, host ip, node ip, server ip, ansible host"),
+    (HWADDR, "mac, mac ip"),
+    ("net.mtu", "mtu"),
+    ("net.ipv4_gateway", "gateway"),
+    ("net.switch", "switch"),
+    ("net.switchport", "switch port"),
+    ("net.vlan_id", "vlan, vlan id"),
+    (CONTROLLER, "controller, controller ip, controller host, controller host name, management ip, power ip"),
+    ("hardwaremanagement.port", "controller port, management port"),
+    (METHOD, "management type, power type"),
+    (USER, "controller user, management user, power user"),
+    (PASSWORD, "controller password, management password, power password"),
+    ("secret.snmpcommunity", "snmp community, snmp read community"),
+    ("location.rack", "rack, rack name"),
+    ("location.room", "room"),
+    ("location.row", "row, rack row"),
+    ("location.u", "unit, rack unit, rack position, unit position, position"),
+    ("location.height", "unit height, height"),
+    ("id.serial", "serial, serial number"),
+    ("id.model", "model, model number"),
+    ("id.uuid", "uuid"),
+    ("info.note", "note, user note"),
+    ("power.pdu", "pdu"),
+    ("power.outlet", "outlet"),
 ];
 
-/// Returns what a name means, in any spelling: `IPMI IPADDR`, `bmcAddress`, `driver_info.ipmi_address`.
-pub(super) fn column(name: &str) -> Option<Field> {
-    let mut words = Vec::new();
-    if !split(&plain(name), &mut words) {
+/// Returns where a column goes by its name, in any spelling: `IPMI IPADDR`, `bmcAddress`, `driver_info.ipmi_address`.
+pub(super) fn column(name: &str) -> Option<&'static str> {
+    find(name).map(|(to, _)| to)
+}
+
+/// Returns where a column goes, and the rank of its name among those that mean the same.
+fn find(name: &str) -> Option<(&'static str, usize)> {
+    let (letters, mut words) = (plain(name), Vec::new());
+    if letters.len() > 64 || !split(&letters, &mut words) {
         return None;
     }
-    meaning(&words).or_else(|| name_in_form(&words)).or_else(|| {
-        // What is left may mean the node's address, but not its name.
-        words.retain(|word| !matches!(*word, "" | "device" | "system"));
-        meaning(&words).filter(|field| matches!(field, Address | To(_)))
-    })
-}
-
-/// Returns the field of a name that says its form, such as `Hostname (FQDN)`. The short one is preferred.
-fn name_in_form(words: &[&str]) -> Option<Field> {
-    let rest: Vec<_> = words.iter().copied().filter(|word| !matches!(*word, "fqdn" | "short")).collect();
-    match meaning(&rest) {
-        Some(Node(rank)) if words.contains(&"fqdn") => Some(Node(rank + 20)),
-        found => found.filter(|field| matches!(field, Node(_))),
-    }
-}
-
-fn meaning(words: &[&str]) -> Option<Field> {
-    let is_same = |meant: &str| {
-        meant.split(' ').all(|word| words.contains(&word))
-            && words.iter().all(|word| meant.split(' ').any(|w| w == *word))
+    let without = |idle: &[&str]| {
+        let words: Vec<&str> = words.iter().copied().filter(|word| !idle.contains(word)).collect();
+        let is_same = |meant: &str| {
+            meant.split(' ').all(|word| words.contains(&word))
+                && words.iter().all(|word| meant.split(' ').any(|other| other == *word))
+        };
+        MEANINGS.iter().find_map(|(to, names)| Some((*to, names.split(", ").position(is_same)?)))
     };
-    MEANINGS.iter().find(|(meant, _)| is_same(meant)).map(|(_, field)| *field)
+    // Of `Hostname (short)` and `Hostname (FQDN)`, the short one is preferred.
+    let long = if words.contains(&"fqdn") { FAR / 2 } else { 0 };
+    let in_form = || without(&["fqdn", "short"]).filter(|(to, _)| *to == NODE).map(|(to, rank)| (to, rank + long));
+    // What is left may mean the node's address, but not its name.
+    let of_part = || without(&["", "device", "system"]).filter(|(to, _)| ![NODE, GROUPS].contains(to));
+    without(&[]).or_else(in_form).or_else(of_part)
 }
 
 /// Splits letters into known words, the longest ones first. Returns false if that is not possible.
@@ -208,110 +160,71 @@ fn split(letters: &str, words: &mut Vec<&'static str>) -> bool {
     })
 }
 
-/// Returns the attribute that a variable of another tool stands for if it says where the machine or its controller is, in any
-/// spelling: `ipmi_address`, `rack`. Other variables keep their names, because playbooks use them.
-pub(super) fn place(name: &str) -> Option<&'static str> {
+/// Returns how likely a column names the nodes, by its name alone; 0 is the most likely.
+pub(super) fn rank(name: &str) -> Option<usize> {
+    let of = |name: &str| find(name).filter(|(to, _)| *to == NODE).map(|(_, rank)| rank);
     match column(name) {
-        Some(To(attribute)) if attribute.starts_with("hardwaremanagement.") || attribute.starts_with("location.") => {
-            Some(attribute)
-        }
-        _ => None,
-    }
-}
-
-/// Returns the secret that a column or variable holds, in any spelling of its name: a login of the management
-/// controller, or an SNMP community.
-pub(super) fn secret(name: &str) -> Option<&'static str> {
-    match column(name) {
-        Some(To(attribute)) if schema::is_sealed(attribute) => Some(attribute),
-        _ => None,
-    }
-}
-
-/// Returns whether a value of a record shows that it is about a machine. Users, too, have names and notes.
-pub(super) fn is_of_machine(field: Field, value: &str) -> bool {
-    match field {
-        Node(rank) => rank != 4,
-        Groups => false,
-        Address => address(value).is_some(),
-        To(attribute) => {
-            !value.is_empty() && !matches!(attribute, "info.note" | "id.model" | "location.u" | "location.height")
+        _ if name == KEY => Some(0),
+        Some(_) => of(name),
+        None if own(name).is_some() => None,
+        None => {
+            Some(FAR + name.split_once('(').and_then(|(name, _)| of(name)).or_else(|| of(name.rsplit_once('.')?.1))?)
         }
     }
 }
 
-/// Returns whether only machines have a field of this name, whatever its value.
-pub(super) fn is_named_for_machines(name: &str) -> bool {
+/// Returns the attribute that has this very name.
+pub(super) fn own(name: &str) -> Option<String> {
+    let canonical = schema::canonical(name);
+    if schema::is_known(canonical) || schema::is_sealed(canonical) {
+        return Some(canonical.to_owned());
+    }
+    // With its family, the name may be written in any case; `Type` alone may mean anything. Ansible allows no dots.
+    let spellings = [name.to_ascii_lowercase(), name.replacen('_', ".", 1)];
+    spellings.into_iter().find(|name| name.contains('.') && schema::definition(name).is_some())
+}
+
+/// Returns whether a name says anything about its column.
+pub(super) fn is_known(name: &str) -> bool {
+    column(name).is_some() || rank(name).is_some() || own(name).is_some()
+}
+
+/// Returns the attribute of a column that is about one network card: `net.eth0.hwaddr` for `MAC eth0`.
+pub(super) fn of_card(name: &str) -> Option<String> {
+    let (cards, rest): (Vec<String>, Vec<String>) = words(name).into_iter().partition(|word| is_card(word));
+    let [card] = &cards[..] else { return None };
+    Some(format!("net.{card}.{}", column(&rest.concat())?.strip_prefix("net.")?))
+}
+
+/// Returns whether a word is the name of a network card, such as `eth0` or `enp3s0`.
+pub(super) fn is_card(word: &str) -> bool {
+    let kind = word.split(|sign: char| sign.is_ascii_digit()).next().unwrap_or_default();
+    let is_numbered = kind.len() < word.len() && word.chars().all(|sign| sign.is_ascii_alphanumeric());
+    word == "ib" || is_numbered && ["eth", "eno", "ens", "enp", "em", "ib", "bond", "nic", "hsn"].contains(&kind)
+}
+
+/// Returns whether a word stands for a management controller, such as `bmc` or `iDRAC9`.
+pub(super) fn is_controller(word: &str) -> bool {
+    let word = plain(word);
+    let word = word.trim_end_matches(|sign: char| sign.is_ascii_digit());
+    column(word) == Some(CONTROLLER) || ["mgmt", "management", "oob"].contains(&word)
+}
+
+/// Returns whether a field shows that its record is about a machine. Users, too, have names and notes.
+pub(super) fn is_of_machine(name: &str, value: &str) -> bool {
     match column(name) {
-        Some(Node(rank)) => rank != 4,
-        Some(Address) => true,
-        Some(Groups) | None => false,
-        Some(To(attribute)) => !matches!(attribute, "info.note" | "id.model" | "location.u" | "location.height"),
+        Some(NODE) => !["name", "displayname"].contains(&&*plain(name)),
+        Some(ADDRESS) => values::address_in(value).is_some(),
+        Some(to) => ![GROUPS, "info.note", "id.model", "location.u", "location.height"].contains(&to),
+        None => {
+            name.starts_with("ansible_") || own(name).is_some_and(|own| own.contains('.')) || of_card(name).is_some()
+        }
     }
 }
 
-/// Splits the address of a management controller that a program wrote as a URL, such as `redfish://10.0.0.1/redfish/v1`,
-/// into the address and the method. A port that is not the usual one stays with the address.
-pub(super) fn controller_url(value: &str) -> Option<(&str, &'static str)> {
-    let (scheme, rest) = value.split_once("://")?;
-    let host = rest.split(['/', '?']).next()?;
-    let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-    let (bare, port) = match host.strip_prefix('[') {
-        Some(inner) => inner.split_once(']')?,
-        None => host.split_once(':').unwrap_or((host, "")),
-    };
-    let is_usual = matches!(port.trim_start_matches(':'), "" | "443" | "623");
-    let host = if is_usual { bare } else { host };
-    let method = if scheme.starts_with("ipmi") || scheme == "libvirt" { "ipmi" } else { "redfish" };
-    (!host.is_empty()).then_some((host, method))
-}
-
-/// Returns the method by which a driver of another program reaches a management controller; the name itself if unknown.
-pub(super) fn method(driver: &str) -> &str {
-    let small = driver.to_ascii_lowercase();
-    match () {
-        () if small.contains("ipmi") => "ipmi",
-        () if ["redfish", "idrac", "ilo"].iter().any(|name| small.starts_with(name)) => "redfish",
-        () => driver,
-    }
-}
-
-/// Returns a hardware address in the usual spelling, `52:54:00:12:34:56`; none if the text is not one.
-pub fn hardware_address(text: &str) -> Option<String> {
-    let digits: String = text.trim().chars().filter(|sign| !matches!(sign, ':' | '-' | '.' | ' ')).collect();
-    let is_one = matches!(digits.len(), 12 | 16 | 40) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let pairs = || digits.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_lowercase());
-    is_one.then(|| pairs().collect::<Vec<_>>().join(":"))
-}
-
-/// Returns the letters and digits of a name, in lowercase.
-fn plain(name: &str) -> String {
-    name.chars().filter(|letter| letter.is_alphanumeric()).flat_map(char::to_lowercase).collect()
-}
-
-/// Returns the attribute for an address, which depends on its family; none if the value is not an address.
-pub(super) fn address(value: &str) -> Option<&'static str> {
-    match schema::address::read(value) {
-        Some(IpAddr::V4(_)) => Some("net.ipv4_address"),
-        Some(IpAddr::V6(_)) => Some("net.ipv6_address"),
-        None => makes_ipv4(value).then_some("net.ipv4_address"),
-    }
-}
-
-/// Returns whether a value is an IPv4 address that an expression computes, such as `10.0.0.{n1}`.
-fn makes_ipv4(value: &str) -> bool {
-    let Some((first, rest)) = value.split_once('{') else { return false };
-    let behind = rest.split('{').map(|part| part.split_once('}').map_or("{", |(_, behind)| behind));
-    let around = [first].into_iter().chain(behind).collect::<String>();
-    around.matches('.').count() == 3
-        && around.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'/'))
-        && matches!(Expression::parse(value), Ok(Some(_)))
-}
-
-/// Returns the attribute for `ansible_host`, the address or name under which a node is reached; none for a template.
-pub(super) fn reached_at(value: &str) -> Option<&'static str> {
-    let is_name = || value.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
-    address(value).or_else(|| is_name().then_some("net.hostname"))
+/// Returns the letters and digits of a name, in lowercase and without accents.
+pub(super) fn plain(name: &str) -> String {
+    deunicode(name).chars().filter(char::is_ascii_alphanumeric).map(|sign| sign.to_ascii_lowercase()).collect()
 }
 
 /// Returns the name under `custom` for a variable that is not an attribute; none if it has neither letters nor digits.
@@ -339,11 +252,11 @@ mod tests {
     #[test]
     fn columns_are_found_however_they_are_spelled() {
         for (name, field) in [
-            ("IP Address", Address),
-            ("Serial number", To("id.serial")),
-            ("Group(s)", Groups),
-            ("host_name", Node(2)),
-            ("RACK", To("location.rack")),
+            ("IP Address", ADDRESS),
+            ("Serial number", "id.serial"),
+            ("Group(s)", GROUPS),
+            ("host_name", NODE),
+            ("RACK", "location.rack"),
         ] {
             assert_eq!(column(name), Some(field), "{name}");
         }
@@ -353,12 +266,12 @@ mod tests {
     #[test]
     fn the_way_into_a_controller_is_known_by_many_names() {
         for name in ["bmcpassword", "IPMI Password", "ilo_pass", "idrac-pw"] {
-            assert_eq!(secret(name), Some("secret.hardwaremanagementpassword"), "{name}");
+            assert_eq!(column(name), Some("secret.hardwaremanagementpassword"), "{name}");
         }
-        assert_eq!(secret("bmcusername"), Some("secret.hardwaremanagementuser"));
-        assert_eq!(secret("SNMP community"), Some("secret.snmpcommunity"));
-        for name in ["bmc", "password", "bmcmodel", "user"] {
-            assert_eq!(secret(name), None, "{name}");
+        assert_eq!(column("bmcusername"), Some("secret.hardwaremanagementuser"));
+        assert_eq!(column("SNMP community"), Some("secret.snmpcommunity"));
+        for name in ["password", "bmcmodel", "user"] {
+            assert_eq!(column(name), None, "{name}");
         }
     }
 
@@ -368,18 +281,18 @@ mod tests {
             let (_, spellings) = WORDS.iter().find(|(known, _)| *known == word).expect("a word");
             spellings.split(' ').next().expect("a spelling")
         };
-        for (words, field) in MEANINGS {
-            let name = words.split(' ').map(spelled).collect::<Vec<_>>().join(" ");
-            assert_eq!(column(&name), Some(*field), "{name} is there twice or cannot be found");
-            if let To(attribute) = field {
-                assert!(schema::definition(attribute).is_some(), "{attribute}");
+        for (to, names) in MEANINGS {
+            assert!(*to == NODE || schema::definition(to).is_some(), "{to}");
+            for words in names.split(", ") {
+                let name = words.split(' ').map(spelled).collect::<Vec<_>>().join(" ");
+                assert_eq!(column(&name), Some(*to), "{name} is there twice or cannot be found");
             }
         }
     }
 
     #[test]
     fn names_of_other_programs_are_read_by_their_words() {
-        let manager = To("hardwaremanagement.manager");
+        let manager = "hardwaremanagement.manager";
         for (name, field) in [
             ("pm_addr", manager),
             ("ipmi_address", manager),
@@ -388,12 +301,12 @@ mod tests {
             ("Mgmt. IP", manager),
             ("driver_info.ipmi_address", manager),
             ("spec.bmc.address", manager),
-            ("INTERNAL-IP", Address),
-            ("network devices.default.ipaddr", Address),
-            ("bootMACAddress", To("net.hwaddr")),
-            ("hardware_uuid", To("id.uuid")),
-            ("pm_password", To("secret.hardwaremanagementpassword")),
-            ("power_user", To("secret.hardwaremanagementuser")),
+            ("INTERNAL-IP", ADDRESS),
+            ("network devices.default.ipaddr", ADDRESS),
+            ("bootMACAddress", "net.hwaddr"),
+            ("hardware_uuid", "id.uuid"),
+            ("pm_password", "secret.hardwaremanagementpassword"),
+            ("power_user", "secret.hardwaremanagementuser"),
         ] {
             assert_eq!(column(name), Some(field), "{name}");
         }
@@ -415,28 +328,6 @@ mod tests {
     }
 
     #[test]
-    fn a_hardware_address_has_one_spelling() {
-        for text in ["52:54:00:AB:cd:01", "52-54-00-ab-cd-01", "5254.00ab.cd01", "525400ABCD01"] {
-            assert_eq!(hardware_address(text).as_deref(), Some("52:54:00:ab:cd:01"));
-        }
-        assert_eq!(hardware_address("eth0"), None);
-    }
-
-    #[test]
-    fn the_address_of_a_controller_may_be_a_url() {
-        for (url, found) in [
-            ("redfish://10.80.1.1/redfish/v1/Systems/1", ("10.80.1.1", "redfish")),
-            ("idrac-virtualmedia+https://admin@bmc1:443/x", ("bmc1", "redfish")),
-            ("ipmi://[2001:db8::1]:623", ("2001:db8::1", "ipmi")),
-            ("https://10.80.1.1:8443/redfish/v1", ("10.80.1.1:8443", "redfish")),
-            ("ipmi://[2001:db8::1]:6230", ("[2001:db8::1]:6230", "ipmi")),
-        ] {
-            assert_eq!(controller_url(url), Some(found));
-        }
-        assert_eq!(controller_url("10.0.0.1"), None);
-    }
-
-    #[test]
     fn foreign_names_become_custom_ones() {
         assert_eq!(custom("Asset tag (old)").as_deref(), Some("custom.Asset_tag_old"));
         for (name, custom_name) in [
@@ -448,10 +339,5 @@ mod tests {
             assert_eq!(custom(name).as_deref(), Some(custom_name));
         }
         assert_eq!(custom("()"), None);
-        assert_eq!(address("192.0.2.1/24"), Some("net.ipv4_address"));
-        assert_eq!(address("Main street 3"), None);
-        assert_eq!(address("10.0.{location.row}.{n1+100}/24"), Some("net.ipv4_address"));
-        assert_eq!(address("{node}.example.org"), None);
-        assert_eq!(reached_at("{{ name }}.lan"), None);
     }
 }

@@ -1,205 +1,167 @@
 //! Formats: recognises the format of a text by its contents.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use super::csv::Split;
+use super::intake::Intake;
 use super::tree::{Tree, Value};
-use super::{
-    FileFormat, InventoryError, InventoryProblem, aligned, ansible, confluent, csv, evidence, ini, lists, slurm, xcat,
-};
+use super::{FileFormat, InventoryError, ansible, confluent, csv, evidence, ini, lists, refuse, slurm, warewulf, xcat};
 use crate::nodes::name::NodeName;
 
-/// A document with a known format, parsed as far as was necessary to recognise it.
-pub(super) enum Document<'a> {
-    /// Ansible's JSON or YAML.
-    Groups(Tree<'a>),
-    /// Ansible's INI.
-    Ini,
-    /// A list of names or records.
-    Records {
-        tree: Tree<'a>,
-        /// What people call such a document.
-        name: &'static str,
-        /// Why it does not have all records.
-        missing: Option<String>,
-    },
-    /// Warewulf's nodes and profiles.
-    Warewulf(Tree<'a>),
-    /// The configuration of Slurm, or what `scontrol` prints.
-    Slurm,
-    /// The output of `sinfo`.
-    SlurmTable,
-    /// /etc/ethers.
-    Ethers,
-    /// The configuration of ssh.
-    Ssh,
-    /// A Confluent dump.
-    Dump(Tree<'a>),
-    /// The output of `nodeattrib`.
-    Attributes,
-    /// ClusterShell's YAML.
-    Sources(Tree<'a>),
-    /// A table whose columns were aligned with blanks, with tabs in their place.
-    Aligned(String),
-    /// The lines of another format.
-    Lines(FileFormat),
-}
+/// Passes a text in one format to the intake.
+type Reader = fn(&str, &mut Intake) -> Result<(), InventoryError>;
+/// Returns whether a text is in one format.
+type Mark = fn(&str) -> bool;
 
-impl Document<'_> {
-    /// Returns what people call such a document.
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            Self::Groups(_) | Self::Ini | Self::Lines(FileFormat::Ansible) => "an Ansible inventory",
-            Self::Records { name, .. } => name,
-            Self::Warewulf(_) => "nodes and profiles of Warewulf",
-            Self::Slurm | Self::SlurmTable => "nodes and partitions of Slurm",
-            Self::Ethers => "hardware addresses and names",
-            Self::Ssh => "the configuration of ssh",
-            Self::Dump(_) | Self::Lines(FileFormat::Confluent) => "a dump of Confluent",
-            Self::Attributes => "the output of nodeattrib",
-            Self::Sources(_) | Self::Lines(FileFormat::Clustershell) => "groups of ClusterShell",
-            Self::Aligned(_) | Self::Lines(FileFormat::Csv) => "a table",
-            Self::Lines(FileFormat::Excel) => "a workbook",
-            Self::Lines(FileFormat::Xcat) => "objects of xCAT",
-            Self::Lines(FileFormat::Hosts) => "a hosts file",
-            Self::Lines(FileFormat::Names) => "a list of names",
-            Self::Lines(FileFormat::Genders) => "genders",
-        }
-    }
-}
+/// The formats that show what they are.
+const MARKED: [(Mark, Reader); 6] = [
+    (slurm::is_one, slurm::read),
+    (lists::are_ethers, lists::read_ethers),
+    (lists::is_ssh, lists::read_ssh),
+    (slurm::is_table, slurm::read_table),
+    (xcat::is_stanza_file, xcat::read),
+    (looks_like_attributes, lists::read_attributes),
+];
 
-/// Recognises the format of a text. `named` is the format that the user gave, which narrows the choice.
+/// Reads a text in the format that the user gave, or else in the one that is recognised.
 ///
 /// # Errors
 /// [`InventoryError`] if the text is damaged, or its format is unknown.
-pub(super) fn recognise<'a>(
-    text: &'a str,
-    named: Option<FileFormat>,
-    file: Option<&str>,
-) -> Result<Document<'a>, InventoryError> {
-    let file = file.and_then(|file| file.rsplit(['/', '\\']).next()).unwrap_or_default();
-    match named {
+pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    match intake.reading.format {
         Some(FileFormat::Ansible) => match structure(text)? {
-            Some(tree) => Ok(if matches!(&*tree.open(), Value::List(_)) {
-                Document::Records { tree, name: "a list of records", missing: None }
-            } else {
-                Document::Groups(tree)
-            }),
-            None => Ok(Document::Ini),
+            Some(tree) if tree.is_list() && !ansible::is_one(&tree) => evidence::read(&tree, intake),
+            Some(tree) => ansible::read(&tree, intake),
+            None => ini::read(text, intake),
         },
-        Some(FileFormat::Confluent) if looks_like_attributes(text) => Ok(Document::Attributes),
-        Some(FileFormat::Confluent) => structure(text)?.map(Document::Dump).ok_or_else(|| unknown(text)),
-        Some(FileFormat::Clustershell) if !has_nested_yaml(text) => Ok(Document::Lines(FileFormat::Clustershell)),
-        Some(FileFormat::Clustershell) => Tree::yaml(text).map(Document::Sources),
-        Some(FileFormat::Csv) if csv::recognise(text).is_none() => match aligned::with_tabs(text) {
-            Some(table) if csv::recognise(&table).is_some() => Ok(Document::Aligned(table)),
-            _ => Ok(Document::Lines(FileFormat::Csv)),
-        },
-        Some(format) => Ok(Document::Lines(format)),
-        None => guess(text, file),
+        Some(FileFormat::Confluent) if looks_like_attributes(text) => lists::read_attributes(text, intake),
+        Some(FileFormat::Confluent) => confluent::read(&structure(text)?.ok_or_else(|| unknown(text))?, intake),
+        Some(FileFormat::Clustershell) if has_nested_yaml(text) => lists::read_sources(&Tree::yaml(text)?, intake),
+        Some(FileFormat::Clustershell) => lists::read_groups(text, intake),
+        Some(FileFormat::Xcat) => xcat::read(text, intake),
+        Some(FileFormat::Hosts) => lists::read_hosts(text, intake),
+        Some(FileFormat::Names) => lists::read_names(text, intake),
+        Some(FileFormat::Genders) => lists::read_genders(text, intake),
+        Some(FileFormat::Csv | FileFormat::Excel) => csv::read(text, intake),
+        None => guess(text, intake),
     }
 }
 
-fn guess<'a>(text: &'a str, file: &str) -> Result<Document<'a>, InventoryError> {
-    let first = lists::lines(text).next().map_or("", |(_, line)| line);
-    if first.is_empty() {
-        return Err(InventoryError::at(
-            "",
-            InventoryProblem::Format("there is nothing in it but blanks and comments".to_owned()),
-        ));
-    }
+fn guess(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    let Some((_, first)) = lists::lines(text).find(|(_, line)| !line.starts_with("//")) else {
+        return Err(refuse("", "there is nothing in it but blanks and comments"));
+    };
     // A line of `<` begins a part that git could not merge.
     if first.starts_with('<') && !first.starts_with("<<") {
         return Err(markup(text));
     }
-    if file == "genders" {
-        return Ok(Document::Lines(FileFormat::Genders));
+    if intake.reading.file.as_deref().and_then(|file| file.rsplit(['/', '\\']).next()) == Some("genders") {
+        return lists::read_genders(text, intake);
     }
-    if slurm::is_one(text) {
-        return Ok(Document::Slurm);
-    }
-    if lists::are_ethers(text) {
-        return Ok(Document::Ethers);
-    }
-    if lists::is_ssh(text) {
-        return Ok(Document::Ssh);
-    }
-    if slurm::is_table(text) {
-        return Ok(Document::SlurmTable);
-    }
-    if xcat::is_stanza_file(text) {
-        return Ok(Document::Lines(FileFormat::Xcat));
-    }
-    if looks_like_attributes(text) {
-        return Ok(Document::Attributes);
+    if let Some((_, read)) = MARKED.iter().find(|(is_one, _)| is_one(text)) {
+        return read(text, intake);
     }
     let all = |is_so: &dyn Fn(&str) -> bool| lists::lines(text).all(|(_, line)| is_so(line));
     let is_json =
         first.starts_with('{') || is_json_list(first) || first.starts_with('[') && ini::section(first).is_none();
-    if !is_json && !text.lines().any(|line| ini::section(line.trim()).is_some()) {
-        if all(&|line| is_group(line)) {
-            return if has_nodeset(text) { Ok(Document::Lines(FileFormat::Clustershell)) } else { Err(ambiguous()) };
+    let is_ini = text.lines().any(|line| ini::section(line.trim()).is_some());
+    let table = if is_json || is_ini { None } else { csv::recognise(text, &intake.reading) };
+    if !is_json && !is_ini {
+        if all(&is_group) && intake.reading.part.is_none() {
+            return if has_nodeset(text) { lists::read_groups(text, intake) } else { Err(ambiguous()) };
         }
-        let has_address = |line: &str| {
-            line.split_whitespace().take(2).any(is_meant_as_address)
-                && line.split_whitespace().all(|word| is_meant_as_address(word) || NodeName::new(word).is_ok())
-        };
-        let table = csv::recognise(text);
-        let has_header = table.as_ref().is_some_and(|table| !is_meant_as_address(table.header.name(0)));
-        if all(&|line| has_address(line) && line.contains([' ', '\t'])) || !has_header && is_mostly_hosts(text) {
-            return Ok(Document::Lines(FileFormat::Hosts));
+        // One known word among blanks may be a node or a keyword.
+        if table.is_some_and(|(split, known)| known > usize::from(matches!(split, Split::Aligned(_))))
+            || text.starts_with("OBJECT;")
+        {
+            return csv::read(text, intake);
         }
-        if table.is_some() || xcat::tables(text).len() > 1 || text.starts_with("OBJECT;") {
-            return Ok(Document::Lines(FileFormat::Csv));
+        if is_mostly_hosts(text) && !intake.reading.columns.keys().any(|name| name.parse::<u8>().is_ok()) {
+            return lists::read_hosts(text, intake);
         }
     }
     if let Some(tree) = structure(text)? {
-        confluent::refuse_other_files(&tree)?;
-        refuse_columns(&tree)?;
-        if !tree.is_json() && is_sources(&tree) && !ansible::has_hosts(&tree) {
-            return if has_nodeset(text) { Ok(Document::Sources(tree)) } else { Err(ambiguous()) };
-        }
-        return evidence::judge(tree);
+        return read_document(&tree, text, intake);
     }
-    if text.lines().any(|line| ini::section(line.trim()).is_some()) {
-        return Ok(Document::Ini);
+    if is_ini {
+        return ini::read(text, intake);
     }
-    if all(&|line| {
+    if table.is_some() && intake.reading.names_nodes() {
+        return csv::read(text, intake);
+    }
+    let is_name = |line: &str| {
         !line.contains(|sign: char| sign.is_whitespace() || matches!(sign, '=' | ';' | '|'))
-            && (is_one_name(line) || line.contains('['))
-    }) {
-        return Ok(Document::Lines(FileFormat::Names));
+            && (!line.trim_end_matches(',').contains(',') || line.contains('['))
+    };
+    if all(&is_name) {
+        return lists::read_names(text, intake);
     }
-    if let Some(keywords) = evidence::keywords(text) {
+    if let Some(keywords) =
+        keywords(text).filter(|_| table.is_none_or(|(_, known)| known == 0) || text.contains(['=', '{']))
+    {
         let cause = format!(
             "its lines begin with keywords ({keywords}): this is the configuration of a program, not a list of nodes"
         );
-        return Err(InventoryError::at("", InventoryProblem::Format(cause)));
+        return Err(refuse("", cause));
     }
     let second = |line: &str| line.split_once([' ', '\t']).map(|(_, rest)| rest.trim().to_owned());
     let is_word = |line: &str| second(line).is_none_or(|rest| !rest.contains([' ', '\t', ';', '"', '\'']));
-    if all(&is_word) && lists::lines(text).any(|(_, line)| second(line).is_some_and(|rest| is_list_of_genders(&rest))) {
-        return Ok(Document::Lines(FileFormat::Genders));
-    }
+    let has_list =
+        all(&is_word) && lists::lines(text).any(|(_, line)| second(line).is_some_and(|rest| is_list_of_genders(&rest)));
     // `n1 rack=r1` means the same in Ansible's INI and in genders.
-    if all(&|line| second(line).is_some_and(|rest| rest.split_whitespace().all(|word| word.contains('=')))) {
-        return Ok(Document::Ini);
+    if !has_list && all(&|line| second(line).is_some_and(|rest| rest.split_whitespace().all(|word| word.contains('='))))
+    {
+        return ini::read(text, intake);
     }
     // The first line of a table without known columns could also be a node, but the names of nodes have numbers, and
     // tables have no values with names.
-    let has = |name: &str, is_one: fn(char) -> bool| name.contains(is_one);
-    let is_numbered = first
-        .split([' ', '\t'])
-        .next()
-        .is_some_and(|node| has(node, |sign| sign.is_ascii_digit()) && has(node, char::is_alphabetic));
-    if (is_numbered || text.contains('='))
-        && all(&|line| second(line).is_some_and(|rest| !rest.contains([' ', '\t', ';'])))
-    {
-        return Ok(Document::Lines(FileFormat::Genders));
+    let node = first.split([' ', '\t']).next().unwrap_or_default();
+    let is_node = node.contains(char::is_numeric) && node.contains(char::is_alphabetic) || text.contains('=');
+    let is_gender = |rest: String| !rest.contains([' ', '\t', ';']) && (rest.contains('=') || !rest.contains(':'));
+    if has_list || is_node && all(&|line| second(line).is_some_and(is_gender)) {
+        if intake.reading.file.as_deref().is_none_or(|file| !file.contains("genders")) {
+            intake
+                .plan
+                .guesses
+                .push("genders: a node, then its groups and attributes; --format names another format".to_owned());
+        }
+        return lists::read_genders(text, intake);
     }
-    if let Some(table) = aligned::with_tabs(text).filter(|table| csv::recognise(table).is_some()) {
-        return Ok(Document::Aligned(table));
+    if table.is_some() { csv::read(text, intake) } else { Err(odd_name(text).unwrap_or_else(|| unknown(text))) }
+}
+
+/// Reads JSON or YAML. What the user says about its columns or parts makes it a list of records.
+fn read_document(tree: &Tree<'_>, text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    if intake.reading.part.is_some() || intake.reading.names_nodes() {
+        return evidence::read(tree, intake);
     }
-    Err(odd_name(text).unwrap_or_else(|| unknown(text)))
+    confluent::refuse_other_files(tree)?;
+    refuse_columns(tree)?;
+    if !tree.is_json() && is_sources(tree) && !ansible::has_hosts(tree) {
+        if has_nodeset(text) { lists::read_sources(tree, intake) } else { Err(ambiguous()) }
+    } else if warewulf::is_one(tree) {
+        warewulf::read(tree, intake)
+    } else if confluent::is_dump(tree) {
+        confluent::read(tree, intake)
+    } else if ansible::is_one(tree) {
+        ansible::read(tree, intake)
+    } else {
+        evidence::read(tree, intake)
+    }
+}
+
+/// Returns keywords with which several lines begin, as in the configuration of a program. Nodes have other names.
+fn keywords(text: &str) -> Option<String> {
+    let mut words: BTreeMap<&str, usize> = BTreeMap::new();
+    for (_, line) in lists::lines(text) {
+        *words.entry(line.split([' ', '\t']).next().unwrap_or_default()).or_default() += 1;
+    }
+    let is_keyword = |word: &&str| word.chars().all(|letter| letter.is_alphabetic() || letter == '_');
+    let are_shouted = words.keys().all(|word| !word.chars().any(char::is_lowercase));
+    let is_repeated = words.values().sum::<usize>() >= words.len() * 2 || are_shouted;
+    (is_repeated && words.values().any(|lines| *lines > 1) && words.keys().all(is_keyword))
+        .then(|| words.keys().take(3).copied().collect::<Vec<_>>().join(", "))
 }
 
 /// Returns whether a line begins a list in JSON. `[web]` is a section of an INI file.
@@ -210,14 +172,14 @@ fn is_json_list(line: &str) -> bool {
 /// Returns whether most lines are an address and names, as in /etc/hosts.
 fn is_mostly_hosts(text: &str) -> bool {
     let fits = |line: &str| {
-        let mut words = line.split_whitespace();
-        let is_address = words.next().is_some_and(is_meant_as_address);
-        let mut names = words.peekable();
-        is_address && names.peek().is_some() && names.all(|name| NodeName::new(name).is_ok())
+        let (addresses, names): (Vec<&str>, Vec<&str>) =
+            line.split_whitespace().partition(|word| is_meant_as_address(word));
+        addresses.len() == 1
+            && line.split_whitespace().take(2).any(is_meant_as_address)
+            && !names.is_empty()
+            && names.iter().all(|name| NodeName::new(name).is_ok())
     };
-    let (fitting, others): (Vec<bool>, Vec<bool>) =
-        lists::lines(text).map(|(_, line)| fits(line)).partition(|fits| *fits);
-    fitting.len() > others.len()
+    lists::lines(text).filter(|(_, line)| fits(line)).count() * 2 > lists::lines(text).count()
 }
 
 /// Returns whether a text behind a node's name is a list of genders: `compute,rack=7`. In Ansible's INI, `groups=web,db`
@@ -234,7 +196,7 @@ fn odd_name(text: &str) -> Option<InventoryError> {
     let (names, others): (Vec<_>, Vec<_>) = lists::lines(text).partition(|(_, line)| is_name(line));
     let (line, _) = others.first().filter(|_| names.len() > others.len())?;
     let cause = "the other lines are names, one a line, and this one is something else: correct it, or leave it out with --format names";
-    Some(InventoryError::at(format!("line {line}"), InventoryProblem::Format(cause.to_owned())))
+    Some(refuse(format!("line {line}"), cause))
 }
 
 /// Reads JSON or YAML; none if the text is neither. Warnings that a program printed above JSON are ignored.
@@ -252,7 +214,7 @@ fn structure(text: &str) -> Result<Option<Tree<'_>>, InventoryError> {
     }
     let mut begun = 0;
     for line in text.split_inclusive('\n').take(200) {
-        if line.starts_with('{')
+        if (line.starts_with('{') || text.starts_with("//") && is_json_list(line))
             && begun > 0
             && let Ok(tree) = Tree::json(&text[begun..])
         {
@@ -271,19 +233,17 @@ fn structure(text: &str) -> Result<Option<Tree<'_>>, InventoryError> {
 
 /// Refuses a table that is written column by column, `{"name": {"0": "n1", "1": "n2"}}`. Its columns would be nodes.
 fn refuse_columns(tree: &Tree<'_>) -> Result<(), InventoryError> {
-    let is_column = |tree: &Tree<'_>| match &*tree.open() {
-        Value::Map(rows) => !rows.is_empty() && rows.iter().all(|(row, _)| row.parse::<u32>().is_ok()),
-        _ => false,
+    let is_column = |tree: &Tree<'_>| {
+        !tree.entries().is_empty() && tree.entries().iter().all(|(row, _)| row.parse::<u32>().is_ok())
     };
-    match &*tree.open() {
-        Value::Map(columns)
-            if tree.is_json() && !columns.is_empty() && columns.iter().all(|(_, column)| is_column(column)) =>
-        {
-            let cause = "this is a table by columns: write it by rows, in pandas with orient=\"records\", or as CSV";
-            Err(InventoryError::at("", InventoryProblem::Format(cause.to_owned())))
-        }
-        _ => Ok(()),
+    let columns = tree.entries();
+    if tree.is_json() && !columns.is_empty() && columns.iter().all(|(_, column)| is_column(column)) {
+        return Err(refuse(
+            "",
+            "this is a table by columns: write it by rows, in pandas with orient=\"records\", or as CSV",
+        ));
     }
+    Ok(())
 }
 
 /// Returns whether a line begins with a key, as in `web:` or `"web": ...`.
@@ -327,7 +287,7 @@ fn has_nodeset(text: &str) -> bool {
 
 fn ambiguous() -> InventoryError {
     let cause = "these may be groups with their nodes, or the variables of one host: for groups add --format clustershell; for Ansible import what `ansible-inventory --list --export` prints";
-    InventoryError::at("", InventoryProblem::Format(cause.to_owned()))
+    refuse("", cause)
 }
 
 /// Returns whether there are only groups with nodes below each name: no hosts, no variables.
@@ -356,14 +316,6 @@ fn is_meant_as_address(word: &str) -> bool {
     word.parse::<IpAddr>().is_ok() || (word.split('.').count() == 4 && word.split('.').all(is_number))
 }
 
-fn is_one_name(line: &str) -> bool {
-    let mut depth = 0;
-    !line.trim_end_matches(',').contains(|sign: char| {
-        depth += i32::from(sign == '[') - i32::from(sign == ']');
-        sign == ',' && depth == 0
-    })
-}
-
 /// Returns the error for markup. Web applications often name a page `export.xls`, and spreadsheets can save XML.
 fn markup(text: &str) -> InventoryError {
     let what = if text.contains("<table") || text.contains("<TABLE") {
@@ -374,7 +326,7 @@ fn markup(text: &str) -> InventoryError {
         return unknown(text);
     };
     let cause = format!("this is {what}: open it in a spreadsheet, and save it as xlsx or CSV");
-    InventoryError::at("", InventoryProblem::Format(cause))
+    refuse("", cause)
 }
 
 fn unknown(text: &str) -> InventoryError {
@@ -384,9 +336,9 @@ fn unknown(text: &str) -> InventoryError {
     let first =
         if super::secrets::is_secret_value(&first) { String::new() } else { format!(" It begins with {first:?}.") };
     let cause = format!(
-        "this is not an inventory that is known.{first} Known formats are: Ansible (JSON, YAML, INI), CSV with a column node, name or hostname, xlsx, Confluent's dump, xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS and NetBox, /etc/hosts, names one a line, ClusterShell and genders; name one with --format"
+        "this is not an inventory that is known.{first} Known formats are: Ansible (JSON, YAML, INI), tables with a header, xlsx, records in JSON or YAML, Confluent's dump, xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS and NetBox, /etc/hosts, names one a line, ClusterShell and genders; name one with --format"
     );
-    InventoryError::at("", InventoryProblem::Format(cause))
+    refuse("", cause)
 }
 
 #[cfg(test)]
@@ -464,7 +416,7 @@ mod tests {
             assert!(refusal(text).contains("nothing in it"), "{text}");
         }
         assert!(refusal("Dear Ann, here are the servers that we spoke of\n").contains("Known formats are"));
-        assert!(refusal("Asset,Owner\n17,ann\n").contains("Known formats are"));
+        assert!(refusal("Asset,Owner\n17,ann\n").ends_with("--column 'NAME=node'. There are: Asset, Owner"));
         assert!(!refusal("web01,root,hush\n").contains("hush"));
         for text in ["<html><table><tr><td>web01</table>", "<?xml version=\"1.0\"?>\n<Workbook xmlns=\"urn:x\">"] {
             assert!(refusal(text).contains("save it as xlsx or CSV"), "{text}");

@@ -18,6 +18,7 @@ enum Part {
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
 pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("an Ansible inventory", false);
     let mut groups = Hierarchy::default();
     let (mut group, mut part) = (UNGROUPED.to_owned(), Part::Hosts);
     groups.add(&group, &"line 1");
@@ -73,7 +74,7 @@ fn host(
     intake: &mut Intake,
 ) -> Result<(), InventoryError> {
     let Some(words) = words(line) else {
-        intake.report(Weight::Misfit, place, "left out: a quote does not end".to_owned());
+        intake.leave_out(place, "a quote does not end");
         return Ok(());
     };
     let Some((pattern, variables)) = words.split_first() else { return Ok(()) };
@@ -85,20 +86,12 @@ fn host(
         intake.report(Weight::Misfit, place, cause);
         return Ok(());
     }
-    let names = match ranges::expand(pattern) {
-        Ok(names) => names,
-        Err(problem) => {
-            intake.report(Weight::Misfit, place, format!("left out: {problem}"));
-            return Ok(());
-        }
-    };
-    for name in names {
-        let Some(node) = intake.node(&name, place)? else { continue };
+    for node in intake.hosts(pattern, place)? {
         let owner = Owner::Node(node.clone());
         let (_, port) = ranges::split_port(pattern);
         let port = port.map(|port| ("ansible_port", port));
         for (name, value) in port.into_iter().chain(variables.iter().filter_map(|word| word.split_once('='))) {
-            intake.variable(&owner, name, value.into(), format_args!("{place}, {name}"));
+            intake.variable(&owner, name, value, format_args!("{place}, {name}"));
         }
         groups.add_node(group, node);
     }
@@ -108,21 +101,17 @@ fn host(
 /// Reads a variable of a group, as in `ntp_server = "192.0.2.1"`.
 fn variable(line: &str, group: &str, place: &String, groups: &mut Hierarchy, intake: &mut Intake) {
     let Some((name, value)) = line.split_once('=').filter(|(name, _)| !name.trim().is_empty()) else {
-        return intake.report(
-            Weight::Misfit,
-            place,
-            "left out: NAME=VALUE is expected among the variables of a group".to_owned(),
-        );
+        return intake.leave_out(place, "NAME=VALUE is expected among the variables of a group");
     };
     if group == UNGROUPED {
-        return intake.report(Weight::Misfit, place, "left out: there is no group for nodes without one".to_owned());
+        return intake.leave_out(place, "there is no group for nodes without one");
     }
     let value = literal(value.trim());
     if name.trim() == GROUP_PRIORITY {
         return groups.rank(group, value, &format_args!("{place}, {GROUP_PRIORITY}"), intake);
     }
     if let Some(group) = intake.group(group, place) {
-        intake.variable(&Owner::Group(group), name, value.into(), format_args!("{place}, {}", name.trim()));
+        intake.variable(&Owner::Group(group), name, value, format_args!("{place}, {}", name.trim()));
     }
 }
 

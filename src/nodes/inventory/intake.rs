@@ -3,105 +3,60 @@
 //! Invalid names, attributes and values are left out and reported with their place. The rest is imported.
 
 mod nested;
+mod shown;
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::rc::Rc;
 
+pub use self::shown::ColumnReading;
+use self::shown::Name;
 use super::compared::kept_as;
-use super::fields::{self, Field};
+use super::fields::{self, METHOD, NODE};
 use super::findings::Findings;
 pub(super) use super::findings::Weight;
 use super::hierarchy::{ALL, GROUP_PRIORITY};
-use super::{Inventory, InventoryError, InventoryProblem, NODES_MAX, secrets, shared_name_note, table};
+use super::{Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, values};
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::{AttributeName, GroupName, NodeName};
-use crate::nodes::schema::{self, Values};
+use crate::nodes::schema::{self, CONTROLLER, Values};
 
 /// An inventory that is being built.
 #[derive(Debug, Default)]
 pub(super) struct Intake {
-    plan: Inventory,
+    /// What the user said about the file.
+    pub(super) reading: Reading,
+    /// What was read so far.
+    pub(super) plan: Inventory,
+    /// Whether this is an export of a collective. There a secret has the name of one.
+    pub(super) is_export: bool,
+    /// Whether `all` is a group like any other, as in Confluent and here. In most formats, it is the group of all nodes.
+    pub(super) has_own_all: bool,
+    /// How often nodes were named.
+    pub(super) named: usize,
+    /// In a table, the attributes that the present row has set, each with its column.
+    pub(super) row: Option<Vec<(AttributeName, String)>>,
     findings: Findings,
     /// Each attribute name that occurs, checked once. Many nodes have the same few attributes.
     attributes: BTreeMap<String, Option<AttributeName>>,
-    /// What the name of each variable stands for, computed once.
+    /// What the name of each column or variable stands for, computed once.
     names: BTreeMap<String, Rc<Name>>,
-    /// Secrets that were found within another value, with their places.
-    inner_secrets: Vec<(String, String, String)>,
-    /// The node or group whose values were set last. The next values are usually for the same one.
-    open: Option<(Owner, BTreeMap<AttributeName, String>)>,
-    /// Whether this is an export of a collective. There a secret has the name of one.
-    is_export: bool,
-    /// Whether it tells which names are groups.
+    /// The groups that values make, each with the position of its column among those to group by.
+    grouped: BTreeSet<(usize, NodeName, GroupName)>,
+    /// Whether the inventory tells which names are groups.
     knows_groups: bool,
-    /// Whether `all` is a group like any other. In most formats, it is the group of all nodes.
-    has_own_all: bool,
-}
-
-/// What the name of a variable stands for.
-#[derive(Debug)]
-struct Name {
-    /// The attribute with this name.
-    own: Option<String>,
-    /// The attribute under `custom`.
-    custom: Option<String>,
-    /// Whether the name suggests a secret.
-    is_secret: bool,
-    /// The secret attribute that other tools call by this name.
-    secret: Option<&'static str>,
-    /// The attribute that a column of this name would mean.
-    column: Option<&'static str>,
-}
-
-impl Name {
-    fn of(name: &str) -> Self {
-        let is_own = |name: &str| schema::is_known(name) || schema::is_sealed(name);
-        let canonical = schema::canonical(name);
-        // With its family, an attribute's name may be written in any case. `Type` alone may mean anything.
-        let small =
-            Some(name.to_ascii_lowercase()).filter(|small| small.contains('.') && schema::definition(small).is_some());
-        // Ansible allows no dots in names: `location_rack`.
-        let dotted = Some(name.replacen('_', ".", 1)).filter(|dotted| schema::definition(dotted).is_some());
-        Self {
-            own: if is_own(canonical) { Some(canonical.to_owned()) } else { small.or(dotted) },
-            custom: fields::custom(name),
-            is_secret: secrets::is_secret_name(name),
-            secret: fields::secret(name),
-            column: fields::place(name),
-        }
-    }
 }
 
 impl Intake {
-    /// Stores values under the names of attributes that they have, also if they look like secrets. This is for exports
-    /// of a collective.
-    pub(super) fn trust_names(&mut self) {
-        self.is_export = true;
+    /// Creates an intake for a file.
+    pub(super) fn new(reading: Reading) -> Self {
+        Self { reading, ..Self::default() }
     }
 
-    /// Reads `all` as a group like any other, as in Confluent and here.
-    pub(super) fn keep_all(&mut self) {
-        self.has_own_all = true;
-    }
-
-    /// Returns what was read so far.
-    pub(super) fn plan(&mut self) -> &Inventory {
-        self.close();
-        &self.plan
-    }
-
-    /// Removes and returns the values of a node or group.
-    pub(super) fn take_values(&mut self, owner: &Owner) -> Vec<(AttributeName, String)> {
-        self.close();
-        self.plan.assignments.remove(owner).unwrap_or_default()
-    }
-
-    /// Sets all values of a node or group at once.
-    pub(super) fn put_values(&mut self, owner: &Owner, values: BTreeMap<AttributeName, String>) {
-        *self.values(owner) = values;
+    /// Remembers what the file is taken for, and whether that format has no attributes of groups.
+    pub(super) fn taken_for(&mut self, name: &'static str, is_flat: bool) {
+        (self.plan.read_as, self.plan.is_flat) = (name, is_flat);
     }
 
     /// Returns whether there is a group with this name, and no node.
@@ -139,21 +94,21 @@ impl Intake {
         self.findings.report(weight, place, message);
     }
 
+    /// Reports that something is left out, and why.
+    pub(super) fn leave_out(&mut self, place: impl Display, why: impl Display) {
+        self.report(Weight::Misfit, place, format!("left out: {why}"));
+    }
+
     /// Adds a node and returns its name; none if the name is not valid.
     ///
     /// # Errors
     /// [`InventoryProblem::TooMany`] if there are more than [`NODES_MAX`].
     pub(super) fn node(&mut self, name: &str, place: impl Display) -> Result<Option<NodeName>, InventoryError> {
-        if table::is_no_value(name) {
-            self.report(Weight::Misfit, place, format!("left out: {name:?} stands for no name"));
+        let named = NodeName::new(name).map_err(|error| naming(name, error));
+        let named = if values::is_no_value(name) { Err(format!("{name:?} stands for no name")) } else { named };
+        let Ok(node) = named.inspect_err(|why| self.leave_out(&place, why)) else {
+            self.plan.is_partial = true;
             return Ok(None);
-        }
-        let node = match NodeName::new(name) {
-            Ok(node) => node,
-            Err(error) => {
-                self.report(Weight::Misfit, place, format!("left out: {}", naming(name, error)));
-                return Ok(None);
-            }
         };
         if !self.plan.nodes.contains_key(&node) {
             if self.plan.nodes.len() == NODES_MAX {
@@ -192,10 +147,12 @@ impl Intake {
         }
     }
 
-    /// Stores a variable of another tool: under its own name if that is an attribute, or else under `custom`.
-    pub(super) fn variable(&mut self, owner: &Owner, name: &str, value: Cow<'_, str>, place: impl Display) {
+    /// Stores a variable of another tool. It keeps its name, because playbooks use it, unless it says where the machine
+    /// or its controller is.
+    pub(super) fn variable(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) {
         let known = self.name(name);
-        let attribute = match name.trim() {
+        let meant = match name.trim() {
+            _ if known.told.is_some() => None,
             // The hierarchy of groups already uses it.
             GROUP_PRIORITY if matches!(owner, Owner::Group(_)) => return,
             name @ (GROUPS | EVERYTHING) => {
@@ -203,271 +160,223 @@ impl Intake {
                 return self.report(Weight::Note, place, message);
             }
             // The second one is its older name.
-            "ansible_host" | "ansible_ssh_host" => {
-                let found = fields::reached_at(&value);
-                // An attribute that is set by its own name takes precedence over this one.
-                if found.is_some_and(|found| self.has_value(owner, found))
-                    || self.leave_wrong_address(name, &value, &place)
-                {
-                    return;
-                }
-                found
-            }
-            // What a column would mean, unless the attribute is set by its own name.
-            _ => known.own.as_deref().or_else(|| known.column.filter(|column| !self.has_value(owner, column))),
+            "ansible_host" | "ansible_ssh_host" => match values::reached_at(value) {
+                Some(found) if self.value_of(owner, found).is_some() => return,
+                found => found,
+            },
+            _ => known.column.filter(|to| to.starts_with("hardwaremanagement.") || to.starts_with("location.")),
         };
-        self.set(owner, name, attribute, value, place);
+        // An attribute that is set by its own name takes precedence.
+        let meant = meant.filter(|meant| self.value_of(owner, meant).is_none());
+        self.set(owner, name, known.own.as_deref().or(meant), value, place);
     }
 
-    fn name(&mut self, name: &str) -> Rc<Name> {
-        let name = name.trim();
-        if let Some(known) = self.names.get(name) {
-            return Rc::clone(known);
-        }
-        let new = Rc::new(Name::of(name));
-        self.names.insert(name.to_owned(), Rc::clone(&new));
-        new
+    /// Sets the attribute that has this name, or else the custom one.
+    pub(super) fn set_named(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) {
+        let known = self.name(name);
+        self.set(owner, name, known.own.as_deref(), value, place);
     }
 
-    /// Returns the values of a node or group.
-    fn values(&mut self, owner: &Owner) -> &mut BTreeMap<AttributeName, String> {
-        if self.open.as_ref().is_none_or(|(open, _)| open != owner) {
-            self.close();
-            let values = self.plan.assignments.remove(owner).unwrap_or_default();
-            self.open = Some((owner.clone(), values.into_iter().collect()));
+    /// Stores the value of a column or variable where the user said, or else where the reader says: in an attribute, or
+    /// nowhere if that is empty. If there is none or it does not accept the value, sets the custom attribute of that name.
+    pub(super) fn set(&mut self, owner: &Owner, name: &str, to: Option<&str>, value: &str, place: impl Display) {
+        let (known, place) = (self.name(name), &place as &dyn Display);
+        let told = known.told.as_deref().filter(|to| *to != NODE);
+        let to = told.or(to).or(known.column.filter(|to| schema::is_sealed(to)));
+        match (to, owner) {
+            (Some(""), _) => {
+                self.group_by(owner, name, "", value);
+                self.show(name, "", "");
+            }
+            (Some(GROUPS), Owner::Node(node)) => {
+                for group in self.group_names(value, place) {
+                    if let Some(group) = self.group(&group, place) {
+                        self.join(node, &group);
+                        self.show(name, GROUPS, group.as_str());
+                    }
+                }
+            }
+            (Some(GROUPS) | None, _) => self.keep(owner, name, None, value, place),
+            (Some(to), _) if known.own.as_deref() == Some(to) => self.keep(owner, name, Some(to), value, place),
+            (Some(to), _) => match values::read(to, value) {
+                Ok((attribute, read)) => {
+                    if attribute.is_none() && told.is_none() {
+                        let message = format!("{}: kept under its own name: it is not an IP address", cut(name));
+                        self.report(Weight::Note, place, message);
+                    }
+                    if let Some((_, method)) = values::controller_url(value).filter(|_| to == CONTROLLER)
+                        && self.value_of(owner, METHOD).is_none()
+                        && let Some(found) = self.attribute(METHOD)
+                    {
+                        self.show(name, METHOD, method);
+                        self.put(owner, found, method);
+                    }
+                    self.keep(owner, name, attribute.as_deref().or(told), &read, place);
+                }
+                Err(_) if self.is_secret(name, None, value) => self.keep_secret(owner, name, None, value, place),
+                Err(rule) => self.refuse_value(name, value, &rule, place),
+            },
         }
-        let (_, values) = self.open.get_or_insert_with(|| (owner.clone(), BTreeMap::new()));
-        values
     }
 
-    fn close(&mut self) {
-        if let Some((owner, values)) = self.open.take().filter(|(_, values)| !values.is_empty()) {
-            self.plan.assignments.insert(owner, values.into_iter().collect());
+    /// Sets the custom attribute of a name, even if the name also stands for another one.
+    pub(super) fn set_custom(&mut self, owner: &Owner, name: &str, value: &str, place: &dyn Display) {
+        if self.name(name).column.is_some_and(schema::is_sealed) {
+            return self.keep_secret(owner, name, None, value, place);
         }
+        self.keep(owner, name, None, value, place);
+    }
+
+    /// Stores a value, as a secret if it is one.
+    fn keep(&mut self, owner: &Owner, name: &str, attribute: Option<&str>, value: &str, place: &dyn Display) {
+        if self.is_secret(name, attribute, value) {
+            return self.keep_secret(owner, name, attribute, value, place);
+        }
+        self.store(owner, name, attribute, value, place);
     }
 
     /// Returns whether a value must be stored as a secret.
-    fn is_secret(&mut self, name: &str, attribute: Option<&str>, value: &str) -> bool {
+    pub(super) fn is_secret(&mut self, name: &str, attribute: Option<&str>, value: &str) -> bool {
         let is_ours = attribute.is_some_and(|attribute| schema::definition(attribute).is_some());
         let is_sealed = attribute.is_some_and(schema::is_sealed) && !value.is_empty();
         if self.is_export && attribute.is_some() {
             return is_sealed;
         }
-        let is_named_so = !is_ours && self.name(name).is_secret;
+        let known = self.name(name);
+        let is_named_so = !is_ours && known.is_secret && known.told.is_none();
         is_sealed || secrets::is_secret_value(value) || is_named_so && secrets::is_meaningful(value)
     }
 
-    /// Sets an attribute. If there is none or it does not accept the value, sets the custom attribute of that name.
-    /// Returns whether this replaced another value.
-    pub(super) fn set(
-        &mut self,
-        owner: &Owner,
-        name: &str,
-        attribute: Option<&str>,
-        value: Cow<'_, str>,
-        place: impl Display,
-    ) -> bool {
-        let attribute = attribute.or(self.name(name).secret);
-        if self.is_secret(name, attribute, &value) {
-            return self.keep_secret(owner, name, attribute, &value, place);
-        }
-        self.store(owner, name, attribute, value, place)
-    }
-
-    /// Sets an attribute to an expression. Its value cannot be a secret, because every node may have another one.
-    pub(super) fn set_expression(&mut self, owner: &Owner, name: &str, expression: String, place: impl Display) {
-        self.store(owner, name, Some(name), expression.into(), place);
-    }
-
-    /// Stores a value as a secret if it looks like one. Returns whether it does.
-    pub(super) fn take_secret(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) -> bool {
-        let is_secret = self.is_secret(name, Some(name), value);
-        if is_secret {
-            self.keep_secret(owner, name, Some(name), value, place);
-        }
-        is_secret
-    }
-
-    /// Sets the custom attribute of a name, even if the name also stands for another one. Returns whether this replaced
-    /// another value.
-    pub(super) fn set_custom(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) -> bool {
-        let is_secret = self.name(name).secret.is_some() || self.is_secret(name, None, value);
-        if is_secret {
-            self.keep_secret(owner, name, None, value, place)
-        } else {
-            self.store(owner, name, None, value.into(), place)
-        }
-    }
-
-    /// Stores a secret: in its own attribute, or else under `custom.nodesecret`. Returns whether this replaced another
-    /// one.
+    /// Stores a secret: in its own attribute, or else under `custom.nodesecret`.
     pub(super) fn keep_secret(
         &mut self,
         owner: &Owner,
         name: &str,
         attribute: Option<&str>,
         value: &str,
-        place: impl Display,
-    ) -> bool {
-        if value.trim_matches('*').is_empty() {
-            self.leave_secret(name, "the file does not show its value", place);
-            return false;
+        place: &dyn Display,
+    ) {
+        let known = self.name(name);
+        if known.told.as_deref() == Some("") {
+            return self.show(name, "", "");
         }
-        let custom = || Some(self.name(name).custom.as_deref()?.replacen("custom.", schema::CUSTOM_SECRET, 1));
+        if value.trim_matches('*').is_empty() {
+            return self.leave_secret(name, "the file does not show its value", place);
+        }
+        let custom = || Some(known.custom.as_deref()?.replacen("custom.", schema::CUSTOM_SECRET, 1));
         let target = attribute.filter(|attribute| schema::is_sealed(attribute)).map(str::to_owned).or_else(custom);
         let Some(found) = target.and_then(|target| self.attribute(&target)) else {
-            self.leave_secret(name, "this is not a valid name for a secret", place);
-            return false;
+            return self.leave_secret(name, "this is not a valid name for a secret", place);
         };
         if let Err(rule) = schema::check_value(found.as_str(), value) {
-            self.leave_secret(name, &format!("a secret {rule}"), place);
-            return false;
+            return self.leave_secret(name, &format!("a secret {rule}"), place);
         }
         if found.as_str() != name {
             self.report(Weight::Secret, place, format!("{}: {}", cut(name), kept_as(&found)));
-            let plain = attribute.map(str::to_owned).or_else(|| self.name(name).custom.clone());
-            let plain = plain.filter(|plain| !schema::is_sealed(plain)).and_then(|plain| self.attribute(&plain));
+            let plain = attribute.or(known.custom.as_deref()).filter(|plain| !schema::is_sealed(plain));
+            let plain = plain.and_then(|plain| self.attribute(plain));
             self.plan.supposed.extend(plain.map(|plain| (found.clone(), plain)));
         }
-        self.values(owner).insert(found, value.to_owned()).is_some_and(|old| old != value)
+        self.insert(owner, name, found, value, place);
     }
 
     /// Sets a value that contains no secret.
-    fn store(
+    pub(super) fn store(
         &mut self,
         owner: &Owner,
         name: &str,
         attribute: Option<&str>,
-        value: Cow<'_, str>,
-        place: impl Display,
-    ) -> bool {
-        let name = name.trim();
-        let value =
-            if value.contains('\r') { Cow::Owned(value.replace("\r\n", "\n").replace('\r', "\n")) } else { value };
-        let known = self.name(name);
-        let custom = known.custom.as_deref();
-        let mut target = attribute.or(custom);
-        let is_export = self.is_export;
-        let is_address = |name: &str| schema::definition(name).is_some_and(|found| found.values == Values::Address);
-        let check = |target: &str, value: &str| match schema::check_value(target, value) {
-            // A collective takes back what it had stored, also if an earlier release checked less.
-            Err(_) if is_export && is_address(target) && schema::address::check_resembling(value).is_ok() => Ok(()),
-            checked => checked,
-        };
-        // Choices ignore case and surrounding blanks: ` IPMI` means `ipmi`.
-        let tidy = |target| Some(value.trim().to_ascii_lowercase()).filter(|tidy| check(target, tidy).is_ok());
-        let is_wrong = |target: &&str| check(target, &value).is_err();
-        let value = target.filter(is_wrong).and_then(tidy).map_or(value, Cow::Owned);
-        if let Some(Err(rule)) = target.map(|target| check(target, &value)) {
-            let shown: String = value.chars().take(80).collect();
+        value: &str,
+        place: &dyn Display,
+    ) {
+        let (known, name) = (self.name(name), name.trim());
+        let mut value = value.replace("\r\n", "\n").replace('\r', "\n");
+        let mut target = attribute.or(known.custom.as_deref()).unwrap_or_default();
+        let is_address = schema::definition(target).is_some_and(|found| found.values == Values::Address);
+        // A collective takes back what it had stored, also if an earlier release checked less.
+        let is_old = self.is_export && is_address && schema::address::check_resembling(&value).is_ok();
+        if let (Err(rule), false) = (schema::check_value(target, &value), is_old) {
+            // Choices ignore case and surrounding blanks: ` IPMI` means `ipmi`.
+            let tidy = value.trim().to_ascii_lowercase();
             // A name without a family may mean something else: for some clouds `type` is a size. An invalid address
             // is left out, because the user must correct it.
-            let is_of_address = attribute.is_some_and(is_address);
-            let is_foreign = attribute.is_some() && !is_of_address && (!name.contains('.') || attribute != Some(name));
-            let other = custom.filter(|custom| is_foreign && schema::check_value(custom, &value).is_ok());
-            let Some(custom) = other else {
-                self.report(Weight::Misfit, place, format!("{}: left out: {shown:?} {rule}", cut(name)));
-                return false;
-            };
-            let attribute = attribute.unwrap_or_default();
-            self.report(Weight::Misfit, &place, format!("{attribute}: {shown:?} {rule}; kept as {custom}"));
-            target = Some(custom);
+            let is_foreign = attribute.is_some() && !is_address && (!name.contains('.') || target != name);
+            match known.custom.as_deref().filter(|custom| is_foreign && schema::check_value(custom, &value).is_ok()) {
+                _ if schema::check_value(target, &tidy).is_ok() => value = tidy,
+                Some(custom) => {
+                    self.report(Weight::Misfit, place, format!("{target}: {:?} {rule}; kept as {custom}", cut(&value)));
+                    target = custom;
+                }
+                None => return self.refuse_value(name, &value, &rule, place),
+            }
         }
-        let value = match target {
-            // Searches compare texts, so there is one spelling.
-            Some("net.hwaddr") if !self.is_export => fields::hardware_address(&value).map_or(value, Cow::Owned),
-            _ => value,
-        };
-        let Some(found) = target.and_then(|target| self.attribute(target)) else {
+        if target == fields::HWADDR && !self.is_export {
+            value = values::hardware_address(&value).unwrap_or(value);
+        }
+        let Some(found) = self.attribute(target) else {
             let message = format!("{:?}: left out: this is not a valid name for an attribute", cut(name));
-            self.report(Weight::Misfit, place, message);
-            return false;
+            return self.report(Weight::Misfit, place, message);
         };
-        let is_checked = |name: &str| schema::definition(name).is_some() && !name.starts_with("info.");
         if value.contains('{')
-            && is_checked(found.as_str())
+            && schema::definition(target).is_some()
+            && !target.starts_with("info.")
             && let Err(error) = Expression::parse(&value)
         {
             let message =
                 format!("{}: kept as text: it is not an expression that can be read: {}", cut(name), error.problem);
             self.report(Weight::Misfit, place, message);
         }
-        let values = self.values(owner);
-        let is_other = values.get(&found).is_some_and(|old| *old != *value);
-        values.insert(found, value.into_owned());
-        is_other
+        self.insert(owner, name, found, &value, place);
     }
 
-    /// Sets an IP address in the attribute for its family. Other text, such as a street address, is stored under its
-    /// own name. Text that only resembles an IP address is left out. Returns whether this replaced another value.
-    pub(super) fn set_address(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) -> bool {
-        let attribute = fields::address(value);
-        if attribute.is_none() && !value.is_empty() {
-            if self.leave_wrong_address(name, value, &place) {
-                return false;
+    /// Sets a valid value. Of several columns of a row with one attribute the first counts, and the others keep their names.
+    fn insert(&mut self, owner: &Owner, name: &str, attribute: AttributeName, value: &str, place: &dyn Display) {
+        if let Some((_, other)) = self.row.iter().flatten().find(|(taken, _)| *taken == attribute) {
+            let message = format!("kept under the column's own name: the column {other} has another {attribute}");
+            let (first, address) =
+                (self.value_of(owner, attribute.as_str()).unwrap_or_default(), schema::address::read);
+            if first != value && (address(value).is_none() || address(first) != address(value)) {
+                self.report(Weight::Note, place, message);
+                self.set_custom(owner, name, value, place);
             }
-            self.report(
-                Weight::Note,
-                &place,
-                format!("{}: kept under its own name: it is not an IP address", cut(name)),
-            );
+            return;
         }
-        self.set(owner, name, attribute, value.into(), place)
+        self.show(name, attribute.as_str(), value);
+        self.group_by(owner, name, attribute.as_str(), value);
+        if let Some(row) = self.row.as_mut().filter(|_| !attribute.as_str().starts_with("custom.")) {
+            row.push((attribute.clone(), name.to_owned()));
+        }
+        let is_other = self.put(owner, attribute, value).is_some_and(|old| old != value);
+        if let (true, Some(_), Owner::Node(node)) = (is_other, &self.row, owner) {
+            self.report(Weight::Note, place, format!("replaces the earlier value of {node}"));
+        }
     }
 
-    /// Reports a value that resembles an IP address but is not valid. Returns whether that is the case.
-    fn leave_wrong_address(&mut self, name: &str, value: &str, place: impl Display) -> bool {
-        let Err(rule) = schema::address::check_resembling(value) else { return false };
-        let shown: String = value.chars().take(80).collect();
-        self.report(Weight::Misfit, place, format!("{}: left out: {shown:?} {rule}", cut(name)));
-        true
+    /// Puts a value among those of a node or group, which are sorted. Returns the one that it replaces.
+    fn put(&mut self, owner: &Owner, attribute: AttributeName, value: &str) -> Option<String> {
+        let values = self.plan.assignments.entry(owner.clone()).or_default();
+        match values.binary_search_by(|(other, _)| other.cmp(&attribute)) {
+            Ok(at) => return Some(std::mem::replace(&mut values[at].1, value.to_owned())),
+            Err(at) => values.insert(at, (attribute, value.to_owned())),
+        }
+        None
     }
 
-    /// Returns whether a node or group has a value for an attribute.
-    pub(super) fn has_value(&mut self, owner: &Owner, attribute: &str) -> bool {
-        self.values(owner).keys().any(|known| known.as_str() == attribute)
+    /// Reports a value that is left out. `rule` is the end of a sentence that begins with the value.
+    pub(super) fn refuse_value(&mut self, name: &str, value: &str, rule: &str, place: &dyn Display) {
+        self.show(name, "", "");
+        self.report(Weight::Misfit, place, format!("{}: left out: {:?} {rule}", cut(name), cut(value)));
+    }
+
+    /// Returns the value that a node or group has for an attribute.
+    pub(super) fn value_of(&self, owner: &Owner, attribute: &str) -> Option<&str> {
+        self.plan.assignments.get(owner)?.iter().find(|(name, _)| name.as_str() == attribute).map(|(_, value)| &**value)
     }
 
     /// Returns whether a node has a value that one of its groups sets in this inventory.
-    pub(super) fn inherits(&mut self, node: &NodeName, attribute: &str) -> bool {
-        let groups = self.plan.nodes.get(node).cloned().unwrap_or_default();
-        let groups = groups.into_iter().chain(GroupName::new(EVERYTHING)).map(Owner::Group);
-        groups.into_iter().any(|group| self.has_value(&group, schema::canonical(attribute)))
-    }
-
-    /// Stores a field of a table or stanza for a node. Returns whether this replaced another value.
-    pub(super) fn field(
-        &mut self,
-        node: &NodeName,
-        name: &str,
-        field: Option<Field>,
-        value: &str,
-        place: impl Display,
-    ) -> bool {
-        let owner = Owner::Node(node.clone());
-        match field {
-            Some(Field::Groups) => {
-                for name in self.group_names(value, &place) {
-                    if let Some(group) = self.group(&name, &place) {
-                        self.join(node, &group);
-                    }
-                }
-                false
-            }
-            Some(Field::Address) => self.set_address(&owner, name, value, place),
-            Some(Field::To(attribute @ "hardwaremanagement.manager")) => {
-                let (value, method) = fields::controller_url(value).unwrap_or((value, ""));
-                if !method.is_empty() && !self.has_value(&owner, "hardwaremanagement.method") {
-                    self.set(&owner, "method", Some("hardwaremanagement.method"), method.into(), &place);
-                }
-                self.set(&owner, name, Some(attribute), value.into(), place)
-            }
-            Some(Field::To(attribute @ "hardwaremanagement.method")) => {
-                self.set(&owner, name, Some(attribute), fields::method(value).into(), place)
-            }
-            Some(Field::To(attribute)) => self.set(&owner, name, Some(attribute), value.into(), place),
-            Some(Field::Node(_)) | None => self.set_named(&owner, name, value, place),
-        }
+    pub(super) fn inherits(&self, node: &NodeName, attribute: &str) -> bool {
+        let groups = self.plan.nodes.get(node).into_iter().flatten().cloned().chain(GroupName::new(EVERYTHING));
+        groups.map(Owner::Group).any(|group| self.value_of(&group, schema::canonical(attribute)).is_some())
     }
 
     /// Splits a list of groups. Where commas separate the names, a blank is part of one, unless it separates names that
@@ -482,7 +391,7 @@ impl Intake {
             let parts: Vec<&str> = word.split_whitespace().collect();
             let is_known = |part: &&str| {
                 *part == EVERYTHING
-                    || list.split(signs).any(|other| other.trim() == *part)
+                    || !part.contains('/') && list.split(signs).any(|other| other.trim() == *part)
                     || GroupName::new(part).is_ok_and(|group| self.plan.groups.contains(&group))
             };
             if parts.iter().all(is_known) {
@@ -498,14 +407,9 @@ impl Intake {
         names
     }
 
-    /// Sets the attribute that a name stands for. Returns whether this replaced another value.
-    pub(super) fn set_named(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) -> bool {
-        let known = self.name(name);
-        self.set(owner, name, known.own.as_deref(), value.into(), place)
-    }
-
     /// Reports a secret that is left out.
     pub(super) fn leave_secret(&mut self, name: &str, why: &str, place: impl Display) {
+        self.show(name, "", "");
         self.report(Weight::Secret, place, format!("{}: left out: {why}", cut(name)));
     }
 
@@ -516,6 +420,26 @@ impl Intake {
         let new = AttributeName::new(name).ok();
         self.attributes.insert(name.to_owned(), new.clone());
         new
+    }
+
+    /// Notes nodes that have one controller or address. An action on one of them would hit the other.
+    fn note_shared(&mut self) {
+        let mut notes = Vec::new();
+        for (attribute, what) in
+            [(CONTROLLER, "controller"), (fields::ADDRESS, "address"), (fields::HWADDR, "hardware address")]
+        {
+            let mut first = BTreeMap::new();
+            for node in self.plan.nodes.keys().filter(|_| !self.is_export) {
+                let owner = Owner::Node(node.clone());
+                let value = self.value_of(&owner, attribute).filter(|value| !value.is_empty() && !value.contains('{'));
+                let port = self.value_of(&owner, "hardwaremanagement.port").filter(|_| attribute == CONTROLLER);
+                if let Some((value, other)) = value.and_then(|value| Some((value, first.insert((value, port), node)?)))
+                {
+                    notes.push((format!("{other} and {node} ({value})"), format!("two nodes with the same {what}")));
+                }
+            }
+        }
+        notes.into_iter().for_each(|(place, message)| self.report(Weight::Note, place, message));
     }
 
     /// Completes the values that are kept as secrets: a blank one hides the secret of a group, as it hid the value before,
@@ -563,8 +487,10 @@ impl Intake {
     ///
     /// # Errors
     /// [`InventoryProblem::Misfits`] if something is not valid, and the import is strict or has no valid node.
-    pub(super) fn finish(mut self, strict: bool) -> Result<Inventory, InventoryError> {
-        self.close();
+    pub(super) fn finish(mut self) -> Result<Inventory, InventoryError> {
+        self.finish_reading()?;
+        self.note_shared();
+        let strict = self.reading.strict;
         self.finish_secrets();
         self.leave_dynamic_groups();
         for group in &self.plan.groups {

@@ -1,60 +1,50 @@
-//! Objects of Kubernetes, as `kubectl get -o json` prints them: nodes, and the bare-metal hosts of Metal3.
+//! Objects of Kubernetes, as `kubectl get` prints them: nodes, and the bare-metal hosts of Metal3.
 
-use std::borrow::Cow;
+use super::intake::{Intake, Weight};
+use super::records::Record;
+use super::tree::{Tree, Value};
+use super::{InventoryError, refuse};
 
-use super::tree::{Entries, Tree, Value};
-use super::{InventoryError, InventoryProblem};
-
-/// Converts objects to records with their names, labels, addresses and management controllers; none if the document has
-/// none. Also returns what they are called.
+/// Returns the names, labels, addresses and management controllers of objects; none if the document has no objects, or
+/// the user says how to read it.
 ///
 /// # Errors
-/// [`InventoryProblem::Format`] if the objects are not about machines.
-pub(super) fn read<'a>(tree: &Tree<'a>) -> Result<Option<(Tree<'a>, &'static str)>, InventoryError> {
-    let is_object = |tree: &Tree<'_>| tree.get("apiVersion").is_some() && tree.get("kind").is_some();
-    let items: Vec<Tree<'a>> = match tree.open().into_owned() {
-        Value::List(items) => items,
-        Value::Map(_) if is_object(tree) => match tree.get("items").map(|items| items.open().into_owned()) {
-            Some(Value::List(items)) => items,
-            _ => vec![tree.clone()],
-        },
-        _ => return Ok(None),
-    };
-    if items.is_empty() || !items.iter().all(is_object) {
+/// [`InventoryError`] if no object is about a machine.
+pub(super) fn records<'a>(tree: &Tree<'a>, intake: &mut Intake) -> Result<Option<Vec<Record<'a>>>, InventoryError> {
+    let kind = |tree: &Tree<'_>| tree.get("apiVersion").and(tree.get("kind")?.text()).map(|kind| kind.into_owned());
+    let documents = if tree.is_list() { tree.items() } else { vec![tree.clone()] };
+    if documents.first().and_then(kind).is_none() || intake.reading.part.is_some() || intake.reading.names_nodes() {
         return Ok(None);
     }
-    let kind = |item: &Tree<'_>| item.get("kind").and_then(|kind| kind.text()).unwrap_or_default().into_owned();
-    if let Some(other) = items.iter().map(kind).find(|kind| !matches!(&**kind, "Node" | "BareMetalHost")) {
-        let cause = format!(
-            "these are objects of Kubernetes of the kind {other}, which are not machines: import those of the kinds Node and BareMetalHost"
+    intake.taken_for("objects of Kubernetes", true);
+    let (mut records, mut other) = (Vec::new(), String::new());
+    for item in documents.into_iter().flat_map(|tree| tree.get("items").map_or(vec![tree], |items| items.items())) {
+        if let Some(kind) = kind(&item).filter(|kind| !matches!(&**kind, "Node" | "BareMetalHost")) {
+            other = format!("objects of Kubernetes of the kind {kind} are not machines");
+            intake.report(Weight::Note, "", format!("left out: {other}"));
+            continue;
+        }
+        // The other labels are written by programs.
+        let mut entries = item.at("metadata.labels").map(|labels| labels.entries()).unwrap_or_default();
+        entries.retain(|(name, _)| !name.contains('/'));
+        entries.extend(
+            ["spec.bmc.address", "spec.bootMACAddress"]
+                .into_iter()
+                .filter_map(|path| Some((path.into(), item.at(path)?))),
         );
-        return Err(InventoryError::at("", InventoryProblem::Format(cause)));
+        let is_internal =
+            |entry: &Tree<'_>| entry.get("type").and_then(|kind| kind.text()).is_some_and(|kind| kind == "InternalIP");
+        let internal =
+            item.at("status.addresses").and_then(|list| list.items().into_iter().find(is_internal)?.get("address"));
+        entries.extend(internal.map(|address| ("InternalIP".into(), address)));
+        records.push((item.at("metadata.name").and_then(|name| name.text()), item.with(Value::Map(entries))));
     }
-    let records = items.iter().map(|item| item.with(Value::Map(record(item)))).collect();
-    Ok(Some((tree.with(Value::List(records)), "objects of Kubernetes")))
-}
-
-fn record<'a>(item: &Tree<'a>) -> Entries<'a> {
-    let mut entries: Entries<'a> = Vec::new();
-    let metadata = item.get("metadata");
-    let name = metadata.as_ref().and_then(|metadata| metadata.get("name"));
-    entries.extend(name.map(|name| (Cow::Borrowed("node"), name)));
-    if let Some(Value::Map(labels)) = metadata.and_then(|metadata| Some(metadata.get("labels")?.open().into_owned())) {
-        // The others are written by programs.
-        entries.extend(labels.into_iter().filter(|(name, _)| !name.contains('/')));
+    if records.is_empty() {
+        return Err(refuse(
+            "",
+            format!("{other}: import those of the kinds Node and BareMetalHost, or name a list in them with --part")
+                .trim_start_matches(": "),
+        ));
     }
-    if let Some(spec) = item.get("spec") {
-        let controller = spec.get("bmc").and_then(|bmc| bmc.get("address"));
-        entries.extend(controller.map(|address| ("bmc".into(), address)));
-        entries.extend(spec.get("bootMACAddress").map(|address| ("mac".into(), address)));
-    }
-    // `[{"type": "InternalIP", "address": "10.0.0.1"}, ...]`
-    let addresses = item.get("status").and_then(|status| status.get("addresses")).map(|list| list.open().into_owned());
-    if let Some(Value::List(addresses)) = addresses {
-        let internal = addresses
-            .iter()
-            .find(|entry| entry.get("type").and_then(|kind| kind.text()).is_some_and(|kind| kind == "InternalIP"));
-        entries.extend(internal.and_then(|entry| entry.get("address")).map(|address| ("ip".into(), address)));
-    }
-    entries
+    Ok(Some(records))
 }

@@ -3,10 +3,12 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use super::fields::KEY;
 use super::hierarchy::Hierarchy;
 use super::intake::{Intake, Weight};
-use super::tree::{Place, Tree, Value};
-use super::{InventoryError, fields, ranges};
+use super::table::Table;
+use super::tree::{Place, Tree};
+use super::{InventoryError, values};
 use crate::nodes::attributes::{GROUPS, Owner};
 use crate::nodes::expression::Expression;
 use crate::nodes::schema;
@@ -30,8 +32,9 @@ pub(super) fn bare_address(word: &str) -> &str {
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_hosts(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("a hosts file", true);
+    let mut table = Table::of_format(&[("aliases", "net.hostname")]);
     for (line, text) in lines(text) {
-        let place = format!("line {line}");
         // The address is usually first, but some people write it after the name.
         let is_address = |word: &&str| bare_address(word).parse::<IpAddr>().is_ok();
         let written = text.split_whitespace().find(is_address).unwrap_or_default();
@@ -45,7 +48,7 @@ pub(super) fn read_hosts(text: &str, intake: &mut Intake) -> Result<(), Inventor
                 !(ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() || ip.segments()[0] == 0xfe00)
             }
             Err(_) => {
-                intake.report(Weight::Misfit, &place, "left out: an IP address and its names are expected".to_owned());
+                intake.leave_out(format_args!("line {line}"), "an IP address and its names are expected");
                 false
             }
         };
@@ -53,23 +56,16 @@ pub(super) fn read_hosts(text: &str, intake: &mut Intake) -> Result<(), Inventor
         let Some(name) = names.iter().find(|name| !name.contains('.')).or(names.first()).filter(|_| is_one) else {
             continue;
         };
-        let Some(node) = intake.node(name, &place)? else { continue };
-        let owner = Owner::Node(node.clone());
-        if intake.set(&owner, "address", fields::address(address), address.into(), &place) {
-            intake.report(Weight::Note, &place, format!("{node} has several addresses: the last one is kept"));
-        }
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
-        if !others.is_empty() {
-            intake.set(&owner, "names", Some("net.hostname"), others.join(",").into(), &place);
-        }
+        table.add(line, [(KEY, *name), ("address", address), ("aliases", &others.join(","))]);
     }
-    Ok(())
+    table.read(intake)
 }
 
 /// Returns whether all lines are a hardware address and a name, as in /etc/ethers.
 pub(super) fn are_ethers(text: &str) -> bool {
     let mut lines = lines(text).map(|(_, line)| line.split_whitespace().collect::<Vec<_>>()).peekable();
-    lines.peek().is_some() && lines.all(|words| words.len() == 2 && fields::hardware_address(words[0]).is_some())
+    lines.peek().is_some() && lines.all(|words| words.len() == 2 && values::hardware_address(words[0]).is_some())
 }
 
 /// Reads /etc/ethers: a hardware address and the name of its machine.
@@ -77,14 +73,12 @@ pub(super) fn are_ethers(text: &str) -> bool {
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_ethers(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("hardware addresses and names", true);
+    let mut table = Table::of_format(&[]);
     for (line, text) in lines(text) {
-        let place = format!("line {line}");
-        let Some((address, name)) = text.split_once([' ', '\t']) else { continue };
-        if let Some(node) = intake.node(name.trim(), &place)? {
-            intake.set(&Owner::Node(node), "mac", Some("net.hwaddr"), address.into(), &place);
-        }
+        table.add(line, ["MAC", KEY].into_iter().zip(text.split_whitespace()));
     }
-    Ok(())
+    table.read(intake)
 }
 
 /// Returns whether a text is the configuration of ssh: hosts with their addresses.
@@ -104,6 +98,7 @@ fn ssh_option(line: &str) -> (&str, &str) {
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_ssh(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("the configuration of ssh", true);
     let mut node = None;
     for (line, text) in lines(text) {
         let place = format!("line {line}");
@@ -115,7 +110,7 @@ pub(super) fn read_ssh(text: &str, intake: &mut Intake) -> Result<(), InventoryE
             (option, value) if option.eq_ignore_ascii_case("hostname") => {
                 if let Some(node) = &node {
                     let owner = Owner::Node(node.clone());
-                    intake.set(&owner, "HostName", fields::reached_at(value), value.into(), &place);
+                    intake.set(&owner, "HostName", values::reached_at(value), value, &place);
                 }
             }
             _ => {}
@@ -129,20 +124,11 @@ pub(super) fn read_ssh(text: &str, intake: &mut Intake) -> Result<(), InventoryE
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_names(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
-    for (line, text) in lines(text) {
-        let place = format!("line {line}");
-        let word = text.trim_matches(|sign: char| matches!(sign, ',' | ';' | '"' | '\''));
-        let names = if !word.contains(['[', ',']) { Ok(vec![word.to_owned()]) } else { ranges::expand_noderange(word) };
-        match names {
-            Ok(names) => {
-                for name in names {
-                    intake.node(&name, &place)?;
-                }
-            }
-            Err(problem) => intake.report(Weight::Misfit, &place, format!("left out: {problem}")),
-        }
-    }
-    Ok(())
+    intake.taken_for("a list of names", true);
+    lines(text).try_for_each(|(line, text)| {
+        let word = text.trim_matches([',', ';', '"', '\'']);
+        intake.nodes(word, word.contains(['[', ',']), &format!("line {line}")).map(drop)
+    })
 }
 
 /// Returns whether a line is an attribute such as `n1: location.rack: r1`.
@@ -178,13 +164,14 @@ fn printed_attributes(text: &str) -> Vec<(usize, Cow<'_, str>)> {
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_attributes(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
-    intake.keep_all();
+    intake.taken_for("the output of nodeattrib", true);
+    intake.has_own_all = true;
     let mut blanks = Vec::new();
     for (line, text) in printed_attributes(text) {
         let place = format!("line {line}");
         let mut parts = text.splitn(3, ':').map(str::trim);
         let (Some(name), Some(attribute), Some(value)) = (parts.next(), parts.next(), parts.next()) else {
-            intake.report(Weight::Misfit, &place, "left out: NODE: ATTRIBUTE: VALUE is expected".to_owned());
+            intake.leave_out(&place, "NODE: ATTRIBUTE: VALUE is expected");
             continue;
         };
         let Some(node) = intake.node(name, &place)? else { continue };
@@ -197,15 +184,13 @@ pub(super) fn read_attributes(text: &str, intake: &mut Intake) -> Result<(), Inv
             None => Owner::Node(node.clone()),
         };
         match value {
-            Printed::Nothing if is_inherited => drop(intake.set_named(&owner, attribute, "", place)),
+            Printed::Nothing if is_inherited => intake.set_named(&owner, attribute, "", place),
             Printed::Nothing => blanks.push((node, attribute.to_owned(), place)),
             Printed::Problem(problem) => {
                 intake.report(Weight::Misfit, place, format!("{attribute}: left out: it had no value: {problem}"));
             }
-            Printed::Expression(expression) => drop(intake.set_named(&owner, attribute, expression, place)),
-            Printed::Value(value) if attribute == GROUPS => {
-                intake.field(&node, attribute, Some(fields::Field::Groups), value, place);
-            }
+            Printed::Expression(expression) => intake.set_named(&owner, attribute, expression, place),
+            Printed::Value(value) if attribute == GROUPS => intake.set_named(&Owner::Node(node), GROUPS, value, place),
             Printed::Value(value) => {
                 let is_sealed = schema::is_sealed(schema::canonical(attribute));
                 let value = if is_sealed { value.to_owned() } else { Expression::literal(value.to_owned()) };
@@ -272,12 +257,13 @@ impl<'a> Printed<'a> {
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
 pub(super) fn read_groups(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("groups of ClusterShell", true);
     let mut groups = Hierarchy::default();
     for (line, text) in lines(text) {
         let place = format!("line {line}");
         match text.split_once(':') {
             Some((group, nodes)) => members(group.trim(), nodes, &place, &mut groups, intake)?,
-            None => intake.report(Weight::Misfit, &place, "left out: GROUP: NODES is expected".to_owned()),
+            None => intake.leave_out(&place, "GROUP: NODES is expected"),
         }
     }
     groups.join(intake)
@@ -288,21 +274,11 @@ pub(super) fn read_groups(text: &str, intake: &mut Intake) -> Result<(), Invento
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
 pub(super) fn read_sources(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("groups of ClusterShell", true);
     let mut groups = Hierarchy::default();
-    let opened = tree.open();
-    let Value::Map(sources) = &*opened else { return Ok(()) };
-    for (source, tree) in sources {
-        let place = Place::TOP.key(source, tree);
-        let opened = tree.open();
-        let Value::Map(entries) = &*opened else { continue };
-        for (group, nodes) in entries {
-            let place = place.key(group, nodes).to_string();
-            let words = match &*nodes.open() {
-                Value::List(items) => items.iter().filter_map(Tree::text).collect::<Vec<_>>().join(","),
-                _ => nodes.text().unwrap_or_default().into_owned(),
-            };
-            members(group, &words, &place, &mut groups, intake)?;
-        }
+    for (group, nodes) in tree.entries().iter().flat_map(|(_, source)| source.entries()) {
+        let words: Vec<_> = nodes.items().iter().chain([&nodes]).filter_map(Tree::text).collect();
+        members(&group, &words.join(","), &Place::TOP.key(&group, &nodes).to_string(), &mut groups, intake)?;
     }
     groups.join(intake)
 }
@@ -311,11 +287,11 @@ pub(super) fn read_sources(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), I
 fn members(
     group: &str,
     nodes: &str,
-    place: &String,
+    place: &str,
     groups: &mut Hierarchy,
     intake: &mut Intake,
 ) -> Result<(), InventoryError> {
-    groups.add(group, place);
+    groups.add(group, &place);
     let mut depth = 0;
     let parts = nodes.split(|sign: char| {
         depth += i32::from(sign == '[') - i32::from(sign == ']');
@@ -323,20 +299,10 @@ fn members(
     });
     for part in parts.filter(|part| !part.is_empty()) {
         if let Some(other) = part.strip_prefix('@').filter(|other| !other.contains(['*', '!', '&', '^'])) {
-            groups.add_child(group, other.rsplit(':').next().unwrap_or_default(), place);
+            groups.add_child(group, other.rsplit(':').next().unwrap_or_default(), &place);
             continue;
         }
-        let names = if part.contains('[') { ranges::expand_noderange(part) } else { Ok(vec![part.to_owned()]) };
-        match names {
-            Ok(names) => {
-                for name in names {
-                    if let Some(node) = intake.node(&name, place)? {
-                        groups.add_node(group, node);
-                    }
-                }
-            }
-            Err(problem) => intake.report(Weight::Misfit, place, format!("{group}: left out: {problem}")),
-        }
+        intake.nodes(part, part.contains('['), place)?.into_iter().for_each(|node| groups.add_node(group, node));
     }
     Ok(())
 }
@@ -346,46 +312,18 @@ fn members(
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_genders(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("genders", true);
+    let mut table = Table::of_format(&[]);
     for (line, text) in lines(text) {
-        let place = format!("line {line}");
         let (nodes, attributes) = text.split_once([' ', '\t']).unwrap_or((text, ""));
-        let names = match ranges::expand_noderange(nodes) {
-            Ok(names) if nodes.contains(['[', ',']) => names,
-            Err(problem) if nodes.contains(['[', ',']) => {
-                intake.report(Weight::Misfit, &place, format!("left out: {problem}"));
-                continue;
-            }
-            _ => vec![nodes.to_owned()],
-        };
-        for name in names {
-            let Some(node) = intake.node(&name, &place)? else { continue };
-            for attribute in attributes.split(',').map(str::trim).filter(|attribute| !attribute.is_empty()) {
-                // `%n` is the node's name.
-                let attribute = attribute.replace("%n", &name).replace("%%", "%");
-                match attribute.split_once('=') {
-                    Some((key, value)) => {
-                        intake.field(
-                            &node,
-                            key,
-                            fields::column(key).filter(is_value),
-                            value,
-                            format_args!("{place}, {key}"),
-                        );
-                    }
-                    None => {
-                        if let Some(group) = intake.group(&attribute, &place) {
-                            intake.join(&node, &group);
-                        }
-                    }
-                }
-            }
+        for node in intake.nodes(nodes, nodes.contains(['[', ',']), &format!("line {line}"))? {
+            // `%n` is the node's name.
+            let attributes = attributes.replace("%n", node.as_str()).replace("%%", "%");
+            let pairs = attributes.split(',').map(str::trim).map(|word| word.split_once('=').unwrap_or((GROUPS, word)));
+            table.add(line, [(KEY, node.as_str())].into_iter().chain(pairs));
         }
     }
-    Ok(())
-}
-
-fn is_value(field: &fields::Field) -> bool {
-    matches!(field, fields::Field::Address | fields::Field::To(_))
+    table.read(intake)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use super::intake::{Intake, Weight};
+use super::intake::Intake;
 use super::{InventoryError, InventoryProblem, NODES_MAX};
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
@@ -14,7 +14,7 @@ const NAMED_MAX: usize = 10 * NODES_MAX;
 ///
 /// # Errors
 /// [`InventoryProblem`] if a range is not valid, or yields more than [`NODES_MAX`] names.
-pub(super) fn expand(pattern: &str) -> Result<Vec<String>, InventoryProblem> {
+fn expand(pattern: &str) -> Result<Vec<String>, InventoryProblem> {
     let (pattern, _) = split_port(pattern.trim());
     let mut names = vec![String::new()];
     let mut rest = pattern;
@@ -94,45 +94,54 @@ pub(super) fn expand_noderange(text: &str) -> Result<Vec<String>, InventoryProbl
     Ok(names)
 }
 
-/// Counts the nodes that the rows of a table name.
-#[derive(Debug, Default)]
-pub(super) struct NamedNodes(usize);
-
-impl NamedNodes {
-    /// Adds the nodes that a cell names: a single one, or a range such as `n[1-4]` or `n1,n2`. In the column
-    /// `noderange`, `n1-n4` is a range too; elsewhere it is a name.
+impl Intake {
+    /// Adds the nodes that a text names: a single one, or a range such as `n[1-4]` or `n1,n2`. With `is_noderange`,
+    /// `n1-n4` is a range too; otherwise it is a name.
     ///
     /// # Errors
     /// [`InventoryProblem::TooMany`] if there are too many nodes, or if short rows name the same ones repeatedly.
-    pub(super) fn take(
+    pub(super) fn nodes(
         &mut self,
         text: &str,
-        column: &str,
-        place: &dyn Display,
-        intake: &mut Intake,
+        is_noderange: bool,
+        place: &str,
     ) -> Result<Vec<NodeName>, InventoryError> {
-        let names = if column.eq_ignore_ascii_case("noderange") || is_range(text) {
-            expand_noderange(text)
-        } else {
-            Ok(vec![text.to_owned()])
-        };
-        let names = names.unwrap_or_else(|problem| {
-            intake.report(Weight::Misfit, place, format!("left out: {problem}"));
-            Vec::new()
-        });
-        self.0 += names.len();
-        if self.0 > NAMED_MAX {
-            let too_many = InventoryProblem::TooMany("nodes in the ranges of all rows", NAMED_MAX);
-            return Err(InventoryError::at(place.to_string(), too_many));
+        let names = if is_noderange || is_range(text) { expand_noderange(text) } else { Ok(vec![text.to_owned()]) };
+        let names = names.inspect_err(|problem| self.leave_out(place, problem)).unwrap_or_default();
+        self.named += names.len();
+        if self.named > NAMED_MAX {
+            return Err(InventoryError::at(
+                place,
+                InventoryProblem::TooMany("nodes in the ranges of all rows", NAMED_MAX),
+            ));
         }
-        let nodes = names.iter().map(|name| intake.node(name, place));
-        nodes.filter_map(Result::transpose).collect()
+        names.iter().filter_map(|name| self.node(name, place).transpose()).collect()
+    }
+
+    /// Adds the nodes of a noderange to a group.
+    ///
+    /// # Errors
+    /// As [`Self::nodes`].
+    pub(super) fn join_all(&mut self, nodes: &str, group: &str, place: &str) -> Result<(), InventoryError> {
+        let nodes = self.nodes(nodes, true, place)?;
+        self.group(group, place).iter().for_each(|group| nodes.iter().for_each(|node| self.join(node, group)));
+        Ok(())
+    }
+
+    /// Adds the hosts that a pattern of Ansible names.
+    ///
+    /// # Errors
+    /// [`InventoryProblem::TooMany`] if there are too many nodes.
+    pub(super) fn hosts(&mut self, pattern: &str, place: &dyn Display) -> Result<Vec<NodeName>, InventoryError> {
+        let names = if pattern.contains([':', '[']) { expand(pattern) } else { Ok(vec![pattern.to_owned()]) };
+        let names = names.inspect_err(|problem| self.leave_out(place, problem)).unwrap_or_default();
+        names.iter().filter_map(|name| self.node(name, place).transpose()).collect()
     }
 }
 
 /// Returns whether a text stands for several names, such as `n[1-4]` or `n1,n2`. Other texts have commas and brackets
 /// too: `Smith, John`, `web01 [old]`.
-fn is_range(text: &str) -> bool {
+pub(super) fn is_range(text: &str) -> bool {
     let is_name = |word: &str| !word.contains(char::is_whitespace) && word.contains(|sign: char| sign.is_ascii_digit());
     match text.split_once('[') {
         Some((name, range)) => {
@@ -148,8 +157,9 @@ mod tests {
 
     #[test]
     fn short_rows_cannot_ask_for_much() {
-        let mut named = NamedNodes(NAMED_MAX - 2);
-        let mut take = |text: &str| named.take(text, "node", &"line 2", &mut Intake::default());
+        let mut intake = Intake::default();
+        intake.named = NAMED_MAX - 2;
+        let mut take = |text: &str| intake.nodes(text, false, "line 2");
         assert_eq!(take("n[1-2]").expect("two nodes").len(), 2);
         assert!(take("n1").expect_err("one more").to_string().contains("ranges of all rows"));
     }

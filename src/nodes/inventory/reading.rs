@@ -1,8 +1,12 @@
 //! The options for reading a file that is imported.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::DumpKey;
+use super::fields::{self, NODE};
+use crate::nodes::schema;
 use crate::nodes::secrets::TokenText;
 
 /// The options that a request may set for its document. JSON has those that are not the default, in this order.
@@ -30,6 +34,21 @@ pub struct Reading {
     /// What the inventory replaces.
     #[serde(skip_serializing_if = "is_default")]
     pub replace: Replace,
+    /// Where columns go, by their names: `node`, `groups`, an attribute, or nothing to leave one out.
+    #[serde(skip_serializing_if = "is_default")]
+    pub columns: BTreeMap<String, String>,
+    /// Columns or attributes whose values are groups of the nodes, too.
+    #[serde(skip_serializing_if = "is_default")]
+    pub group_by: Vec<String>,
+    /// The sheet of a workbook, or the path of the list in a document, that has the machines.
+    #[serde(skip_serializing_if = "is_default")]
+    pub part: Option<String>,
+    /// Whether nodes and groups that exist are left as they are.
+    #[serde(skip_serializing_if = "is_default")]
+    pub new_only: bool,
+    /// Whether nodes leave those groups of the inventory in which it does not list them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub regroup: bool,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -87,4 +106,35 @@ impl Reading {
     pub fn of(format: FileFormat) -> Self {
         Self { format: Some(format), ..Self::default() }
     }
+
+    /// Returns where the user said that a column goes.
+    pub(super) fn told(&self, column: &str) -> Option<&str> {
+        self.columns.iter().find(|(name, _)| is_called(column, name)).map(|(_, to)| to.as_str())
+    }
+
+    /// Returns whether the user said which column names the nodes.
+    pub(super) fn names_nodes(&self) -> bool {
+        self.columns.values().any(|to| to == NODE)
+    }
+}
+
+/// Returns whether a user means a column by a name. One without a heading has its number.
+pub(super) fn is_called(column: &str, name: &str) -> bool {
+    column.trim().to_lowercase() == name.trim().to_lowercase() || column.strip_prefix("column ") == Some(name)
+}
+
+/// Returns in full where a column goes, given the user's word for it: `rack` is `location.rack`.
+///
+/// # Errors
+/// Why no column can go there.
+pub fn destination(word: &str) -> Result<String, String> {
+    let word = word.trim();
+    if word.is_empty() || word.eq_ignore_ascii_case(NODE) {
+        return Ok(word.to_ascii_lowercase());
+    }
+    let usual = || fields::column(word).filter(|to| *to != NODE).or_else(|| schema::by_last_word(word));
+    fields::own(word).filter(|own| schema::is_known(own)).or_else(|| usual().map(str::to_owned)).ok_or_else(|| {
+        let meant = schema::nearest_attribute(word).or_else(|| fields::custom(word)).unwrap_or_else(|| NODE.to_owned());
+        format!("{word:?} is neither node nor an attribute; did you mean {meant}?")
+    })
 }

@@ -1,228 +1,180 @@
-//! Records: lists of names or of objects with named fields, as programs write them in JSON and YAML.
+//! Records: objects in JSON and YAML become the rows of a table. Values within them that mean something become columns,
+//! named by their paths; the rest stays as it is.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use super::columns::{Column, Shared};
-use super::fields::{self, Field};
-use super::intake::{Intake, Weight};
-use super::ranges::NamedNodes;
+use super::fields::{self, ADDRESS, HWADDR, KEY, NODE};
+use super::reading::is_called;
+use super::table::{Cell, Row, Table};
 use super::tree::{Entries, Place, Tree, Value};
-use super::{InventoryError, InventoryProblem, table};
-use crate::nodes::attributes::Owner;
-use crate::nodes::name::NodeName;
+use super::{Reading, secrets, values};
+use crate::nodes::attributes::GROUPS;
 
+/// The column for a value that stands in the place of a record, as in `n1: 10.0.0.1`.
+pub(super) const VALUE: &str = "(value)";
 /// The object in which NetBox keeps the fields that a site has defined itself.
 const OWN_FIELDS: &str = "custom_fields";
-/// How deep known values are searched in a record.
-const DEPTH_MAX: usize = 3;
+/// How deep values are searched in a record, and in how many items of a list.
+const DEPTH_MAX: usize = 5;
+const ITEMS_MAX: usize = 16;
 
-/// Finds known values within records, and remembers their paths, because most records have the same ones.
-#[derive(Debug, Default)]
-pub(super) struct Shape(BTreeMap<String, bool>);
+/// A record, with its key if it is the entry of a map.
+pub(super) type Record<'a> = (Option<Cow<'a, str>>, Tree<'a>);
 
-impl Shape {
-    /// Brings values to the top that are known by their path, as in `{"driver_info": {"ipmi_address": "10.0.0.1"}}`.
-    pub(super) fn flat<'t, 'a>(&mut self, entries: &'t Entries<'a>) -> Cow<'t, Entries<'a>> {
-        let is_object = |tree: &Tree<'_>| matches!(&*tree.open(), Value::Map(fields) if !fields.is_empty());
-        if !entries.iter().any(|(_, tree)| is_object(tree)) {
-            return Cow::Borrowed(entries);
+/// When a value within a record becomes a column.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wanted {
+    Told,
+    /// It is the address of the node.
+    Address,
+    Always,
+    IfAddress,
+    IfNameless,
+    Never,
+}
+
+/// A table that is made of records.
+#[derive(Debug)]
+pub(super) struct Records<'a, 'r> {
+    pub(super) table: Table<'a>,
+    reading: &'r Reading,
+    /// What is known about each path, because most records have the same ones.
+    paths: BTreeMap<String, Wanted>,
+    /// Whether the present record has a name outside of its objects.
+    has_name: bool,
+    /// Whether it has an address there, or its format says where that is.
+    has_address: bool,
+}
+
+impl<'a, 'r> Records<'a, 'r> {
+    pub(super) fn new(reading: &'r Reading) -> Self {
+        Self { table: Table::default(), reading, paths: BTreeMap::new(), has_name: false, has_address: false }
+    }
+
+    /// Adds the row of a record.
+    pub(super) fn add(&mut self, (key, record): &Record<'a>) {
+        let mut flat: Entries<'a> = key.iter().map(|key| (KEY.into(), record.with(Value::Text(key.clone())))).collect();
+        let mut entries = record.entries();
+        flat.extend(record.text().map(|_| (if key.is_some() { VALUE } else { KEY }.into(), record.clone())));
+        if let Some(at) = entries.iter().position(|(name, tree)| name == OWN_FIELDS && !tree.entries().is_empty()) {
+            let mut own = entries.remove(at).1.entries();
+            own.retain(|(name, _)| entries.iter().all(|(other, _)| other != name));
+            entries.extend(own);
         }
-        let mut flat = Vec::with_capacity(entries.len());
+        self.has_name = key.is_some() || entries.iter().any(|(name, _)| self.wanted(name) == Wanted::IfNameless);
+        self.has_address =
+            self.table.format.is_some() || entries.iter().any(|(name, _)| self.wanted(name) == Wanted::Address);
         for (name, tree) in entries {
-            if !is_object(tree) {
-                flat.push((name.clone(), tree.clone()));
-                continue;
-            }
-            if name == OWN_FIELDS
-                && let Value::Map(own) = tree.open().into_owned()
+            let mut inner = Vec::new();
+            let mut rest = self.open(&name, &tree, 0, &mut inner);
+            // Such an object stands for its name: `{"id": 1, "name": "R1"}`.
+            if let Some(text) = shown_value(&tree)
+                .filter(|_| is_reference(&tree) || inner.is_empty() && fields::column(&name).is_some())
             {
-                let own = self.flat(&own).into_owned().into_iter();
-                flat.extend(own.filter(|(name, _)| !entries.iter().any(|(other, _)| other == name)));
-                continue;
+                inner.retain(|(path, tree)| tree.text().as_ref() != Some(&text) || self.wanted(path) == Wanted::Told);
+                rest = Some(tree.with(Value::Text(text)));
             }
-            let mut known = Vec::new();
-            let rest = self.take_known(name, tree, 0, &mut known);
-            let shown = shown_value(tree);
-            let is_value = shown.is_some() && known.len() < 2 && fields::column(name).is_some();
-            if !is_value {
-                flat.extend(known);
-            }
-            match shown.filter(|_| is_value || is_reference(tree)) {
-                Some(text) => flat.push((name.clone(), tree.with(Value::Text(text)))),
-                None => flat.extend(rest.map(|rest| (name.clone(), rest))),
-            }
+            flat.extend(inner.into_iter().chain(rest.map(|rest| (name, rest))));
         }
-        Cow::Owned(flat)
+        let cell = |(name, tree): (Cow<'a, str>, Tree<'a>)| {
+            let (text, tree) = tree.text().map_or_else(|| (lines(&tree), Some(tree)), |text| (text.into_owned(), None));
+            // Blanks may be meant where a value keeps its name.
+            let text = if self.wanted(&name) == Wanted::Never { text } else { text.trim().to_owned() };
+            Cell { column: self.table.column(&name), text, tree, is_typed: false }
+        };
+        let cells = flat.into_iter().map(cell).collect();
+        let place = key
+            .as_ref()
+            .map_or_else(|| Place::TOP.item(self.table.rows.len(), record), |key| Place::TOP.key(key, record));
+        self.table.rows.push(Row { place: place.to_string(), cells, ..Row::default() });
     }
 
-    /// Moves known values out of an object. Returns what is left, if anything.
-    fn take_known<'a>(&mut self, path: &str, tree: &Tree<'a>, depth: usize, out: &mut Entries<'a>) -> Option<Tree<'a>> {
-        let Value::Map(entries) = tree.open().into_owned() else { return Some(tree.clone()) };
-        let (before, mut rest) = (out.len(), Vec::new());
-        for (name, value) in entries {
-            let path = format!("{path}.{name}");
-            if matches!(&*value.open(), Value::Map(fields) if !fields.is_empty()) && depth < DEPTH_MAX {
-                rest.extend(self.take_known(&path, &value, depth + 1, out).map(|left| (name, left)));
-            } else if self.is_known(&path) && first_text(&value).is_some() {
-                out.push((path.into(), value));
-            } else {
-                rest.push((name, value));
+    /// Moves what becomes columns out of a value. Returns what is left of it, if anything.
+    fn open(&mut self, path: &str, tree: &Tree<'a>, depth: usize, out: &mut Entries<'a>) -> Option<Tree<'a>> {
+        let wanted = if depth == 0 { Wanted::Never } else { self.wanted(path) };
+        let text = || tree.text().map_or_else(|| lines(tree), Cow::into_owned);
+        let is_address = |text: &str| values::address_in(text).is_some() || values::is_hardware_address(text);
+        let is_wanted = match (&*tree.open(), wanted) {
+            (_, Wanted::Told) => true,
+            (Value::Map(entries), _) if !entries.is_empty() && depth < DEPTH_MAX => {
+                let left = |(key, tree): &(Cow<'a, str>, _)| {
+                    Some((key.clone(), self.open(&format!("{path}.{key}"), tree, depth + 1, out)?))
+                };
+                let rest: Entries<'a> = entries.iter().filter_map(left).collect();
+                return (!rest.is_empty()).then(|| tree.with(Value::Map(rest)));
             }
+            (Value::List(items), _) if items.first().is_some_and(|item| item.text().is_none()) && depth < DEPTH_MAX => {
+                let mut is_first = true;
+                for (index, item) in items.iter().enumerate().take(ITEMS_MAX) {
+                    // An item is called by what it says it is: `{"type": "bmc", ...}`, `{"Key": "Name", "Value": ...}`.
+                    let labels =
+                        ["Key", "key", "name", "type", "interface"].iter().filter_map(|key| item.get(key)?.text());
+                    let label = labels
+                        .map(|label| (!fields::is_known(&label) && !fields::is_controller(&label), label))
+                        .min_by_key(|label| label.0);
+                    let value = item.get("Value").or_else(|| item.get("value"));
+                    let path = match label {
+                        Some((is_plain, label)) if !is_plain || value.is_some() || !is_first => {
+                            format!("{path}.{label}")
+                        }
+                        _ if std::mem::take(&mut is_first) => path.to_owned(),
+                        _ => format!("{path}.{index}"),
+                    };
+                    self.open(&path, value.as_ref().unwrap_or(item), depth + 1, out);
+                }
+                false
+            }
+            (_, Wanted::Always | Wanted::Address) => !text().is_empty(),
+            (_, Wanted::IfAddress) => !self.has_address && text().lines().next().is_some_and(is_address),
+            (_, wanted) => wanted == Wanted::IfNameless && !self.has_name && depth < 3,
+        };
+        if is_wanted {
+            out.push((path.to_owned().into(), tree.clone()));
         }
-        if out.len() == before {
-            return Some(tree.clone());
-        }
-        (!rest.is_empty()).then(|| tree.with(Value::Map(rest)))
+        (!is_wanted).then(|| tree.clone())
     }
 
-    fn is_known(&mut self, path: &str) -> bool {
-        if let Some(known) = self.0.get(path) {
+    fn wanted(&mut self, path: &str) -> Wanted {
+        if let Some(known) = self.paths.get(path) {
             return *known;
         }
-        // The `id` of an object is that of its record in a database.
-        let is_known = !path.ends_with(".id")
-            && matches!(fields::column(path), Some(field @ (Field::Address | Field::To(_))) if field != Field::To("info.note"));
-        self.0.insert(path.to_owned(), is_known);
-        is_known
+        let last = path.rsplit('.').next().unwrap_or_default();
+        let is_address = |word: &String| matches!(fields::column(word), Some(ADDRESS | HWADDR));
+        let wanted = match fields::column(path) {
+            _ if self.reading.told(path).is_some()
+                || self.reading.group_by.iter().any(|word| is_called(path, word)) =>
+            {
+                Wanted::Told
+            }
+            Some(ADDRESS) => Wanted::Address,
+            // The `id` of an object is that of its record in a database.
+            Some(to) if last != "id" && ![NODE, GROUPS, "info.note"].contains(&to) => Wanted::Always,
+            _ if fields::of_card(path).is_some() => Wanted::Always,
+            _ if fields::rank(path).is_some() => Wanted::IfNameless,
+            _ if secrets::words(last).iter().any(is_address) => Wanted::IfAddress,
+            _ => Wanted::Never,
+        };
+        self.paths.insert(path.to_owned(), wanted);
+        wanted
     }
 }
 
-/// Converts records that are named by their keys, `{"n1": {...}}`, to a list.
-pub(super) fn named<'a>(place: &Tree<'a>, entries: &Entries<'a>) -> Tree<'a> {
-    let items = entries.iter().map(|(name, tree)| {
-        let mut fields = vec![(Cow::Borrowed("node"), tree.with(Value::Text(name.clone())))];
-        if let Value::Map(own) = tree.open().into_owned() {
-            fields.extend(own);
-        }
-        tree.with(Value::Map(fields))
-    });
-    place.with(Value::List(items.collect()))
-}
-
-/// Returns the text of a value, or the first one of a list.
-pub(super) fn first_text<'a>(tree: &Tree<'a>) -> Option<Cow<'a, str>> {
-    match &*tree.open() {
-        Value::List(items) => items.first()?.text(),
-        _ => tree.text(),
-    }
-}
-
-/// Reads a list of names, or of records such as `[{"name": "web01", "ip": "192.0.2.1"}]`.
-///
-/// # Errors
-/// [`InventoryError`] if the list is a playbook, or if there are too many nodes.
-pub(super) fn read(items: &[Tree<'_>], intake: &mut Intake) -> Result<(), InventoryError> {
-    let mut named = NamedNodes::default();
-    let mut known: BTreeSet<NodeName> = BTreeSet::new();
-    // Most records have the same fields.
-    let (mut columns, mut shared): (Vec<Column>, _) = (Vec::new(), Shared::among(&[]));
-    let mut shape = Shape::default();
-    for (index, item) in items.iter().enumerate() {
-        let place = Place::TOP.item(index, item);
-        let opened = item.open();
-        let entries = match &*opened {
-            Value::Map(entries) => entries,
-            Value::Text(name) | Value::Plain(name) => {
-                named.take(name, "", &place, intake)?;
-                continue;
-            }
-            _ => {
-                intake.report(Weight::Misfit, place, "left out: a name, or a record with one, is expected".to_owned());
-                continue;
-            }
-        };
-        if entries.iter().any(|(name, _)| matches!(&**name, "tasks" | "roles" | "import_playbook")) {
-            let cause = "this is a playbook of Ansible, not an inventory";
-            return Err(InventoryError::at(place.to_string(), InventoryProblem::Format(cause.to_owned())));
-        }
-        let entries = &*shape.flat(entries);
-        if !entries.iter().map(|(name, _)| name.trim()).eq(columns.iter().map(|column| column.name.as_str())) {
-            columns = entries.iter().map(|(name, _)| Column::new(name)).collect();
-            shared = Shared::among(&columns);
-        }
-        let value = |(column, (_, tree)): (&Column, &(Cow<'_, str>, Tree<'_>))| {
-            tree.text().map(|text| Cow::Owned(text.into_owned())).or_else(|| match column.field {
-                Some(Field::Address | Field::To(_)) => Some(Cow::Owned(first_text(tree)?.into_owned())),
-                _ => None,
-            })
-        };
-        let texts: Vec<Option<Cow<'_, str>>> = columns.iter().zip(entries).map(value).collect();
-        let text = |index: usize| texts[index].as_deref().unwrap_or_default().trim();
-        let names = columns.iter().enumerate().filter_map(|(index, column)| match column.field {
-            Some(Field::Node(rank)) if texts[index].is_some() => Some((rank, index)),
-            _ => None,
-        });
-        let mut names: Vec<_> = names.collect();
-        names.sort_unstable();
-        if let [(_, first), (_, other), ..] = names[..] {
-            let (first, other) = (&columns[first].name, &columns[other].name);
-            let message = format!("{first} names the nodes, not {other}; to use that, rename or remove {first}");
-            intake.report(Weight::Note, "", message);
-        }
-        let Some((_, name)) = names.first().copied() else {
-            intake.report(Weight::Misfit, place, "left out: nothing names the node: node, name or hostname".to_owned());
-            continue;
-        };
-        let chosen = shared.chosen(&columns, text);
-        for node in named.take(text(name), &columns[name].name, &place, intake)? {
-            if !known.insert(node.clone()) {
-                let message = format!("{node} appears more than once; its entries are merged");
-                intake.report(Weight::Note, place, message);
-            }
-            for (index, (column, (key, tree))) in columns.iter().zip(entries).enumerate() {
-                // As in a table, programs write an empty text if there is no value.
-                let is_blank = texts[index].is_some()
-                    && !column.is_ours
-                    && (text(index).is_empty() || table::is_no_value(text(index)));
-                if index == name || is_blank {
-                    continue;
-                }
-                let place = place.key(key, tree);
-                let instead = column.chosen_instead(&chosen, index, text(index));
-                match column.field.filter(|field| !matches!(field, Field::Node(_))) {
-                    Some(Field::Groups) if texts[index].is_none() => {
-                        let Value::List(groups) = &*tree.open() else { continue };
-                        let names: Vec<_> = groups.iter().filter_map(Tree::text).collect();
-                        intake.field(&node, key, column.field, &names.join(","), place);
-                    }
-                    field if texts[index].is_some() && (field.is_some() || instead.is_some()) => {
-                        let instead = instead.map(|(attribute, other)| (attribute, &columns[other], text(other)));
-                        table::take(&node, column, text(index), instead, place, intake);
-                        // A machine has several network cards, and one of them is its own address.
-                        if let Value::List(items) = &*tree.open()
-                            && items.len() > 1
-                        {
-                            let all: Vec<_> = items.iter().filter_map(Tree::text).collect();
-                            intake.set_custom(&Owner::Node(node.clone()), key, &all.join(","), place);
-                        }
-                    }
-                    _ => intake.value(&Owner::Node(node.clone()), key, tree, &place),
-                }
-            }
-        }
-    }
-    Ok(())
+/// Returns the items of a list, a line for each.
+fn lines(tree: &Tree<'_>) -> String {
+    tree.items().iter().filter_map(|item| item.text().or_else(|| shown_value(item))).collect::<Vec<_>>().join("\n")
 }
 
 /// Returns whether an object only stands for a record that the API has elsewhere, or for one choice of several.
 fn is_reference(tree: &Tree<'_>) -> bool {
-    match &*tree.open() {
-        Value::Map(fields) => {
-            fields.iter().any(|(name, _)| matches!(&**name, "id" | "url" | "resource_uri"))
-                || fields
-                    .iter()
-                    .all(|(name, _)| matches!(&**name, "value" | "label" | "field" | "field_format" | "element"))
-        }
-        _ => false,
-    }
+    let fields = tree.entries();
+    fields.iter().any(|(name, _)| matches!(&**name, "id" | "url" | "resource_uri"))
+        || fields.iter().all(|(name, _)| matches!(&**name, "value" | "label" | "field" | "field_format" | "element"))
 }
 
-/// Returns the text that stands for an object in the response of an API, as in `{"id": 1, "name": "R1"}`.
-fn shown_value(tree: &Tree<'_>) -> Option<Cow<'static, str>> {
-    ["address", "name", "label", "display", "value"]
-        .iter()
-        .find_map(|key| Some(tree.get(key)?.text()?.into_owned().into()))
+/// Returns the text that stands for an object in the response of an API.
+fn shown_value<'a>(tree: &Tree<'a>) -> Option<Cow<'a, str>> {
+    ["address", "name", "label", "display", "value"].iter().find_map(|key| tree.get(key)?.text())
 }
 
 #[cfg(test)]

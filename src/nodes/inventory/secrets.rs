@@ -212,7 +212,7 @@ fn is_secret_word(word: &str) -> bool {
 }
 
 /// Splits a name into words: at punctuation, and where a capital follows a lowercase letter or a digit.
-fn words(name: &str) -> Vec<String> {
+pub(super) fn words(name: &str) -> Vec<String> {
     let mut words = vec![String::new()];
     let mut was_small = false;
     for letter in name.chars() {

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use super::hierarchy::Hierarchy;
-use super::intake::{Intake, Weight};
-use super::{InventoryError, fields, ranges, table};
+use super::intake::Intake;
+use super::{InventoryError, ranges, values};
 use crate::nodes::attributes::Owner;
 
 /// The settings that describe a machine, in lowercase.
@@ -21,7 +21,7 @@ struct Entry<'a> {
 impl Entry<'_> {
     fn get(&self, name: &str) -> Option<&str> {
         let (_, value) = self.values.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
-        (!table::is_no_value(value)).then_some(value)
+        (!values::is_no_value(value)).then_some(value)
     }
 }
 
@@ -45,13 +45,13 @@ pub(super) fn is_table(text: &str) -> bool {
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("nodes and partitions of Slurm", true);
     let mut groups = Hierarchy::default();
     for (line, text) in (1..).zip(text.lines()) {
         if let Some((word, file)) = text.trim().split_once(char::is_whitespace)
             && word.eq_ignore_ascii_case("include")
         {
-            let message = format!("left out: what {} contains; import that file, too", file.trim());
-            intake.report(Weight::Misfit, format!("line {line}"), message);
+            intake.leave_out(format!("line {line}"), format!("what {} contains; import that file, too", file.trim()));
         }
     }
     let entries = entries(text);
@@ -63,23 +63,15 @@ pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError
             defaults.clone_from(&entry.values);
             continue;
         }
-        let names = match ranges::expand_noderange(names) {
-            Ok(names) => names,
-            Err(problem) => {
-                intake.report(Weight::Misfit, &place, format!("left out: {problem}"));
-                continue;
-            }
-        };
         let addresses = entry.get("NodeAddr").map(|text| ranges::expand_noderange(text).unwrap_or_default());
-        for (index, name) in names.iter().enumerate() {
-            let Some(node) = intake.node(name, &place)? else { continue };
+        for (index, node) in intake.nodes(names, true, &place)?.into_iter().enumerate() {
             let owner = Owner::Node(node.clone());
             let address = addresses.as_ref().and_then(|all| if all.len() == 1 { all.first() } else { all.get(index) });
-            if let Some(address) = address.filter(|address| *address != name) {
-                intake.set(&owner, "NodeAddr", fields::reached_at(address), address.into(), &place);
+            if let Some(address) = address.filter(|address| *address != node.as_str()) {
+                intake.set(&owner, "NodeAddr", values::reached_at(address), address, &place);
             }
             for (key, value) in entry.values.iter().chain(defaults.iter().filter(|(key, _)| entry.get(key).is_none())) {
-                if KEPT.contains(&&*key.to_ascii_lowercase()) && !table::is_no_value(value) {
+                if KEPT.contains(&&*key.to_ascii_lowercase()) && !values::is_no_value(value) {
                     intake.set_named(&owner, key, value, format_args!("{place}, {key}"));
                 }
             }
@@ -97,7 +89,7 @@ pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError
             continue;
         };
         let names: Vec<String> = match nodes {
-            "ALL" => intake.plan().nodes.keys().map(ToString::to_string).collect(),
+            "ALL" => intake.plan.nodes.keys().map(ToString::to_string).collect(),
             nodes => {
                 let names = ranges::expand_noderange(nodes).unwrap_or_default();
                 let of_set = |name: String| sets.get(&name).cloned().unwrap_or_else(|| vec![name]);
@@ -110,7 +102,7 @@ pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError
                 groups.add(name, &place);
                 groups.add_node(name, node);
             } else {
-                intake.set(&Owner::Node(node), "switch", Some("net.switch"), name.into(), &place);
+                intake.set(&Owner::Node(node), "switch", Some("net.switch"), name, &place);
             }
         }
     }
@@ -143,6 +135,7 @@ fn node_sets(entries: &[Entry<'_>]) -> BTreeMap<String, Vec<String>> {
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read_table(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+    intake.taken_for("nodes and partitions of Slurm", true);
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let header: Vec<&str> = lines.next().map(|(_, line)| line.split_whitespace().collect()).unwrap_or_default();
     let place_of = |name: &str| header.iter().position(|word| *word == name);
@@ -152,20 +145,15 @@ pub(super) fn read_table(text: &str, intake: &mut Intake) -> Result<(), Inventor
         let words: Vec<&str> = line.split_whitespace().collect();
         let nodes =
             place_of("NODELIST").and_then(|at| if at + 1 == header.len() { words.last() } else { words.get(at) });
-        let Some(nodes) = nodes.filter(|nodes| !table::is_no_value(nodes)) else { continue };
-        match ranges::expand_noderange(nodes) {
-            Ok(names) => {
-                for name in names {
-                    let Some(node) = intake.node(&name, &place)? else { continue };
-                    // The default partition is marked.
-                    if let Some(partition) = place_of("PARTITION").and_then(|at| words.get(at)) {
-                        let partition = partition.trim_end_matches('*');
-                        groups.add(partition, &place);
-                        groups.add_node(partition, node);
-                    }
-                }
+        let Some(nodes) = nodes.filter(|nodes| !values::is_no_value(nodes)) else { continue };
+        for node in intake.nodes(nodes, true, &place)? {
+            // The default partition is marked.
+            if let Some(partition) =
+                place_of("PARTITION").and_then(|at| words.get(at)).map(|word| word.trim_end_matches('*'))
+            {
+                groups.add(partition, &place);
+                groups.add_node(partition, node);
             }
-            Err(problem) => intake.report(Weight::Misfit, &place, format!("left out: {problem}")),
         }
     }
     groups.join(intake)

@@ -1,305 +1,229 @@
-//! Tables: rows of cells below a header, from any kind of file.
+//! Tables: rows of cells in named columns. Every file with a row, record or line for each node becomes one.
 
-use std::borrow::Cow;
-use std::collections::BTreeMap;
-use std::fmt::Display;
-use std::iter::Peekable;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::columns::{Column, Shared};
-use super::fields::Field;
+use super::columns::{self, Column};
+use super::fields::{self, ADDRESS, HWADDR, NODE};
 use super::intake::{Intake, Weight};
-use super::ranges::NamedNodes;
-use super::{InventoryError, InventoryProblem, fields, xcat};
-use crate::nodes::attributes::Owner;
-use crate::nodes::name::NodeName;
+use super::tree::Tree;
+use super::{InventoryError, ranges, values};
+use crate::nodes::attributes::{GROUPS, Owner};
 use crate::nodes::schema;
 
-/// Maximum number of rows in which the header is searched. Titles and empty rows may be above it.
-pub(super) const HEADER_ROWS: usize = 30;
-
-/// A row: its number, and its cells.
-pub(super) type Row = (usize, Vec<String>);
-
-/// The header of a table: what each column stands for.
-#[derive(Debug)]
-pub(super) struct Header {
-    /// The number of rows up to and including the header.
-    pub(super) rows: usize,
-    /// The number of recognised columns, which shows how likely this is the header.
-    pub(super) score: usize,
-    node: usize,
-    columns: Vec<Column>,
-    /// Other columns that could name the nodes.
-    others: Vec<String>,
+/// The rows of a file, before anything is known about their meaning.
+#[derive(Debug, Default)]
+pub(super) struct Table<'a> {
+    /// The names of the columns.
+    pub(super) names: Vec<String>,
+    pub(super) rows: Vec<Row<'a>>,
+    /// If the format is known, where it says that some columns go. Then nothing is guessed.
+    pub(super) format: Option<&'static [(&'static str, &'static str)]>,
+    /// Where the table is, for messages.
+    pub(super) place: String,
+    /// The columns that were added by their names.
+    pub(super) added: BTreeMap<String, usize>,
 }
 
-impl Header {
-    /// Returns whether a column has the groups of the nodes.
-    pub(super) fn has_groups(&self) -> bool {
-        self.columns.iter().any(|column| column.field == Some(Field::Groups))
-    }
+/// What a file says about one node, range or group.
+#[derive(Debug, Default)]
+pub(super) struct Row<'a> {
+    pub(super) place: String,
+    pub(super) cells: Vec<Cell<'a>>,
+    pub(super) is_group: bool,
+    /// Whether it is about one network card or the controller of a node that has a row of its own.
+    pub(super) is_part: bool,
+}
 
-    /// Returns the name of a column, counted from 0.
-    pub(super) fn name(&self, index: usize) -> &str {
-        self.columns.get(index).map_or("", |column| &column.name)
-    }
+/// A value in a row.
+#[derive(Debug, Default)]
+pub(super) struct Cell<'a> {
+    pub(super) column: usize,
+    /// Its text. A list has a line for each item.
+    pub(super) text: String,
+    /// The value itself, if it is not a text.
+    pub(super) tree: Option<Tree<'a>>,
+    /// Whether a spreadsheet may have changed it.
+    pub(super) is_typed: bool,
+}
 
-    /// Returns whether a column holds names, places or addresses, which are never dates.
-    pub(super) fn is_never_a_date(&self, index: usize) -> bool {
-        let is_ours = |name: &str| schema::definition(name).is_some() && !name.starts_with("info.");
-        match self.columns.get(index).map(|column| (column.field, &column.name)) {
-            Some((Some(Field::To(attribute)), _)) => is_ours(attribute),
-            Some((Some(_), _)) => true,
-            Some((None, name)) => is_ours(schema::canonical(&name.to_ascii_lowercase())),
-            None => false,
-        }
+impl Row<'_> {
+    /// Returns the text in a column.
+    pub(super) fn text(&self, column: usize) -> &str {
+        self.cells.iter().find(|cell| cell.column == column).map_or("", |cell| &cell.text)
     }
 }
 
-/// Finds the header among the first rows: the one with the most known columns.
-pub(super) fn header(rows: &[Row]) -> Option<Header> {
-    let mut best: Option<Header> = None;
-    for (index, (_, cells)) in rows.iter().enumerate().take(HEADER_ROWS) {
-        // A list of names may contain a node with the name `server`.
-        let is_list = cells.iter().filter(|cell| !cell.trim().is_empty()).count() < 2;
-        // Once a header names more than the nodes, a better one below it belongs to another table.
-        if let Some(found) = read_header(index + 1, cells).filter(|_| index == 0 || !is_list)
-            && best.as_ref().is_none_or(|best| best.score < 2 && found.score > best.score)
-        {
-            best = Some(found);
-        }
+impl<'a> Table<'a> {
+    /// Creates a table for a known format.
+    pub(super) fn of_format(columns: &'static [(&'static str, &'static str)]) -> Self {
+        Self { format: Some(columns), ..Self::default() }
     }
-    best
-}
 
-fn read_header(rows: usize, cells: &[String]) -> Option<Header> {
-    let mut columns: Vec<Column> = cells.iter().map(|cell| Column::new(cell)).collect();
-    xcat::name_columns(&mut columns);
-    let mut names: Vec<(u8, usize)> = Vec::new();
-    for (index, column) in columns.iter().enumerate() {
-        if let Some(Field::Node(rank)) = column.field {
-            names.push((rank, index));
-        }
+    /// Returns the column with this name, which is added if need be.
+    pub(super) fn column(&mut self, name: &str) -> usize {
+        self.added.get(name).copied().unwrap_or_else(|| {
+            self.added.insert(name.to_owned(), self.names.len());
+            self.names.push(name.trim().to_owned());
+            self.names.len() - 1
+        })
     }
-    names.sort_unstable();
-    let (_, node) = *names.first()?;
-    let score = columns.iter().filter(|column| column.is_ours || column.field.is_some()).count();
-    let others = names.iter().skip(1).map(|(_, index)| columns[*index].name.clone()).collect();
-    Some(Header { rows, score, node, columns, others })
-}
 
-/// Reads the rows below a header. `row` is what messages call a row: `line`, or `sheet Racks, row`. Another header may
-/// follow among them, as in files that were joined.
-///
-/// # Errors
-/// [`InventoryError`] if there are too many nodes, or if the table has a column for each node.
-pub(super) fn read(
-    header: &Header,
-    rows: impl Iterator<Item = Result<Row, InventoryError>>,
-    row: &str,
-    intake: &mut Intake,
-) -> Result<(), InventoryError> {
-    let mut known = Known::default();
-    let mut rows = rows.peekable();
-    let mut next = read_rows(header, &mut rows, row, &mut known, intake)?;
-    while let Some(header) = next {
-        next = read_rows(&header, &mut rows, row, &mut known, intake)?;
+    /// Adds a row of texts, each with the name of its column. Empty ones say nothing.
+    pub(super) fn add<'t>(&mut self, line: usize, texts: impl IntoIterator<Item = (&'t str, &'t str)>) -> &mut Row<'a> {
+        let cell =
+            |(name, text): (&str, &str)| Cell { column: self.column(name), text: text.to_owned(), ..Cell::default() };
+        let cells = texts.into_iter().filter(|(_, text)| !text.is_empty()).map(cell).collect();
+        self.rows.push(Row { place: format!("line {line}"), cells, ..Row::default() });
+        self.rows.last_mut().expect("a row was added above")
     }
-    Ok(())
-}
 
-/// The nodes of a table so far.
-#[derive(Default)]
-struct Known {
-    /// The row in which each node came first.
-    first: BTreeMap<NodeName, usize>,
-    named: NamedNodes,
-}
-
-/// Reads rows up to the next header, and returns that.
-fn read_rows(
-    header: &Header,
-    rows: &mut Peekable<impl Iterator<Item = Result<Row, InventoryError>>>,
-    row: &str,
-    known: &mut Known,
-    intake: &mut Intake,
-) -> Result<Option<Header>, InventoryError> {
-    let name = header.name(header.node);
-    if let Some(other) = header.others.first() {
-        intake.report(Weight::Note, format_args!("column {name}"), format!("names the nodes, not the column {other}"));
-    }
-    let shared = Shared::among(&header.columns);
-    let disabling = xcat::disabling_column(&header.columns);
-    if disabling.is_some() && header.has_groups() {
-        intake.know_groups();
-    }
-    while let Some(found) = rows.next() {
-        let (number, cells) = found?;
-        let place = format!("{row} {number}");
-        // The title of the next table.
-        let is_alone = cells.iter().filter(|cell| !cell.trim().is_empty()).count() == 1;
-        if is_alone
-            && let Some(Ok((_, below))) = rows.peek()
-            && below.get(header.node).is_some_and(|cell| is_column(cell))
-            && next_header(header, below).is_some()
-        {
-            continue;
+    /// Decides what the columns are, and passes the rows to the intake.
+    ///
+    /// # Errors
+    /// [`InventoryError`] if no column names the nodes, or if there are too many.
+    pub(super) fn read(mut self, intake: &mut Intake) -> Result<(), InventoryError> {
+        if self.rows.is_empty() {
+            return Ok(());
         }
-        if cells.get(header.node).is_some_and(|cell| is_column(cell)) {
-            if header.score == 1 && header.columns.len() > 1 {
-                let cause = if cells.get(header.node).is_some_and(|cell| cell.trim() == name) {
-                    "no column names the nodes: give the one that does the header `node`"
-                } else {
-                    "the table has a column for each node: swap its rows and columns, so that each node has a row"
-                };
-                return Err(InventoryError::at(place, InventoryProblem::Format(cause.to_owned())));
-            }
-            if let Some(next) = next_header(header, &cells) {
-                return Ok(Some(next));
-            }
-        }
-        let cells: Vec<Cow<'_, str>> = cells.iter().map(|cell| plain(cell)).collect();
-        let cell = |index: usize| cells.get(index).map_or("", |cell| &**cell);
-        // An empty row, or the line below the header of a Markdown table.
-        if cells.iter().all(|cell| cell.trim().chars().all(|sign| matches!(sign, '-' | ':' | '='))) {
-            continue;
-        }
-        if let Some((weight, why)) = no_node(header, disabling, &cells) {
-            intake.report(weight, &place, format!("left out: {why}"));
-            continue;
-        }
-        let is_of_nodes = disabling.is_none() && header.has_groups();
-        if !is_of_nodes && xcat::is_group(cell(header.node), &cells, disabling.is_some(), intake) {
-            let values = header.columns.iter().zip(&cells).enumerate().filter(|(index, _)| *index != header.node);
-            xcat::take_group(cell(header.node), values.map(|(_, value)| value), &place, intake);
-            continue;
-        }
-        let nodes = known.named.take(cell(header.node), name, &format_args!("{place}, {name}"), intake)?;
-        let chosen = shared.chosen(&header.columns, cell);
-        for node in nodes {
-            if disabling.is_some() {
-                intake.doubt(&node);
-            }
-            let again = known.first.insert(node.clone(), number).filter(|before| *before != number);
-            if let Some(before) = again {
-                intake.report(
-                    Weight::Note,
-                    &place,
-                    format!("{node} appears twice, first in {row} {before}; both entries are merged"),
-                );
-            }
-            for (index, value) in cells.iter().map(|cell| &**cell).enumerate() {
-                if index == header.node || value.is_empty() {
-                    continue;
+        let naming = columns::naming(&mut self, intake)?;
+        self.find_parts(naming, intake);
+        let columns = columns::destinations(&self, naming, intake);
+        let mut first = BTreeMap::new();
+        for row in &mut self.rows {
+            row.cells.sort_by_key(|cell| columns[cell.column].precedence);
+            for owner in owners(row, naming, &self.names[naming], intake)? {
+                if let (Owner::Node(node), None, false) = (&owner, self.format, row.is_part)
+                    && let Some(before) = first.insert(node.clone(), row.place.clone())
+                {
+                    let message = format!("{node} appears twice, first in {before}; both entries are merged");
+                    intake.report(Weight::Note, &row.place, message);
                 }
-                let Some(column) = header.columns.get(index).filter(|column| !column.name.is_empty()) else {
-                    let message = "left out: the column has no name in the header".to_owned();
-                    intake.report(Weight::Misfit, format_args!("{place}, column {}", index + 1), message);
-                    continue;
-                };
-                let value = if disabling.is_some() {
-                    &*xcat::own_value(&node, &column.name, value, &place, intake)
-                } else {
-                    value
-                };
-                if value.is_empty() || !column.is_ours && is_no_value(value) {
-                    continue;
+                intake.row = Some(Vec::new());
+                for cell in row.cells.iter().filter(|cell| cell.column != naming) {
+                    take(&owner, &self.names[cell.column], &columns[cell.column], cell, &row.place, intake);
                 }
-                let instead = column.chosen_instead(&chosen, index, value);
-                let instead = instead.map(|(attribute, other)| (attribute, &header.columns[other], cell(other)));
-                take(&node, column, value, instead, format_args!("{place}, {}", column.name), intake);
             }
         }
+        intake.row = None;
+        Ok(())
     }
-    Ok(None)
-}
 
-/// Returns whether a cell has the name of a column that other programs use, or of an attribute.
-fn is_column(cell: &str) -> bool {
-    let cell = cell.trim();
-    !cell.is_empty() && (fields::column(cell).is_some() || schema::definition(schema::canonical(cell)).is_some())
-}
-
-/// Returns the header that a row is: the same one again, or that of another table.
-fn next_header(header: &Header, cells: &[String]) -> Option<Header> {
-    let found = read_header(0, cells)?;
-    let is_same = header.columns.iter().map(|column| &column.name).eq(found.columns.iter().map(|column| &column.name));
-    let filled = found.columns.iter().filter(|column| !column.name.is_empty()).count();
-    let is_about_nodes =
-        |column: &Column| column.is_ours || column.field.is_some_and(|field| !matches!(field, Field::Node(_)));
-    (is_same || found.score * 2 > filled && found.columns.iter().any(is_about_nodes)).then_some(found)
-}
-
-/// Returns why a row does not describe a node; none if it does.
-fn no_node(header: &Header, disabling: Option<usize>, cells: &[Cow<'_, str>]) -> Option<(Weight, String)> {
-    let cell = |index: usize| cells.get(index).map_or("", |cell| &**cell);
-    let (name, node) = (header.name(header.node), cell(header.node));
-    let mut others = cells.iter().map(|cell| &**cell).enumerate().filter(|(index, _)| *index != header.node);
-    if disabling.is_some_and(|column| xcat::is_disabled(cell(column))) {
-        return Some((Weight::Note, "the column disable makes it a comment".to_owned()));
-    }
-    if node.is_empty() {
-        return Some((Weight::Misfit, format!("the column {name}, which names the node, is empty")));
-    }
-    is_sum(node, &mut others).then(|| (Weight::Note, format!("{node:?} is a sum, not a node")))
-}
-
-/// Stores a value of a node. `instead` has the attribute, column and value that take precedence. If that value differs,
-/// this one is stored under the column's own name.
-pub(super) fn take(
-    node: &NodeName,
-    column: &Column,
-    value: &str,
-    instead: Option<(&str, &Column, &str)>,
-    place: impl Display,
-    intake: &mut Intake,
-) {
-    let value = &*column.tidy(value);
-    let address = schema::address::read;
-    let is_same = |chosen: &str| chosen == value || address(value).is_some() && address(chosen) == address(value);
-    let is_other = match instead {
-        Some((_, _, chosen)) if is_same(chosen) => false,
-        Some((attribute, other, _)) => {
-            let message =
-                format!("kept under the column's own name: the column {} has another {attribute}", other.name);
-            intake.report(Weight::Note, &place, message);
-            intake.set_custom(&Owner::Node(node.clone()), &column.name, value, &place)
+    /// Finds the rows that are about the controller or another card of a node: by a name such as `n1-bmc`, or by a column
+    /// of cards. Their addresses move to columns of their own, such as `IP bmc`.
+    fn find_parts(&mut self, naming: usize, intake: &mut Intake) {
+        let goes = |at: usize, to| {
+            let name = &self.names[at];
+            fields::own(name).is_none() && intake.reading.told(name).or_else(|| fields::column(name)) == Some(to)
+        };
+        let moved: Vec<usize> = (0..self.names.len()).filter(|at| goes(*at, ADDRESS) || goes(*at, HWADDR)).collect();
+        let all: BTreeSet<String> = self.rows.iter().map(|row| row.text(naming).to_owned()).collect();
+        let cards = columns::of_cards(self).filter(|_| all.len() < self.rows.len());
+        let (mut rows, mut seen) = (std::mem::take(&mut self.rows), BTreeSet::new());
+        for row in &mut rows {
+            let name = row.text(naming).to_owned();
+            let (short, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
+            let ending =
+                short.rsplit_once(['-', '_']).map(|(node, end)| (format!("{node}{domain}"), end.to_lowercase()));
+            let card = cards.map(|cards| (name.clone(), row.text(cards).to_lowercase()));
+            let is_part = |part: &str| fields::is_controller(part) || fields::is_card(part);
+            let ending = ending.filter(|(node, end)| all.contains(node) && is_part(end));
+            // The first card has the node's own address.
+            let card =
+                card.filter(|(node, card)| fields::is_controller(card) || !seen.insert(node.clone()) && is_part(card));
+            let found = ending.or(card).filter(|_| moved.iter().any(|at| !row.text(*at).is_empty()));
+            let Some((node, part)) = found else { continue };
+            let part = if fields::is_controller(&part) { "bmc" } else { &part };
+            let columns: Vec<String> = moved.iter().map(|at| format!("{} {part}", self.names[*at])).collect();
+            if columns.iter().any(|column| intake.name(column).told.as_deref() == Some(NODE)) {
+                continue;
+            }
+            let mut cells = vec![Cell { column: naming, text: node.clone(), ..Cell::default() }];
+            for (at, column) in moved.iter().zip(&columns) {
+                if !self.added.contains_key(column) {
+                    let why = format!("a row of {name} is about the {part} of {node}; '{column}=node' makes it a node");
+                    intake.explain(column, why, true);
+                }
+                cells.push(Cell { column: self.column(column), text: row.text(*at).to_owned(), ..Cell::default() });
+            }
+            (row.cells, row.is_part) = (cells, true);
         }
-        None => intake.field(node, &column.name, column.field, value, &place),
+        self.rows = rows;
+    }
+}
+
+/// Returns the nodes, or the group, that a row is about.
+fn owners(row: &Row<'_>, naming: usize, column: &str, intake: &mut Intake) -> Result<Vec<Owner>, InventoryError> {
+    let place = if column == fields::KEY { row.place.clone() } else { format!("{}, {column}", row.place) };
+    let mut nodes = Vec::new();
+    match row.cells.iter().find(|cell| cell.column == naming && !cell.text.is_empty()) {
+        None => intake.leave_out(&row.place, format!("the column {column}, which names the node, is empty")),
+        Some(cell) if row.is_group => {
+            return Ok(intake.group(&cell.text, place).map(Owner::Group).into_iter().collect());
+        }
+        // `Mar-01` may be a name.
+        Some(cell) if cell.is_typed && cell.text.starts_with(char::is_numeric) && values::is_date(&cell.text) => {
+            intake.leave_out(place, date_rule(&cell.text));
+        }
+        Some(Cell { text, tree: Some(_), .. }) => {
+            for name in text.lines() {
+                nodes.extend(intake.nodes(ranges::split_port(name).0, false, &place)?);
+            }
+        }
+        Some(cell) => nodes = intake.nodes(&cell.text, column.eq_ignore_ascii_case("noderange"), &place)?,
+    }
+    intake.plan.is_partial |= nodes.is_empty();
+    nodes.iter().take(1).for_each(|node| intake.show(column, NODE, node.as_str()));
+    Ok(nodes.into_iter().map(Owner::Node).collect())
+}
+
+/// Passes one cell to the intake.
+fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: &str, intake: &mut Intake) {
+    let (to, text, place) = (column.to.as_deref(), &*cell.text, &format_args!("{row}, {name}"));
+    let attribute = to.unwrap_or_default();
+    let is_checked = cell.is_typed && !column.is_secret && to != Some("");
+    let is_never_a_date = || {
+        schema::definition(attribute).is_some()
+            && ![GROUPS, "info", "deployment"].iter().any(|it| attribute.starts_with(it))
     };
-    if is_other {
-        intake.report(Weight::Note, &place, format!("replaces the earlier value of {node}"));
+    let is_address = !column.is_own && (attribute.ends_with("_address") || attribute.ends_with("hwaddr"));
+    let several =
+        |sign: char| sign == '\n' || matches!(sign, ',' | ';') && (column.is_told || text.matches(':').count() > 9);
+    match &cell.tree {
+        Some(_) if to == Some(GROUPS) => intake.set(owner, name, to, &format!("{text},"), place),
+        Some(tree) if text.is_empty() || to.is_none_or(|to| to.starts_with("custom.")) || column.is_own => {
+            intake.value(owner, name, tree, place);
+        }
+        // Only who writes the name of an attribute means a blank, or a word such as `none`.
+        _ if !(column.is_own && name.contains('.')) && values::is_no_value(text) && cell.tree.is_none() => {}
+        _ if to == Some("") && !column.is_told => {
+            intake.show(name, "", "");
+            intake.leave_out(place, "the column has no name in the header");
+        }
+        // A machine has several cards. The first address of each family is its own.
+        _ if text.contains(several) && (is_address || cell.tree.is_some()) => {
+            let all: Vec<&str> = text.split(several).map(str::trim).filter(|item| !item.is_empty()).collect();
+            let is_second = |item: &str| values::address_in(item).is_some_and(|found| found.contains(':'));
+            for family in [false, true] {
+                let own = all.iter().find(|item| is_second(item) == family && !values::is_private_to_host(item));
+                own.into_iter().for_each(|item| intake.set(owner, name, to, item, place));
+            }
+            intake.set_custom(owner, name, &all.join(","), place);
+        }
+        _ => match values::whole_number(attribute, text) {
+            Some(number) => intake.set(owner, name, to, &number, place),
+            None if is_checked && values::is_rounded(text) => {
+                intake.refuse_value(name, text, "was rounded by a spreadsheet: format the column as text", place);
+            }
+            None if is_checked && values::is_date(text) && is_never_a_date() => {
+                intake.leave_out(place, date_rule(text));
+            }
+            None => intake.set(owner, name, to, text, place),
+        },
     }
 }
 
-/// Returns whether a row has the sums of the others, as the last row of a spreadsheet often does.
-fn is_sum<'c>(name: &str, others: &mut impl Iterator<Item = (usize, &'c str)>) -> bool {
-    const SUMS: [&str; 8] = ["total", "totals", "grand total", "subtotal", "sum", "summe", "gesamt", "average"];
-    let is_number = |cell: &str| cell.chars().all(|letter| !letter.is_alphabetic());
-    SUMS.contains(&name.trim_end_matches(':').to_lowercase().as_str()) && others.all(|(_, cell)| is_number(cell))
-}
-
-/// Returns whether a text stands for no value at all: a dash, or what programs write for a value that is missing.
-pub fn is_no_value(text: &str) -> bool {
-    const WORDS: [&str; 7] = ["none", "null", "nil", "nan", "undefined", "<none>", "(null)"];
-    is_blank(text) || WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
-}
-
-/// Returns whether a cell is marked as blank. Words such as `none` may be values in columns with the names of attributes.
-fn is_blank(cell: &str) -> bool {
-    ["-", "--", "—", "n/a", "#n/a"].iter().any(|blank| cell.eq_ignore_ascii_case(blank))
-}
-
-/// Returns a cell's text. Some programs write `="007"` so that a spreadsheet keeps the zeros.
-fn plain(cell: &str) -> Cow<'_, str> {
-    let cell = cell.trim();
-    if is_blank(cell) {
-        return Cow::Borrowed("");
-    }
-    match cell.strip_prefix("=\"").and_then(|inner| inner.strip_suffix('"')) {
-        Some(inner) if inner.contains("\"\"") => Cow::Owned(inner.replace("\"\"", "\"")),
-        inner => Cow::Borrowed(inner.unwrap_or(cell)),
-    }
+fn date_rule(date: &str) -> String {
+    format!("the spreadsheet has the date {date} here: format the column as text and type the value again")
 }
 
 #[cfg(test)]
@@ -372,8 +296,8 @@ mod tests {
             "line 2, ip: left out: \"10.0.0.300\" is not an IPv4 address",
             "line 2, address: kept under its own name: it is not an IP address",
             "line 3, ip: left out: \"10.0.0.4, 10.0.0.5\" are several addresses",
-            "line 4, ip: left out: \"010.0.0.3\" is not an IPv4 address",
             "line 4, bmc: left out: \"10.0.0.256\" is not an IPv4 address",
+            "line 4, ip: left out: \"010.0.0.3\" is not an IPv4 address",
         ]) {
             assert!(warning.starts_with(start), "{warning}");
         }

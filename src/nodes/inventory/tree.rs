@@ -13,7 +13,7 @@ use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
-use super::{InventoryError, InventoryProblem};
+use super::{InventoryError, InventoryProblem, refuse};
 
 /// Maximum number of values that aliases in a YAML document may copy.
 const COPIES_MAX: usize = 1_000_000;
@@ -119,7 +119,7 @@ impl<'a> Tree<'a> {
             let before = text.get(..above + error.column()).and_then(|text| text.trim_end().strip_suffix([']', '}']));
             let is_comma = before.is_some_and(|before| before.trim_end().ends_with(','));
             let cause = if is_comma { "there is a comma after the last entry" } else { cause };
-            InventoryError::at(place, InventoryProblem::Format(format!("this is not valid JSON: {cause}")))
+            refuse(place, format!("this is not valid JSON: {cause}"))
         })?;
         Ok(Self { mark: None, value: Value::Closed(raw) })
     }
@@ -131,7 +131,7 @@ impl<'a> Tree<'a> {
         (items.len() > 1).then_some(Self { mark: None, value: Value::List(items) })
     }
 
-    /// Reads a single YAML document.
+    /// Reads YAML. Several documents are a list.
     ///
     /// # Errors
     /// [`InventoryProblem::Format`] with line and column, [`InventoryProblem::TooMany`] if aliases multiply it.
@@ -165,10 +165,30 @@ impl<'a> Tree<'a> {
         }
     }
 
+    /// Returns the value at a path of names, such as `spec.bmc.address`.
+    pub(super) fn at(&self, path: &str) -> Option<Self> {
+        path.split('.').try_fold(self.clone(), |tree, name| tree.get(name))
+    }
+
+    /// Returns the entries of a map; none for other values.
+    pub(super) fn entries(&self) -> Entries<'a> {
+        if let Value::Map(entries) = self.open().into_owned() { entries } else { Vec::new() }
+    }
+
+    /// Returns the items of a list; none for other values.
+    pub(super) fn items(&self) -> Vec<Self> {
+        if let Value::List(items) = self.open().into_owned() { items } else { Vec::new() }
+    }
+
+    /// Returns whether this is a list.
+    pub(super) fn is_list(&self) -> bool {
+        matches!(&self.value, Value::List(_)) || matches!(&self.value, Value::Closed(raw) if raw.get().starts_with('['))
+    }
+
     /// Returns the text of a value that is neither a list nor a map.
     pub(super) fn text(&self) -> Option<Cow<'a, str>> {
-        match self.open().into_owned() {
-            Value::Text(text) | Value::Plain(text) => Some(text),
+        match &*self.open() {
+            Value::Text(text) | Value::Plain(text) => Some(text.clone()),
             _ => None,
         }
     }
@@ -220,26 +240,18 @@ struct Builder<'a> {
     /// The open values, the innermost last: the value so far, its anchor, and the key that waits for a value.
     open: Vec<(Tree<'a>, usize, Option<Cow<'a, str>>)>,
     anchors: BTreeMap<usize, (Tree<'a>, usize)>,
-    done: Option<Tree<'a>>,
+    documents: Vec<Tree<'a>>,
     copies: usize,
 }
 
 impl<'a> Builder<'a> {
     fn read(mut self, text: &'a str) -> Result<Tree<'a>, InventoryError> {
-        let mut documents = 0;
         for event in Parser::new_from_str(text) {
             let (event, span) = event.map_err(|error| {
                 let place = format!("line {}, column {}", error.marker().line(), error.marker().col() + 1);
-                InventoryError::at(place, InventoryProblem::Format(format!("this is not valid YAML: {}", error.info())))
+                refuse(place, format!("this is not valid YAML: {}", error.info()))
             })?;
             match event {
-                Event::DocumentStart { .. } => {
-                    documents += 1;
-                    if documents > 1 {
-                        let cause = "a second document begins here; split the file and import each".to_owned();
-                        return Err(InventoryError::at(line(&span), InventoryProblem::Format(cause)));
-                    }
-                }
                 Event::Scalar { value, style, anchor_id, tag, .. } => {
                     let value = match kind(tag.as_deref()) {
                         Kind::Sealed => Value::Sealed,
@@ -271,7 +283,11 @@ impl<'a> Builder<'a> {
                 _ => {}
             }
         }
-        Ok(self.done.unwrap_or(Tree { mark: Some((1, 1)), value: Value::Nothing }))
+        self.documents.retain(|document| !matches!(document.value, Value::Nothing));
+        Ok(match <[Tree<'a>; 1]>::try_from(self.documents) {
+            Ok([document]) => document,
+            Err(documents) => Tree { mark: Some((1, 1)), value: Value::List(documents) },
+        })
     }
 
     fn copy(&mut self, values: usize, span: &Span) -> Result<(), InventoryError> {
@@ -288,7 +304,7 @@ impl<'a> Builder<'a> {
             self.anchors.insert(anchor, (tree.clone(), size));
         }
         match self.open.last_mut() {
-            None => self.done = Some(tree),
+            None => self.documents.push(tree),
             Some((Tree { value: Value::List(items), .. }, ..)) => items.push(tree),
             Some((Tree { value: Value::Map(entries), .. }, _, key)) => match key.take() {
                 Some(name) => entries.push((name, tree)),
@@ -297,7 +313,7 @@ impl<'a> Builder<'a> {
                     Value::Nothing => *key = Some("".into()),
                     _ => {
                         let cause = "a name is expected before the colon, not a list or map".to_owned();
-                        return Err(InventoryError::at(line(span), InventoryProblem::Format(cause)));
+                        return Err(refuse(line(span), cause));
                     }
                 },
             },
@@ -400,6 +416,6 @@ mod tests {
                 .starts_with("line 2, column 5: this is not valid JSON")
         );
         assert!(Tree::yaml("a: [1\nb: 2\n").expect_err("torn").to_string().contains("line 2"));
-        assert!(Tree::yaml("a: 1\n---\nb: 1\n").expect_err("two").to_string().contains("second document"));
+        assert!(Tree::yaml("a: 1\n---\nb: [\n").expect_err("torn").to_string().contains("line 3"));
     }
 }

@@ -11,14 +11,12 @@ use calamine::{Data, DataRef, Range, Reader, Sheet, SheetType, SheetVisible, She
 use calamine::{XlsxError, open_workbook_auto_from_rs};
 
 use self::merged::Merged;
+use super::grid::{self, Line};
 use super::intake::{Intake, Weight};
-use super::table::{self, HEADER_ROWS, Header, Row};
-use super::{InventoryError, InventoryProblem};
+use super::{InventoryError, refuse};
 
 /// Maximum size of an unpacked workbook, in bytes.
 const UNPACKED_BYTES_MAX: u64 = 256 << 20;
-/// The message if no column of a sheet, or of any sheet, names the nodes.
-const NO_NAMES: &str = "no column names the nodes: call one node, name or hostname";
 /// Marks of archives and containers that are not workbooks, and what to do with them.
 const FOREIGN: &[(&[u8], &str)] = &[
     (b"word/document.xml", "it is a document of Word: copy the table to a spreadsheet and save that"),
@@ -37,69 +35,57 @@ pub(super) fn is_workbook(bytes: &[u8]) -> bool {
 /// [`InventoryError`] if the file is not a workbook, or no sheet has such a column.
 pub(super) fn read(bytes: &[u8], intake: &mut Intake) -> Result<(), InventoryError> {
     if unpacked(bytes) > UNPACKED_BYTES_MAX {
-        return Err(refuse(format!(
-            "the workbook holds more than {} MiB: save the table as CSV",
-            UNPACKED_BYTES_MAX >> 20
-        )));
+        return Err(refuse(
+            "",
+            format!("the workbook holds more than {} MiB: save the table as CSV", UNPACKED_BYTES_MAX >> 20),
+        ));
     }
     let mut workbook =
-        open_workbook_auto_from_rs(Cursor::new(bytes)).map_err(|error| refuse(no_workbook(bytes, &error)))?;
+        open_workbook_auto_from_rs(Cursor::new(bytes)).map_err(|error| refuse("", no_workbook(bytes, &error)))?;
     let found: Vec<Sheet> = workbook.sheets_metadata().to_vec();
     let names: Vec<String> = found.iter().map(|sheet| sheet.name.clone()).collect();
     let ods = if matches!(workbook, Sheets::Ods(_)) { open_document::read(bytes) } else { None }.unwrap_or_default();
     let mut merged = merged::read(&mut workbook, &names, &ods).into_iter();
     let mut padded = ods.into_iter().map(|sheet| sheet.padded);
-    let (mut sheets, mut hidden) = (0, Vec::new());
+    let (mut tables, part) = (Vec::new(), intake.reading.part.clone());
+    intake.taken_for("a workbook", true);
     for Sheet { name, typ, visible } in found {
         let (merged, padded) = (merged.next().unwrap_or_default(), padded.next().unwrap_or_default());
-        if typ != SheetType::WorkSheet {
+        if typ != SheetType::WorkSheet || part.as_ref().is_some_and(|part| !part.eq_ignore_ascii_case(&name)) {
             continue;
         }
-        if visible != SheetVisible::Visible {
+        if visible != SheetVisible::Visible && part.is_none() {
             let message = "left out: the sheet is hidden; show it in the spreadsheet to import it, too".to_owned();
             intake.report(Weight::Note, format_args!("sheet {name}"), message);
-            hidden.push(name);
             continue;
         }
-        let cells = workbook.worksheet_range(&name).map_err(|error| refuse(format!("sheet {name}: {error}")))?;
+        let cells = workbook.worksheet_range(&name).map_err(|error| refuse("", format!("sheet {name}: {error}")))?;
         let (styles, unknown) = match &mut workbook {
             Sheets::Xlsx(book) => {
                 (book.worksheet_style(&name).unwrap_or_default(), uncomputed_formulas(book, &name).unwrap_or_default())
             }
             _ => Default::default(),
         };
-        let table = Table { cells, merged, padded, styles };
-        let first: Vec<Row> = table.rows(None).take(HEADER_ROWS).collect();
         let row = format!("sheet {name}, row");
-        match table::header(&first) {
-            Some(header) => {
-                sheets += 1;
-                table.tell_dates(&header, first.get(header.rows - 1).map_or(0, |(row, _)| *row), &row, intake);
-                for (number, column) in unknown {
-                    let message =
-                        "left out: the formula has no stored result: open the file in a spreadsheet and save it there";
-                    let place = format!("{row} {}, column {}", number + 1, letters(column));
-                    intake.report(Weight::Misfit, place, message.to_owned());
-                }
-                table::read(&header, table.rows(Some(&header)).skip(header.rows).map(Ok), &row, intake)?;
-            }
-            None if first.is_empty() => {}
-            None => intake.report(Weight::Note, format_args!("sheet {name}"), format!("left out: {NO_NAMES}")),
+        for (number, column) in unknown {
+            let why = "the formula has no stored result: open the file in a spreadsheet and save it there";
+            intake.leave_out(format_args!("{row} {}, column {}", number + 1, letters(column)), why);
         }
+        let lines = Table { cells, merged, padded, styles }.lines();
+        let is_empty = lines.is_empty();
+        let found = grid::tables(lines, &row, intake)?;
+        if found.is_empty() && !is_empty {
+            intake.report(Weight::Note, format_args!("sheet {name}"), "left out: it has no table".to_owned());
+        }
+        tables.extend(found);
     }
-    if sheets == 0 {
-        let hidden = if hidden.is_empty() {
-            String::new()
-        } else {
-            format!("; hidden sheets are left out: {}", hidden.join(", "))
-        };
-        return Err(refuse(format!("{}{hidden}", NO_NAMES.replace("no column", "no sheet has a column that"))));
+    if tables.is_empty() {
+        return Err(refuse(
+            "",
+            format!("no sheet that is read has a table; --part names one, also a hidden one: {}", names.join(", ")),
+        ));
     }
-    Ok(())
-}
-
-fn refuse(cause: String) -> InventoryError {
-    InventoryError::at("", InventoryProblem::Format(cause))
+    grid::read(tables, intake)
 }
 
 /// Describes a file that only resembles a workbook.
@@ -125,16 +111,16 @@ struct Table {
 
 impl Table {
     /// Returns the rows that are not empty, each with its number in the spreadsheet.
-    fn rows<'t>(&'t self, header: Option<&'t Header>) -> impl Iterator<Item = Row> + 't {
+    fn lines(&self) -> Vec<Line> {
         let (top, left) = self.cells.start().unwrap_or_default();
-        let rows = (top..).zip(self.cells.rows()).map(move |(row, cells)| -> Row {
-            let texts = (left..).zip(cells).enumerate().map(|(index, (column, cell))| {
-                let is_wrong = header.is_some_and(|header| header.is_never_a_date(index)) && cells::is_date(cell);
-                if is_wrong { String::new() } else { self.text(row, column, cell) }
-            });
-            (row as usize + 1, texts.collect())
-        });
-        rows.filter(|(_, cells)| cells.iter().any(|cell| !cell.trim().is_empty()))
+        let line = |(row, cells): (u32, &[Data])| -> Line {
+            (row as usize + 1, (left..).zip(cells).map(|(column, cell)| self.text(row, column, cell)).collect())
+        };
+        (top..)
+            .zip(self.cells.rows())
+            .map(line)
+            .filter(|(_, cells)| !cells.iter().all(|cell| grid::is_rule(cell)))
+            .collect()
     }
 
     fn text(&self, row: u32, column: u32, cell: &Data) -> String {
@@ -147,22 +133,6 @@ impl Table {
         }
         let style = self.styles.get((row, column)).and_then(|style| style.number_format.as_ref());
         cells::text(cell, style.map(|format| &*format.format_code))
-    }
-
-    /// Reports dates in columns that cannot have any. Spreadsheets convert input such as the rack 1-2 to a date.
-    fn tell_dates(&self, header: &Header, header_row: usize, row: &str, intake: &mut Intake) {
-        let (top, _) = self.cells.start().unwrap_or_default();
-        for (number, cells) in (top as usize + 1..).zip(self.cells.rows()).filter(|(number, _)| *number > header_row) {
-            for (index, cell) in cells.iter().enumerate().filter(|(_, cell)| cells::is_date(cell)) {
-                if header.is_never_a_date(index) {
-                    let message = format!(
-                        "left out: the spreadsheet has the date {} here: format the column as text and type the value again",
-                        cells::text(cell, None)
-                    );
-                    intake.report(Weight::Misfit, format_args!("{row} {number}, {}", header.name(index)), message);
-                }
-            }
-        }
     }
 }
 
@@ -210,11 +180,8 @@ mod tests {
                 "node web2 [web]: location.rack=r1 location.u=8",
             ]
         );
-        assert!(plan.warnings[0].starts_with("sheet Racks, row 6, Name: left out: \"Old Printer\""), "{plan:?}");
-        assert_eq!(
-            plan.warnings[1],
-            "sheet Notes: left out: no column names the nodes: call one node, name or hostname"
-        );
+        assert!(plan.warnings[1].starts_with("sheet Racks, row 6, Name: left out: \"Old Printer\""), "{plan:?}");
+        assert_eq!(plan.warnings[0], "sheet Notes: left out: it has no table");
     }
 
     #[test]
@@ -239,10 +206,10 @@ mod tests {
             );
             assert!(nodes[2].ends_with("location.rack=R8"), "{nodes:?}");
             assert!(
-                plan.warnings[0]
+                plan.warnings[1]
                     .starts_with("sheet Racks, row 6, Row: left out: the spreadsheet has the date 2024-02-01")
             );
-            assert!(plan.warnings[1].starts_with("sheet Old: left out: the sheet is hidden"), "{plan:?}");
+            assert!(plan.warnings[0].starts_with("sheet Old: left out: the sheet is hidden"), "{plan:?}");
         }
     }
 

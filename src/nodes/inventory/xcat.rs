@@ -4,17 +4,20 @@
 
 mod formula;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use super::columns::Column;
-use super::fields::{self, Field};
-use super::hierarchy::{ALL, Hierarchy};
+use super::InventoryError;
+use super::fields::{self, KEY, METHOD, PASSWORD, USER};
+use super::hierarchy::ALL;
 use super::intake::{Intake, Weight};
-use super::{InventoryError, ranges};
-use crate::nodes::attributes::Owner;
+use super::table::{Cell, Table};
+use crate::nodes::attributes::GROUPS;
 use crate::nodes::name::NodeName;
 use formula::Formula;
+
+/// xCAT's own names. The first two mean this only in the table of controllers.
+const COLUMNS: &[(&str, &str)] =
+    &[("username", USER), ("password", PASSWORD), ("mgt", METHOD), ("mtm", "id.model"), ("macs", "custom.macs")];
 
 /// Returns whether a text consists of stanzas.
 pub(super) fn is_stanza_file(text: &str) -> bool {
@@ -30,231 +33,124 @@ fn name(line: &str) -> Option<&str> {
     (!line.starts_with([' ', '\t']) && !name.is_empty()).then_some(name)
 }
 
-/// Returns the column that marks rows of an xCAT table as comments. The header of such a table begins with `#`, or this
-/// column comes after the one for comments.
-pub(super) fn disabling_column(columns: &[Column]) -> Option<usize> {
-    let named = |index: usize, name: &str| columns[index].name.eq_ignore_ascii_case(name);
-    let is_marked = columns.first().is_some_and(|column| column.name.starts_with('#'));
-    (1..columns.len()).rev().find(|index| named(*index, "disable") && (is_marked || named(index - 1, "comments")))
+/// Returns whether cells are the header of one of xCAT's tables. Its last column marks rows as comments.
+pub(super) fn is_header(cells: &[String]) -> bool {
+    let is = |cell: &String, name: &str| cell.trim().eq_ignore_ascii_case(name);
+    matches!(cells, [.., before, last] if is(last, "disable") && (cells[0].starts_with('#') || is(before, "comments")))
 }
 
-/// Returns whether the value in such a column disables the row.
-pub(super) fn is_disabled(cell: &str) -> bool {
-    !["", "0", "no"].iter().any(|enabled| cell.eq_ignore_ascii_case(enabled))
+/// Returns whether a table has the groups of its nodes.
+pub(super) fn has_groups(table: &Table<'_>) -> bool {
+    table.names.iter().any(|name| fields::column(name) == Some(GROUPS))
 }
 
-/// Gives the columns of an xCAT table the attributes that their names have in the output of `lsdef`.
-pub(super) fn name_columns(columns: &mut [Column]) {
-    if disabling_column(columns).is_none() {
-        return;
-    }
-    let is_of_controllers = columns.iter().any(|column| column.name == "bmc");
-    for column in columns {
-        match column.name.as_str() {
-            "username" if is_of_controllers => column.stand_for("secret.hardwaremanagementuser"),
-            "password" if is_of_controllers => column.stand_for("secret.hardwaremanagementpassword"),
-            name => {
-                if let Some(Field::To(attribute)) = field(name) {
-                    column.stand_for(attribute);
-                }
+/// Reads what is special about xCAT's tables: disabled rows, and rows about groups. In other tables, only a row with a
+/// formula between bars is about a group.
+pub(super) fn adjust(table: &mut Table<'_>, intake: &mut Intake) {
+    let (is_own, has_groups) = (is_header(&table.names), has_groups(table));
+    let Some(naming) = table.names.iter().position(|name| fields::rank(name).is_some()) else { return };
+    if is_own {
+        table.format = Some(if table.names.iter().any(|name| name == "bmc") { COLUMNS } else { &COLUMNS[2..] });
+        table.rows.retain(|row| {
+            let is_enabled = ["", "0", "no"].contains(&&*row.text(table.names.len() - 1).to_lowercase());
+            if !is_enabled {
+                intake.report(Weight::Note, &row.place, "left out: the column disable makes it a comment".to_owned());
             }
-        }
+            is_enabled
+        });
     }
+    if is_own && has_groups {
+        intake.know_groups();
+    }
+    for row in table.rows.iter_mut().filter(|_| is_own || !has_groups) {
+        let name = row.text(naming);
+        let is_formula =
+            |cell: &Cell<'_>| (is_own || cell.text.starts_with('|')) && Formula::read(&cell.text).is_some();
+        let is_group = row.cells.iter().any(is_formula) && !intake.has_node(name)
+            || is_own && (name == ALL || intake.is_group_alone(name));
+        NodeName::new(name).iter().filter(|_| is_own && !is_group).for_each(|node| intake.doubt(node));
+        row.is_group = is_group;
+    }
+    convert(table, intake);
 }
 
-/// Returns the value that a node gets; empty if it gets none. A formula becomes an expression. Of `MAC!NAME|MAC!NAME`,
-/// only the first address is the node's own, and all of them are kept under another name.
-pub(super) fn own_value<'v>(
-    node: &NodeName,
-    name: &str,
-    value: &'v str,
-    place: &str,
-    intake: &mut Intake,
-) -> Cow<'v, str> {
-    if name != "mac" || Formula::read(value).is_some() {
-        return plain_or_expression(name, value, place, intake);
+/// Makes expressions of formulas. Of `MAC!NAME|MAC!NAME`, only the first address is the node's own, and all of them are
+/// kept under another name.
+fn convert(table: &mut Table<'_>, intake: &mut Intake) {
+    let macs = table.format.map(|_| table.column("macs"));
+    for row in table.rows.iter_mut().filter(|row| macs.is_some() || row.is_group) {
+        let mut all = None;
+        row.cells.retain_mut(|cell| {
+            let name = &table.names[cell.column];
+            match Formula::read(&cell.text) {
+                Some(Formula::Expression(expression)) => cell.text = expression,
+                Some(Formula::Other) => {
+                    let why = "its regular expression does more than to use the numbers in the names of the nodes: set an expression, as in 10.0.0.{n1}";
+                    intake.leave_out(format_args!("{}, {name}", row.place), why);
+                    return false;
+                }
+                None if name == "mac" => {
+                    all = macs.filter(|_| cell.text.contains('|')).map(|column| Cell { column, text: cell.text.clone(), ..Cell::default() });
+                    cell.text.truncate(cell.text.find(['|', '!']).unwrap_or(usize::MAX));
+                }
+                None => {}
+            }
+            true
+        });
+        row.cells.extend(all);
     }
-    if value.contains('|') {
-        intake.field(node, "macs", None, value, place);
-    }
-    value.split(['|', '!']).next().unwrap_or_default().into()
-}
-
-/// Converts a formula to an expression, and returns any other value unchanged. Empty if the formula has no equivalent,
-/// which is reported.
-fn plain_or_expression<'v>(name: &str, value: &'v str, place: &str, intake: &mut Intake) -> Cow<'v, str> {
-    match Formula::read(value) {
-        None => value.into(),
-        Some(Formula::Expression(expression)) => expression.into(),
-        Some(Formula::Other) => {
-            let why = "its regular expression does more than to use the numbers in the names of the nodes: set an expression, as in 10.0.0.{n1}";
-            intake.report(Weight::Misfit, place, format!("{name}: left out: {why}"));
-            "".into()
-        }
-    }
-}
-
-/// Splits a text into the tables of xCAT in it, each with the number of lines before it. Every table begins with its
-/// header.
-pub(super) fn tables(text: &str) -> Vec<(usize, &str)> {
-    let mut begins = vec![(0, 0)];
-    let mut at = 0;
-    for (number, line) in text.split_inclusive('\n').enumerate() {
-        let is_header = line.starts_with('#') && line.trim_end().replace('"', "").ends_with(",comments,disable");
-        if is_header && text[..at].contains(|letter: char| !letter.is_whitespace()) {
-            begins.push((number, at));
-        }
-        at += line.len();
-    }
-    let ends = begins.iter().skip(1).map(|(_, at)| *at).chain([text.len()]);
-    begins.iter().zip(ends).map(|((number, at), end)| (*number, &text[*at..end])).collect()
-}
-
-/// Returns whether a row is about a group: all nodes, a group of the inventory, or one with values that are made of the
-/// names of its nodes. In tables that are not of xCAT, only the latter, and a text between slashes is a path.
-pub(super) fn is_group(name: &str, cells: &[Cow<'_, str>], is_of_xcat: bool, intake: &mut Intake) -> bool {
-    let is_formula = |cell: &Cow<'_, str>| (is_of_xcat || cell.starts_with('|')) && Formula::read(cell).is_some();
-    !intake.has_node(name) && cells.iter().any(is_formula) || is_of_xcat && (name == ALL || intake.is_group_alone(name))
-}
-
-/// Reads a row about a group.
-pub(super) fn take_group<'c>(
-    name: &str,
-    values: impl Iterator<Item = (&'c Column, &'c Cow<'c, str>)>,
-    place: &str,
-    intake: &mut Intake,
-) {
-    let Some(group) = intake.group(name, place) else { return };
-    let owner = Owner::Group(group);
-    for (column, value) in values.filter(|(column, value)| !column.name.is_empty() && !value.is_empty()) {
-        let place = format!("{place}, {}", column.name);
-        set_of_group(&owner, &column.name, column.field, value, &place, intake);
-    }
-}
-
-/// Sets an attribute of a group.
-pub(super) fn set_of_group(
-    owner: &Owner,
-    name: &str,
-    field: Option<Field>,
-    value: &str,
-    place: &str,
-    intake: &mut Intake,
-) {
-    let value = plain_or_expression(name, value, place, intake);
-    if value.is_empty() {
-        return;
-    }
-    match field {
-        Some(Field::Address) => intake.set_address(owner, name, &value, place),
-        Some(Field::To(attribute)) => intake.set(owner, name, Some(attribute), value, place),
-        _ => intake.set_named(owner, name, &value, place),
-    };
-}
-
-/// One object of the file.
-struct Stanza<'a> {
-    name: &'a str,
-    line: usize,
-    values: Vec<(usize, &'a str, &'a str)>,
 }
 
 /// Reads stanzas. Nodes and groups are imported, other objects are reported.
 ///
 /// # Errors
-/// [`InventoryError`] if there are too many nodes or memberships.
+/// [`InventoryError`] if there are too many nodes.
 pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
-    let mut groups = Hierarchy::default();
-    // `default-node:` has values for the nodes below it.
-    let mut defaults: BTreeMap<&str, Vec<(usize, &str, &str)>> = BTreeMap::new();
-    for mut stanza in stanzas(text, intake) {
-        let place = format!("line {}", stanza.line);
-        let has = |values: &[(usize, &str, &str)], name: &str| values.iter().any(|(_, other, _)| *other == name);
-        if let Some(kind) = stanza.name.strip_prefix("default-").filter(|_| !has(&stanza.values, "objtype")) {
-            defaults.insert(kind, stanza.values);
-            continue;
-        }
-        let kind = stanza.values.iter().find(|(_, name, _)| *name == "objtype").map_or("node", |(_, _, value)| *value);
-        let missing = defaults.get(kind).into_iter().flatten().filter(|(_, name, _)| !has(&stanza.values, name));
-        let missing: Vec<_> = missing.copied().collect();
-        stanza.values.extend(missing);
-        match kind {
-            "node" => node(&stanza, &place, intake)?,
-            "group" => group(&stanza, &place, &mut groups, intake)?,
-            _ => intake.report(
-                Weight::Note,
-                &place,
-                format!("objects of type {kind} are not imported, only nodes and groups"),
-            ),
-        }
-    }
-    groups.join(intake)
-}
-
-fn stanzas<'a>(text: &'a str, intake: &mut Intake) -> Vec<Stanza<'a>> {
-    let mut stanzas: Vec<Stanza<'a>> = Vec::new();
-    for (line, text) in text.lines().enumerate().map(|(index, text)| (index + 1, text)) {
-        let trimmed = text.trim();
-        if trimmed.is_empty() || trimmed.starts_with('#') {
-            continue;
-        }
+    intake.taken_for("objects of xCAT", false);
+    let mut stanzas: Vec<(usize, &str, BTreeMap<&str, &str>)> = Vec::new();
+    for (line, text) in
+        (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty() && !text.trim().starts_with('#'))
+    {
         if let Some(name) = name(text) {
-            stanzas.push(Stanza { name, line, values: Vec::new() });
-        } else if let (Some(stanza), Some((name, value))) = (stanzas.last_mut(), trimmed.split_once('=')) {
-            let value = value.trim();
-            let quoted = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
-            stanza.values.push((line, name.trim(), quoted.unwrap_or(value).trim()));
+            stanzas.push((line, name, BTreeMap::new()));
+        } else if let (Some((.., values)), Some((name, value))) = (stanzas.last_mut(), text.split_once('=')) {
+            let quoted = value.trim().strip_prefix('"').and_then(|value| value.strip_suffix('"'));
+            values.insert(name.trim(), quoted.unwrap_or(value).trim());
         } else {
-            let message = "left out: a name with a colon, or name=value below one, is expected".to_owned();
-            intake.report(Weight::Misfit, format_args!("line {line}"), message);
+            intake.leave_out(format_args!("line {line}"), "a name with a colon, or name=value below one, is expected");
         }
     }
-    stanzas
-}
-
-fn node(stanza: &Stanza<'_>, place: &str, intake: &mut Intake) -> Result<(), InventoryError> {
-    let Some(node) = intake.node(stanza.name, place)? else { return Ok(()) };
-    for (line, name, value) in &stanza.values {
-        let place = format!("line {line}, {name}");
-        if *name == "objtype" || value.is_empty() {
-            continue;
-        }
-        let value = own_value(&node, name, value, &place, intake);
-        if !value.is_empty() {
-            intake.field(&node, name, field(name), &value, &place);
-        }
-    }
-    Ok(())
-}
-
-fn field(name: &str) -> Option<Field> {
-    match name {
-        "mgt" => Some(Field::To("hardwaremanagement.method")),
-        "mtm" => Some(Field::To("id.model")),
-        // Such a field is another name of this node, not another node.
-        _ => fields::column(name).filter(|field| !matches!(field, Field::Node(_))),
-    }
-}
-
-fn group(stanza: &Stanza<'_>, place: &str, groups: &mut Hierarchy, intake: &mut Intake) -> Result<(), InventoryError> {
-    let Some(group) = intake.group(stanza.name, place) else { return Ok(()) };
-    groups.add(stanza.name, &place);
-    let owner = Owner::Group(group);
-    for (line, name, value) in &stanza.values {
-        let place = format!("line {line}, {name}");
-        match *name {
-            "objtype" | "grouptype" => {}
-            "members" => {
-                for name in ranges::expand_noderange(value).unwrap_or_default() {
-                    if let Some(node) = intake.node(&name, &place)? {
-                        groups.add_node(stanza.name, node);
-                    }
+    let (mut table, mut members) = (Table::of_format(&COLUMNS[2..]), Vec::new());
+    // `default-node:` has values for the nodes below it.
+    let mut defaults: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
+    for (line, name, mut own) in stanzas {
+        match (own.remove("objtype"), name.strip_prefix("default-")) {
+            (None, Some(kind)) => drop(defaults.insert(kind, own)),
+            (kind @ (None | Some("node" | "group")), _) => {
+                let mut values = defaults.get(kind.unwrap_or("node")).cloned().unwrap_or_default();
+                values.extend(own);
+                if kind == Some("group") {
+                    values.remove("grouptype");
+                    members.extend(
+                        values.remove("members").filter(|nodes| !nodes.is_empty()).map(|nodes| (name, line, nodes)),
+                    );
                 }
+                table.add(line, [(KEY, name)].into_iter().chain(values)).is_group = kind == Some("group");
             }
-            _ => set_of_group(&owner, name, field(name), value, &place, intake),
+            (Some(kind), _) => {
+                let message = format!("objects of type {kind} are not imported, only nodes and groups");
+                intake.report(Weight::Note, format_args!("line {line}"), message);
+            }
         }
     }
-    Ok(())
+    convert(&mut table, intake);
+    table.read(intake)?;
+    // As in Ansible, the later name takes precedence.
+    members.sort_unstable();
+    members
+        .into_iter()
+        .rev()
+        .try_for_each(|(group, line, nodes)| intake.join_all(nodes, group, &format!("line {line}")))
 }
 
 #[cfg(test)]
@@ -275,7 +171,7 @@ mod tests {
         );
         assert_eq!(read("Object name: n1\n    bmc=192.0.2.1\n"), ["node n1: hardwaremanagement.manager=192.0.2.1"]);
         let warnings = told(TEXT);
-        assert_eq!(warnings[0], "line 6, bmcpassword: kept as the secret secret.hardwaremanagementpassword");
+        assert_eq!(warnings[0], "line 3, bmcpassword: kept as the secret secret.hardwaremanagementpassword");
         assert!(!warnings.concat().contains("hush"));
     }
 
@@ -310,6 +206,6 @@ mod tests {
         let warnings = told(&text);
         assert!(warnings.iter().any(|told| told.starts_with("line 4: left out: this table is not")), "{warnings:?}");
         let other = told(&format!("{}{list}", ipmi.replace("\\D+", ".*")));
-        assert!(other[1].starts_with("line 3, bmc: left out: its regular expression does more"), "{other:?}");
+        assert!(other[0].starts_with("line 3, bmc: left out: its regular expression does more"), "{other:?}");
     }
 }

@@ -1,13 +1,13 @@
 //! Values that may contain lists and maps, as in YAML and JSON: each is stored as text, its secrets apart.
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
-use super::{Intake, Weight};
+use super::Intake;
 use crate::nodes::attributes::Owner;
 use crate::nodes::inventory::secrets;
 use crate::nodes::inventory::tree::{Place, Tree, Value};
-use crate::nodes::schema;
+use crate::nodes::schema::{self, CONTROLLER, Values};
 
 /// Why an encrypted value is left out.
 const VAULT: &str = "Ansible's vault encrypts it; decrypt the file first: ansible-vault decrypt FILE; or show one value: ansible HOST -m debug -a var=NAME";
@@ -25,122 +25,97 @@ impl Intake {
                 }
             }
             Value::Sealed => self.leave_secret("vars", VAULT, place),
-            _ => self.report(Weight::Misfit, place, "left out: names with values are expected here".to_owned()),
+            _ => self.leave_out(place, "names with values are expected here"),
         }
     }
 
     /// Stores one variable with any kind of value.
-    pub(in crate::nodes::inventory) fn value(&mut self, owner: &Owner, name: &str, tree: &Tree<'_>, place: &Place<'_>) {
-        let opened = tree.open();
-        match &*opened {
+    pub(in crate::nodes::inventory) fn value(
+        &mut self,
+        owner: &Owner,
+        name: &str,
+        tree: &Tree<'_>,
+        place: &dyn Display,
+    ) {
+        let known = self.name(name);
+        let to = known.told.as_deref().or(known.own.as_deref());
+        let takes = to.and_then(schema::definition).map(|found| found.values);
+        let words: Option<Vec<_>> = tree.items().iter().map(Tree::text).collect();
+        match (&*tree.open(), words) {
             // In Ansible, null means that there is no value.
-            Value::Nothing => {}
-            Value::Text(text) | Value::Plain(text) => self.variable(owner, name, Cow::Borrowed(text), place),
-            Value::Sealed => self.leave_secret(name, VAULT, place),
-            Value::Map(entries) if entries.iter().any(|(key, _)| key == "__ansible_vault") => {
-                self.leave_secret(name, VAULT, place);
+            (Value::Nothing, _) => {}
+            (Value::Text(text) | Value::Plain(text), _) => self.variable(owner, name, text, place),
+            _ if to == Some("") => self.show(name, "", ""),
+            (Value::Map(entries), _) if entries.first().is_some_and(|(key, _)| key == "__ansible_unsafe") => {
+                self.value(owner, name, &entries[0].1, place);
             }
-            Value::Map(entries) if entries.iter().any(|(key, _)| key == "__ansible_unsafe") => {
-                if let Some((_, inner)) = entries.iter().find(|(key, _)| key == "__ansible_unsafe") {
-                    self.value(owner, name, inner, place);
-                }
-            }
-            Value::Map(_) | Value::List(_) | Value::Closed(_) => {
-                let canonical = schema::canonical(name);
-                let is_ours = schema::definition(canonical).is_some();
-                // Attributes here store a list as words separated by commas.
-                if let (true, Value::List(items)) = (is_ours, &*opened)
-                    && let Some(words) = items.iter().map(Tree::text).collect::<Option<Vec<_>>>()
+            // Attributes here store a list as words separated by commas.
+            (Value::List(_), Some(words)) if takes.is_some() => self.variable(owner, name, &words.join(","), place),
+            _ => {
+                // An object is never an address, but it may have one.
+                let address = ["address", "ip", "host"].iter().find_map(|key| Some((key, tree.get(key)?.text()?)));
+                if let Some((key, address)) = address.filter(|_| known.column == Some(CONTROLLER))
+                    && self.value_of(owner, CONTROLLER).is_none()
                 {
-                    return self.variable(owner, name, words.join(",").into(), place);
+                    self.set(owner, &format!("{name}.{key}"), Some(CONTROLLER), &address, place);
                 }
-                let mut text = String::new();
-                let is_left = self.write(name, tree, place, &mut text, 0);
-                for (name, value, place) in std::mem::take(&mut self.inner_secrets) {
-                    self.keep_secret(owner, &name, None, &value, place);
-                }
-                if is_left {
-                    self.store(owner, name, is_ours.then_some(canonical), text.into(), place);
+                let to =
+                    to.filter(|to| !matches!(takes, Some(Values::Address | Values::Groups)) && !schema::is_sealed(to));
+                if let Some(text) = self.json((owner, place), name, tree, &mut Vec::new(), 0) {
+                    self.store(owner, name, to, &text, place);
                 }
             }
         }
     }
 
-    /// Writes a value as compact JSON, without the secrets in it. Returns whether anything is left.
-    fn write(&mut self, name: &str, tree: &Tree<'_>, place: &Place<'_>, out: &mut String, depth: usize) -> bool {
-        if depth == DEPTH_MAX {
-            self.report(Weight::Misfit, place, format!("left out: more than {DEPTH_MAX} levels of lists and maps"));
-            return false;
-        }
+    /// Returns a value as compact JSON, unless nothing is left of it without its secrets. These are stored by themselves;
+    /// `found` has their names so far.
+    fn json(
+        &mut self,
+        at: (&Owner, &dyn Display),
+        name: &str,
+        tree: &Tree<'_>,
+        found: &mut Vec<String>,
+        depth: usize,
+    ) -> Option<String> {
         let quoted = |text: &str| serde_json::to_string(text).unwrap_or_default();
         match &*tree.open() {
-            Value::Nothing => out.push_str("null"),
+            _ if depth == DEPTH_MAX => self.leave_out(at.1, format!("more than {DEPTH_MAX} levels of lists and maps")),
+            Value::Nothing => return Some("null".to_owned()),
             Value::Text(text) | Value::Plain(text) if secrets::is_secret(name, text) => {
-                self.find_inner_secret(name, text, place);
-                return false;
+                found.push(name.to_owned());
+                let same = found.iter().filter(|other| *other == name).count();
+                let name = if same == 1 { name.to_owned() } else { format!("{name}.{same}") };
+                self.keep_secret(at.0, &name, None, text, at.1);
             }
-            Value::Text(text) => out.push_str(&quoted(text)),
             Value::Plain(text) if serde_json::from_str::<&serde_json::value::RawValue>(text).is_ok() => {
-                out.push_str(text);
+                return Some(text.to_string());
             }
-            Value::Plain(text) => out.push_str(&quoted(text)),
-            Value::Sealed | Value::Closed(_) => {
-                self.leave_secret(name, VAULT, place);
-                return false;
-            }
+            Value::Text(text) | Value::Plain(text) => return Some(quoted(text)),
             Value::List(items) => {
-                out.push('[');
-                let mut written = 0;
-                for (index, item) in items.iter().enumerate() {
-                    out.push_str(if index == 0 { "" } else { "," });
-                    if self.write(name, item, &place.item(index, item), out, depth + 1) {
-                        written += 1;
-                    } else {
-                        // The other items keep their positions.
-                        out.push_str("null");
-                    }
-                }
-                out.push(']');
-                return written > 0 || items.is_empty();
+                let items: Vec<_> = items.iter().map(|item| self.json(at, name, item, found, depth + 1)).collect();
+                // The other items keep their positions.
+                let texts: Vec<&str> = items.iter().map(|item| item.as_deref().unwrap_or("null")).collect();
+                return (items.is_empty() || items.iter().any(Option::is_some))
+                    .then(|| format!("[{}]", texts.join(",")));
             }
-            Value::Map(entries) => {
-                if let Some((_, inner)) = entries.iter().find(|(key, _)| key == "__ansible_unsafe") {
-                    return self.write(name, inner, place, out, depth + 1);
-                }
-                if entries.iter().any(|(key, _)| key == "__ansible_vault") {
-                    self.leave_secret(name, VAULT, place);
-                    return false;
-                }
+            Value::Map(entries) if entries.iter().all(|(key, _)| key != "__ansible_vault") => {
                 let sorted: BTreeMap<&str, &Tree<'_>> = entries.iter().map(|(key, tree)| (&**key, tree)).collect();
-                let begun = out.len();
-                out.push('{');
-                for (key, value) in sorted {
-                    let before = out.len();
-                    out.push_str(if before == begun + 1 { "" } else { "," });
-                    out.push_str(&quoted(key));
-                    out.push(':');
-                    if !self.write(&format!("{name}.{key}"), value, &place.key(key, value), out, depth + 1) {
-                        out.truncate(before);
-                    }
+                if let Some(inner) = sorted.get("__ansible_unsafe") {
+                    return self.json(at, name, inner, found, depth + 1);
                 }
-                out.push('}');
-                if out.len() == begun + 2 && !entries.is_empty() {
-                    out.truncate(begun);
-                    return false;
-                }
+                let pair = |(key, value)| {
+                    Some(format!(
+                        "{}:{}",
+                        quoted(key),
+                        self.json(at, &format!("{name}.{key}"), value, found, depth + 1)?
+                    ))
+                };
+                let pairs: Vec<String> = sorted.into_iter().filter_map(pair).collect();
+                return (entries.is_empty() || !pairs.is_empty()).then(|| format!("{{{}}}", pairs.join(",")));
             }
+            Value::Map(_) | Value::Sealed | Value::Closed(_) => self.leave_secret(name, VAULT, at.1),
         }
-        true
-    }
-
-    /// Remembers a secret that is part of another value. Several with the same name are numbered.
-    fn find_inner_secret(&mut self, name: &str, value: &str, place: &Place<'_>) {
-        let same =
-            self.inner_secrets.iter().filter(|(other, ..)| other == name || other.starts_with(&format!("{name}.")));
-        let name = match same.count() {
-            0 => name.to_owned(),
-            before => format!("{name}.{}", before + 1),
-        };
-        self.inner_secrets.push((name, value.to_owned(), place.to_string()));
+        None
     }
 }

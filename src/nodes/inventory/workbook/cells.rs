@@ -22,15 +22,6 @@ pub(super) fn text(cell: &Data, format: Option<&str>) -> String {
     }
 }
 
-/// Returns whether a cell holds a date, which a spreadsheet may have made of `1-2`.
-pub(super) fn is_date(cell: &Data) -> bool {
-    match cell {
-        Data::DateTime(date) => date.is_datetime() && date.as_f64() >= 1.0,
-        Data::DateTimeIso(_) => true,
-        _ => false,
-    }
-}
-
 /// Formats a number with the 15 digits that spreadsheets keep. Whole numbers have no decimals.
 fn shown(number: f64) -> String {
     format!("{number:.14e}").parse().unwrap_or(number).to_string()

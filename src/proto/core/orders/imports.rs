@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::nodes::attributes::{EVERYTHING, Owner, Source};
+use crate::nodes::attributes::{EVERYTHING, Owner, Source, effective};
 use crate::nodes::count::count;
 use crate::nodes::inventory::{self, Replace};
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::nodes::schema::{self, MANAGER};
+use crate::nodes::secrets;
 use crate::proto::api::plans::{PlannedWrite, describe};
 use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::api::releases::is_long;
@@ -26,6 +27,72 @@ const TURN_NODES: usize = 200;
 /// Maximum number of nodes and groups that one note names.
 const OWNERS_LISTED_MAX: usize = 5;
 
+/// Maximum number of changed values that an answer names, and of the letters that it shows of each.
+const CHANGED_LISTED_MAX: usize = 10;
+const VALUE_SHOWN_MAX: usize = 60;
+
+/// What an import does to nodes and groups that exist.
+#[derive(Debug, Default)]
+struct Changed {
+    /// The first values that replace others: `n10 id.serial NEWBOARD -> J3001`.
+    listed: Vec<String>,
+    replaced: usize,
+    added: usize,
+}
+
+impl Changed {
+    /// Counts what these puts change. A value of a node also replaces one that it inherits.
+    fn add(&mut self, puts: &[Put], stored: &impl Source) {
+        for put in puts.iter().filter(|put| !schema::is_internal(&put.attribute)) {
+            let (name, old) = match &put.entity {
+                Entity::Node(node) if stored.node_exists(node) => {
+                    let inherited = || effective(stored, node, &put.attribute).map(|found| found.value);
+                    (node.to_string(), stored.node_attribute(node, &put.attribute).or_else(inherited))
+                }
+                Entity::Group(group) if stored.group_exists(group) => {
+                    (format!("group {group}"), stored.group_attribute(group, &put.attribute))
+                }
+                _ => continue,
+            };
+            let new = put.value.as_deref().unwrap_or_default();
+            let Some(old) = old.filter(|old| *old != new) else {
+                self.added += 1;
+                continue;
+            };
+            self.replaced += 1;
+            let shown = |value: &str| match secrets::shown(&put.attribute, value) {
+                "" => "(nothing)".to_owned(),
+                value if value.chars().count() <= VALUE_SHOWN_MAX => value.to_owned(),
+                value => value.chars().take(VALUE_SHOWN_MAX).chain("...".chars()).collect(),
+            };
+            if self.listed.len() < CHANGED_LISTED_MAX {
+                self.listed.push(format!("{name} {} {} -> {}", put.attribute, shown(old), shown(new)));
+            }
+        }
+    }
+
+    /// Returns the lines for the answer.
+    fn notes(self, dry_run: bool) -> Vec<String> {
+        let (changed, added) = if dry_run { ("would change", "would be added") } else { ("changed", "added") };
+        let mut notes = Vec::new();
+        if self.added > 0 {
+            notes.push(format!("{} {added} to what was there", count(self.added, "value")));
+        }
+        match &self.listed[..] {
+            [] => {}
+            [one] => notes.push(format!("1 value {changed}: {one}")),
+            listed => {
+                notes.push(format!("{} values {changed}:", self.replaced));
+                notes.extend(listed.iter().map(|line| format!("  {line}")));
+                notes.extend(
+                    (self.replaced > listed.len()).then(|| format!("  and {} more", self.replaced - listed.len())),
+                );
+            }
+        }
+        notes
+    }
+}
+
 /// An inventory that is being processed. None of it is stored yet.
 #[derive(Debug)]
 pub(crate) struct Import {
@@ -43,6 +110,8 @@ pub(crate) struct Import {
     plan: PlannedWrite,
     /// What a dry run would change, one line each.
     changes: Vec<String>,
+    /// What it does to nodes and groups that exist; none if it restores them.
+    changed: Option<Changed>,
     /// Unknown managers and unreadable candidates, with the nodes and groups that have each.
     unknown_managers: BTreeMap<(AttributeName, String), Vec<String>>,
     /// Groups that follow a noderange. No node can be added to them.
@@ -67,6 +136,7 @@ impl Import {
             answer: None,
             plan: PlannedWrite::default(),
             changes: Vec::new(),
+            changed: None,
             unknown_managers: BTreeMap::new(),
             dynamic_groups: BTreeSet::new(),
             kept_groups: BTreeSet::new(),
@@ -101,13 +171,27 @@ impl Core {
             group.as_str() != EVERYTHING && (inventory.replace != Replace::Nodes || !stored.group_exists(group))
         };
         let groups = inventory.groups.iter().filter(is_imported).count();
-        let counts = format!("{} and {}", count(inventory.nodes.len(), "node"), count(groups, "group"));
+        let all = format!("{} and {}", count(inventory.nodes.len(), "node"), count(groups, "group"));
+        let mut counts = all.clone();
+        if inventory.new_only {
+            let stored = stored.ahead();
+            let groups = inventory.groups.iter().filter(|group| !stored.group_exists(group)).count();
+            let left = inventory.leave_existing(&stored);
+            inventory
+                .warnings
+                .extend((left > 0).then(|| format!("there already, and left alone: {}", count(left, "node"))));
+            counts = format!("{} and {}", count(inventory.nodes.len(), "node"), count(groups, "group"));
+        }
         let (import, imported) = match inventory.replace {
             Replace::Nothing => ("import", "imported"),
             Replace::Nodes | Replace::All => ("restore", "restored"),
         };
         let is_import = inventory.replace == Replace::Nothing && !inventory.read_as.is_empty();
         let read_as = is_import.then(|| format!("read as {}", inventory.read_as));
+        let columns = inventory.columns.iter().filter(|column| column.is_guess);
+        let columns = columns.map(|column| format!("{} -> {}: {}", column.name, column.to, column.why));
+        let guesses: Vec<_> =
+            inventory.guesses.iter().cloned().chain(columns).map(|guess| format!("guessed: {guess}")).collect();
         let message = match inventory.message.take() {
             Some(message) if dry_run => format!("would undo: {message}"),
             Some(message) => message,
@@ -116,11 +200,17 @@ impl Core {
         };
         let plan = PlannedWrite {
             message,
-            notes: read_as.into_iter().chain(inventory.warnings.iter().cloned()).collect(),
+            notes: read_as.into_iter().chain(guesses).chain(inventory.warnings.iter().cloned()).collect(),
             dry_run,
             ..PlannedWrite::default()
         };
-        self.imports.push_back(Import { counts, plan, ..Import::new(id, inventory, self.cx.now.boot + within) });
+        let changed = is_import.then(Changed::default);
+        self.imports.push_back(Import {
+            counts: all,
+            plan,
+            changed,
+            ..Import::new(id, inventory, self.cx.now.boot + within)
+        });
     }
 
     /// Looks at an import again: others wrote something at the same moment.
@@ -206,6 +296,9 @@ impl Core {
             let is_new = |put: &Put| stored.get(&put.entity, &put.attribute) != put.value.as_deref();
             puts.retain(|put| !schema::is_sealed(&put.attribute) || is_new(put));
         }
+        if let Some(changed) = &mut import.changed {
+            changed.add(&puts, &self.data.documents.ahead());
+        }
         if import.plan.dry_run {
             import.changes.extend(puts.iter().filter_map(describe));
             return Ok(());
@@ -280,6 +373,7 @@ impl Core {
             let owners = owners[..owners.len().min(OWNERS_LISTED_MAX)].join(", ");
             plan.notes.push(format!("{attribute}={value}: left out of {owners}{more}: {why}"));
         }
+        plan.notes.extend(import.changed.map(|changed| changed.notes(plan.dry_run)).unwrap_or_default());
         if plan.dry_run {
             let PlannedWrite { message, notes, dry_run, .. } = plan;
             self.cx.reply(id, Response::Done(Done { message, notes, changes, dry_run, ..Done::default() }));

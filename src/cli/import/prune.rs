@@ -1,0 +1,97 @@
+//! `--prune`: removes the nodes that an inventory no longer has.
+
+use std::collections::BTreeSet;
+
+use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, note_undo};
+use crate::cli::context::{Context, Failure, refuse, unexpected};
+use crate::cli::format::fold_for_people;
+use crate::nodes::attributes::{EVERYTHING, GROUPS};
+use crate::nodes::count::count;
+use crate::nodes::inventory::Inventory;
+use crate::nodes::name::{GroupName, NodeName};
+use crate::proto::request::{Done, ErrorCode, NODES_UNASKED_MAX, Request, Response, Target};
+
+/// So many nodes a script may remove even if they are most of their groups.
+const FEW: usize = 10;
+
+/// Shows which nodes are to be removed, and returns them: those that the inventory lacks, in its groups or in the noderange
+/// of `--prune`. A terminal asks first. A script goes on, unless the file seems to be incomplete.
+pub(super) fn plan(
+    cx: &mut Context<'_, '_>,
+    args: &ImportArgs,
+    inventory: &Inventory,
+) -> Result<Vec<NodeName>, Failure> {
+    let Some(noderange) = &args.prune else { return Ok(Vec::new()) };
+    let within = if noderange.is_empty() { in_groups(cx, inventory)? } else { expand(cx, noderange)? };
+    let gone: Vec<NodeName> = within.iter().filter(|node| !inventory.nodes.contains_key(*node)).cloned().collect();
+    if gone.is_empty() {
+        return Ok(gone);
+    }
+    let nodes = count(gone.len(), "node");
+    cx.note(&format!(
+        "no longer in the file, to be removed: {nodes}: {}",
+        fold_for_people(gone.iter().map(NodeName::as_str))
+    ))?;
+    let doubt = if inventory.is_partial {
+        Some("the file has rows that name no node, or is one of several pages".to_owned())
+    } else {
+        let are_many = gone.len() > NODES_UNASKED_MAX || gone.len() > FEW && gone.len() * 2 > within.len();
+        (are_many || inventory.nodes.is_empty())
+            .then(|| format!("the file lacks {} of {} nodes", gone.len(), within.len()))
+    };
+    let question =
+        doubt.as_ref().map_or_else(|| format!("Remove {nodes}?"), |doubt| format!("Remove {nodes}, although {doubt}?"));
+    if args.yes || args.dry_run || if can_ask(cx, args) { cx.confirm(&question)? } else { doubt.is_none() } {
+        return Ok(gone);
+    }
+    let message =
+        format!("{nodes} would be removed{}", doubt.map(|doubt| format!(", but {doubt}")).unwrap_or_default());
+    Err(refuse(ErrorCode::NeedsForce, message, "add -y, or import without --prune; nothing was changed"))
+}
+
+/// Returns the nodes that are listed in groups of the inventory.
+fn in_groups(cx: &mut Context<'_, '_>, inventory: &Inventory) -> Result<Vec<NodeName>, Failure> {
+    if inventory.groups.is_empty() {
+        let hint = "say which nodes the file stands for: --prune=NODERANGE or --prune=everything; or make groups with --group-by";
+        return Err(refuse(
+            ErrorCode::Usage,
+            "--prune removes nodes within the groups of the file, and it has none",
+            hint,
+        ));
+    }
+    let target = Target::Nodes(EVERYTHING.to_owned());
+    let request = Request::Attributes { target, names: vec![GROUPS.to_owned()], blame: false, stale: false };
+    let found = match cx.ask(&request, IMPORT_TIMEOUT)? {
+        Response::Attributes(found) => found.nodes,
+        _ => return Err(unexpected()),
+    };
+    let groups: BTreeSet<&str> =
+        inventory.groups.iter().map(GroupName::as_str).filter(|name| *name != EVERYTHING).collect();
+    let within = found.into_iter().filter(|node| {
+        let mut listed =
+            node.attributes.values().filter_map(|found| found.value.as_deref()).flat_map(|list| list.split(','));
+        listed.any(|group| groups.contains(group.trim()))
+    });
+    Ok(within.filter_map(|node| NodeName::new(&node.node).ok()).collect())
+}
+
+fn expand(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+    match cx.ask(&Request::Expand { expression: noderange.to_owned(), stale: false }, IMPORT_TIMEOUT)? {
+        Response::Nodes(found) => Ok(found.nodes),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Removes nodes, as a change of its own. Returns the answer, if there are any.
+pub(super) fn remove(cx: &mut Context<'_, '_>, nodes: &[NodeName], dry_run: bool) -> Result<Option<Done>, Failure> {
+    if nodes.is_empty() {
+        return Ok(None);
+    }
+    let nodes = crate::nodes::noderange::fold(nodes.iter().map(NodeName::as_str));
+    let Response::Done(mut done) = cx.ask(&Request::RemoveNodes { nodes, dry_run, yes: true }, IMPORT_TIMEOUT)? else {
+        return Err(unexpected());
+    };
+    done.changes.retain(|line| line.ends_with(": removed"));
+    note_undo(&mut done);
+    Ok(Some(done))
+}

@@ -1,0 +1,169 @@
+//! Grids: finds the tables in lines of cells, as texts and workbooks have them, with titles, rules and sums around them.
+
+use super::fields::{self, FAR, NODE};
+use super::intake::{Intake, Weight};
+use super::table::{Cell, Row, Table};
+use super::{InventoryError, Reading, refuse, secrets, values, xcat};
+use crate::nodes::schema;
+
+/// Maximum number of lines in which the header is searched. Titles may be above it.
+pub(super) const HEADER_LINES: usize = 30;
+
+/// A line: its number, and its cells.
+pub(super) type Line = (usize, Vec<String>);
+
+/// Returns the cells of a line that are not empty.
+pub(super) fn filled(cells: &[String]) -> impl Iterator<Item = &str> {
+    cells.iter().map(|cell| cell.trim()).filter(|cell| !cell.is_empty())
+}
+
+/// Returns whether a text is only drawn, as the line below a header.
+pub(super) fn is_rule(text: &str) -> bool {
+    text.chars().all(|sign| matches!(sign, '-' | ':' | '=' | '+' | '|' | ' ' | '\u{2500}'..='\u{257f}'))
+}
+
+/// Returns how many columns of a header are known; 0 unless one of them names the nodes.
+fn score(cells: &[String], reading: &Reading) -> usize {
+    let known = filled(cells).filter(|cell| fields::is_known(cell) || reading.told(cell).is_some()).count();
+    let is_naming =
+        |cell| reading.told(cell) == Some(NODE) || fields::rank(cell).is_some_and(|rank| rank < FAR || known > 1);
+    let has_address = filled(cells).any(|cell| values::address(cell).is_some());
+    if xcat::is_header(cells) {
+        known.max(2)
+    } else if filled(cells).any(is_naming) && !has_address {
+        known
+    } else {
+        0
+    }
+}
+
+/// Returns the position of the header and its score. If nothing is known, it is the first line about as wide as the others.
+pub(super) fn header(lines: &[Line], reading: &Reading) -> Option<(usize, usize)> {
+    let lines = &lines[..lines.len().min(HEADER_LINES)];
+    let widths: Vec<usize> = lines.iter().map(|(_, cells)| filled(cells).count()).collect();
+    // A list of names may contain a node with the name `server`.
+    let scores = (0..lines.len()).filter(|at| *at == 0 || widths[*at] > 1).map(|at| (at, score(&lines[at].1, reading)));
+    // Once a header names more than the nodes, a better one below it belongs to another table.
+    let best = scores.filter(|(_, score)| *score > 0).min_by_key(|(_, score)| *score < 2);
+    let widest = widths.iter().max()?;
+    best.or_else(|| Some((widths.iter().position(|width| *width > 1 && width * 2 > *widest)?, 0)))
+}
+
+/// Returns whether the first of two lines is a row like the other, and no header.
+fn is_row(cells: &[String], below: &[String]) -> bool {
+    let stem = |cell: &str| cell.replace(char::is_numeric, "");
+    let is_alike = |(cell, below): (&String, &String)| {
+        !cell.is_empty() && (cell == below || stem(cell) == stem(below) && stem(cell) != **cell)
+    };
+    filled(cells).any(|cell| values::address_in(cell).is_some() || values::is_hardware_address(cell))
+        || cells.iter().zip(below).any(is_alike)
+}
+
+/// Returns the tables among lines. Another header may follow among the rows, as in files that were joined. `word` is what
+/// messages call a line: `line`, or `sheet Racks, row`.
+///
+/// # Errors
+/// [`InventoryError`] if the table has a column for each node.
+pub(super) fn tables(lines: Vec<Line>, word: &str, intake: &mut Intake) -> Result<Vec<Table<'static>>, InventoryError> {
+    let Some((at, known)) = header(&lines, &intake.reading) else { return Ok(Vec::new()) };
+    let below = lines.get(at + 1).map_or(&[][..], |(_, cells)| cells);
+    let is_turned = |cell: &String| fields::column(cell).is_some_and(|to| to != NODE);
+    if known == 1 && below.len() > 1 && below.first().is_some_and(is_turned) && !intake.reading.names_nodes() {
+        let cause = "the table has a column for each node: swap its rows and columns, so that each node has a row";
+        return Err(refuse(format!("{word} {}", lines[at].0), cause));
+    }
+    let is_numbered = intake.reading.columns.iter().any(|(name, to)| to == NODE && name.parse::<u8>().is_ok());
+    let has_header = known > 0 || !is_numbered && !is_row(&lines[at].1, below);
+    if !has_header && !is_numbered {
+        intake.plan.guesses.push("the table has no header, so its columns have numbers".to_owned());
+    }
+    let begin = |(number, cells): &Line| {
+        let name = |(at, cell): (usize, &String)| match cell.trim() {
+            name if has_header && !name.is_empty() => name.to_owned(),
+            _ => format!("column {}", at + 1),
+        };
+        Table {
+            names: cells.iter().enumerate().map(name).collect(),
+            place: format!("{word} {number}"),
+            ..Table::default()
+        }
+    };
+    let (mut tables, mut table, mut heading) = (Vec::new(), begin(&lines[at]), lines[at].1.clone());
+    let naming = |cells: &[String]| cells.iter().position(|cell| fields::rank(cell).is_some());
+    let (mut column, mut as_written) = (naming(&heading), Vec::new());
+    let mut lines = lines.into_iter().skip(at + usize::from(has_header)).peekable();
+    while let Some(line) = lines.next() {
+        let is_header = |cells: &[String]| {
+            let is_about_nodes = |cell| fields::is_known(cell) && fields::rank(cell).is_none();
+            has_header && *cells == *heading
+                || xcat::is_header(cells)
+                || column.and_then(|at| cells.get(at)).is_some_and(|cell| fields::is_known(cell.trim()))
+                    && score(cells, &intake.reading) * 2 > filled(cells).count()
+                    && filled(cells).any(is_about_nodes)
+        };
+        let (place, cells) = (format!("{word} {}", line.0), &line.1);
+        let is_title =
+            heading.len() > 1 && filled(cells).count() == 1 && lines.peek().is_some_and(|(_, below)| is_header(below));
+        if is_title || has_header && *cells == heading {
+            continue;
+        } else if is_header(cells) {
+            tables.push(std::mem::replace(&mut table, begin(&line)));
+            (column, as_written, heading) = (naming(cells), Vec::new(), line.1);
+        } else if is_sum(cells) {
+            intake.report(Weight::Note, place, "left out: it is a sum, not a node".to_owned());
+        } else {
+            table.names.extend((table.names.len()..cells.len()).map(|at| format!("column {}", at + 1)));
+            // Passwords, and what a collective exported, stay as they are written.
+            as_written.extend(table.names[as_written.len()..].iter().map(|name| {
+                let to = intake.reading.told(name).or_else(|| fields::column(name));
+                fields::own(name).is_some() || secrets::is_secret_name(name) || to.is_some_and(schema::is_sealed)
+            }));
+            let cells =
+                cells.iter().enumerate().filter_map(|(at, text)| cell(at, text.trim(), as_written[at])).collect();
+            table.rows.push(Row { place, cells, ..Row::default() });
+        }
+    }
+    tables.push(table);
+    Ok(tables)
+}
+
+/// Returns a cell, unless it is blank. Some programs write `="007"` so that a spreadsheet keeps the zeros.
+fn cell(column: usize, text: &str, is_as_written: bool) -> Option<Cell<'static>> {
+    let (text, is_typed) = match text.strip_prefix("=\"").and_then(|inner| inner.strip_suffix('"')) {
+        _ if values::is_blank(text) => return None,
+        Some(inner) => (inner.replace("\"\"", "\""), false),
+        None => (if is_as_written { text.to_owned() } else { values::without_markup(text) }, true),
+    };
+    (!text.is_empty()).then_some(Cell { column, text, tree: None, is_typed })
+}
+
+/// Returns whether a line has the sums of the others, as the last row of a spreadsheet often does.
+fn is_sum(cells: &[String]) -> bool {
+    const SUMS: [&str; 8] = ["total", "totals", "grand total", "subtotal", "sum", "summe", "gesamt", "average"];
+    let mut words = filled(cells).filter(|cell| cell.contains(char::is_alphabetic));
+    words.next().is_some_and(|word| SUMS.contains(&word.trim_end_matches(':').to_lowercase().as_str()))
+        && words.next().is_none()
+}
+
+/// Reads the tables of a file. If the names of their columns show that some are about nodes, the others are left out.
+///
+/// # Errors
+/// As [`Table::read`].
+pub(super) fn read(mut tables: Vec<Table<'_>>, intake: &mut Intake) -> Result<(), InventoryError> {
+    // Among those of xCAT, the table with the groups tells what is a group in the others.
+    tables.sort_by_key(|table| !(xcat::is_header(&table.names) && xcat::has_groups(table)));
+    let is_naming = |name: &String| fields::rank(name).is_some() || intake.reading.told(name) == Some(NODE);
+    let mut are_read: Vec<bool> = tables.iter().map(|table| table.names.iter().any(is_naming)).collect();
+    if let (false, Some(first)) = (are_read.contains(&true), are_read.first_mut()) {
+        *first = true;
+    }
+    for (mut table, is_read) in tables.into_iter().zip(are_read) {
+        if is_read {
+            xcat::adjust(&mut table, intake);
+            table.read(intake)?;
+        } else {
+            intake.report(Weight::Note, table.place, "left out: this table is not about nodes".to_owned());
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,137 @@
+//! The reading that users see and correct: where each column, key or variable goes.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use super::{Intake, Weight, cut};
+use crate::nodes::attributes::Owner;
+use crate::nodes::inventory::fields::{self, NODE};
+use crate::nodes::inventory::reading::is_called;
+use crate::nodes::inventory::{InventoryError, refuse, secrets};
+use crate::nodes::schema;
+use crate::nodes::secrets::HIDDEN;
+
+/// How a column, key or variable was read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ColumnReading {
+    /// Its name in the file.
+    pub name: String,
+    /// Where it goes: `node`, `groups`, an attribute, or nothing if it is left out.
+    pub to: String,
+    /// One of its values, unless they are secrets.
+    pub example: String,
+    /// Why it goes there, if its name does not tell.
+    pub why: String,
+    /// Whether that is a guess.
+    pub is_guess: bool,
+}
+
+/// What the name of a column or variable stands for.
+#[derive(Debug, Default)]
+pub(in crate::nodes::inventory) struct Name {
+    /// Where the user said that it goes.
+    pub(in crate::nodes::inventory) told: Option<String>,
+    /// The attribute with this name.
+    pub(in crate::nodes::inventory) own: Option<String>,
+    /// What other programs mean by it.
+    pub(in crate::nodes::inventory) column: Option<&'static str>,
+    /// Whether it suggests a secret.
+    pub(in crate::nodes::inventory) is_secret: bool,
+    /// The attribute under `custom`.
+    pub(super) custom: Option<String>,
+    /// Why it goes where it goes, and whether that is a guess.
+    why: RefCell<(String, bool)>,
+    /// Where its values went so far.
+    shown: RefCell<Vec<String>>,
+}
+
+impl Intake {
+    /// Returns what a name stands for.
+    pub(in crate::nodes::inventory) fn name(&mut self, name: &str) -> Rc<Name> {
+        let name = name.trim();
+        if let Some(known) = self.names.get(name) {
+            return Rc::clone(known);
+        }
+        let is_left_out = |(pattern, to): (&String, &String)| to.is_empty() && schema::matches(pattern, name);
+        let told = self.reading.told(name).or_else(|| self.reading.columns.iter().any(is_left_out).then_some(""));
+        let new = Rc::new(Name {
+            told: told.map(str::to_owned),
+            own: fields::own(name),
+            column: fields::column(name),
+            is_secret: secrets::is_secret_name(name),
+            custom: fields::custom(name),
+            ..Name::default()
+        });
+        self.names.insert(name.to_owned(), Rc::clone(&new));
+        new
+    }
+
+    /// Remembers why a column goes where it goes.
+    pub(in crate::nodes::inventory) fn explain(&mut self, name: &str, why: String, is_guess: bool) {
+        self.name(name).why.replace((why, is_guess));
+    }
+
+    /// Remembers where a column goes, with its first value that goes there.
+    pub(in crate::nodes::inventory) fn show(&mut self, name: &str, to: &str, value: &str) {
+        let known = self.name(name);
+        if value.is_empty() && !to.is_empty() || known.shown.borrow().iter().any(|shown| shown == to) {
+            return;
+        }
+        known.shown.borrow_mut().push(to.to_owned());
+        let example = if known.is_secret || schema::is_sealed(to) { HIDDEN.to_owned() } else { cut(value) };
+        let (why, is_guess) = known.why.borrow().clone();
+        self.plan.columns.push(ColumnReading {
+            name: name.trim().to_owned(),
+            to: to.to_owned(),
+            example,
+            why,
+            is_guess,
+        });
+    }
+
+    /// Makes a group of a value, if the user groups by its column or attribute. A number gets that word in front: `rack7`.
+    pub(super) fn group_by(&mut self, owner: &Owner, name: &str, to: &str, value: &str) {
+        let is_meant = |word: &String| is_called(name, word) || to == word || to.rsplit('.').next() == Some(word);
+        let (Owner::Node(node), Some(at)) = (owner, self.reading.group_by.iter().position(is_meant)) else { return };
+        if value.is_empty() || schema::is_sealed(to) || secrets::is_secret(name, value) {
+            return;
+        }
+        let word = self.reading.group_by[at].rsplit('.').next().filter(|_| value.parse::<u64>().is_ok());
+        let text = deunicode::deunicode(&format!("{}{value}", word.unwrap_or_default()));
+        let words = text.split(|sign: char| !sign.is_ascii_alphanumeric() && !matches!(sign, '.' | '-'));
+        if let Some(group) = self.group(&words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_"), name) {
+            self.grouped.insert((at, node.clone(), group));
+        }
+    }
+
+    /// Completes the reading, and reports what the user said about columns that the file lacks.
+    pub(super) fn finish_reading(&mut self) -> Result<(), InventoryError> {
+        let grouped = std::mem::take(&mut self.grouped);
+        grouped.iter().for_each(|(_, node, group)| self.join(node, group));
+        let is_there =
+            |name: &String| schema::is_pattern(name) || self.names.keys().any(|column| is_called(column, name));
+        let absent = |name: &String| {
+            let near = schema::nearest(name, self.names.keys().map(String::as_str));
+            format!(
+                "the file has no column {name:?}{}",
+                near.map(|near| format!("; did you mean {near:?}?")).unwrap_or_default()
+            )
+        };
+        let naming: Vec<&String> =
+            self.reading.columns.iter().filter(|(_, to)| *to == NODE).map(|(name, _)| name).collect();
+        if let Some(name) = naming.first().filter(|_| !naming.iter().any(|name| is_there(name))) {
+            return Err(refuse("", absent(name)));
+        }
+        let unused = self.reading.group_by.iter().enumerate().filter(|(at, _)| grouped.iter().all(|(by, ..)| by != at));
+        let unused = unused.map(|(_, word)| format!("no group is made of {word:?}: no node has such a value"));
+        let told = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
+        for message in told.map(absent).chain(unused).collect::<Vec<_>>() {
+            self.plan.is_misnamed = true;
+            self.report(Weight::Misfit, "", message);
+        }
+        // A column is not left out because some of its values are.
+        let is_kept = |name: &str| self.names.get(name).is_some_and(|known| known.shown.borrow().len() > 1);
+        self.plan.columns.retain(|column| !column.to.is_empty() || !is_kept(&column.name));
+        Ok(())
+    }
+}

@@ -1,0 +1,219 @@
+//! Values: what a text is, whichever way a program or a spreadsheet wrote it.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use super::fields::{ADDRESS, METHOD};
+use crate::nodes::expression::Expression;
+use crate::nodes::schema::{self, CONTROLLER};
+
+/// Attributes with whole numbers. Spreadsheets and data frames also write 12 as `12.0` or `1.2E+01`.
+const NUMBERS: [&str; 7] = ["port", "vlan", "index", "height", "u", "mtu", "vlan_id"];
+
+/// Returns a value of another program as an attribute holds it, and that attribute; none for an address that is other
+/// text, such as a street.
+///
+/// # Errors
+/// What is wrong with the value, as the end of a sentence that begins with it.
+pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<'v, str>), String> {
+    let value: Cow<'v, str> = match to {
+        _ if value.is_empty() => value.into(),
+        _ if to.starts_with("net.") && to.ends_with("ipv4_address") => {
+            let Some(found) = address_in(value) else {
+                return schema::address::check_resembling(value).map(|()| (None, value.into()));
+            };
+            let to = if address(found) == Some(ADDRESS) { to.to_owned() } else { to.replace("ipv4", "ipv6") };
+            return Ok((Some(to), found.into()));
+        }
+        // Searches compare texts, so there is one spelling.
+        _ if to.starts_with("net.") && to.ends_with("hwaddr") && !value.contains('{') => {
+            hardware_address(value).ok_or("is not a hardware address: that is six pairs of digits")?.into()
+        }
+        CONTROLLER if value.contains(' ') => address_in(value).unwrap_or(value).into(),
+        CONTROLLER => controller_url(value).map_or(value, |(address, _)| address).into(),
+        METHOD => method(value).into(),
+        _ => value.into(),
+    };
+    Ok((Some(to.to_owned()), value))
+}
+
+/// Returns the one address in a text, which may be a URL, or have its network, card or port: `lan=10.0.0.1 (eth0)`.
+pub(super) fn address_in(text: &str) -> Option<&str> {
+    if address(text).is_some() {
+        return Some(text);
+    }
+    let words: Vec<&str> = text.split([' ', ',', ';', '(', ')', '=']).filter(|word| !word.is_empty()).collect();
+    let mut found = words.iter().flat_map(|word| {
+        let host = schema::address::without_url(word).split('%').next().unwrap_or_default();
+        let bare = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()).map_or(host, |(bare, _)| bare);
+        [host, bare.trim_matches(['[', ']'])].into_iter().find(|host| schema::address::read(host).is_some())
+    });
+    // A sentence only mentions an address.
+    found.next().filter(|_| found.next().is_none() && words.len() <= 3)
+}
+
+/// Returns whether an address is one that many machines have, each for itself or its containers.
+pub(super) fn is_private_to_host(text: &str) -> bool {
+    ["(docker", "(br-", "(virbr", "(cni", "(lo)"].iter().any(|card| text.contains(card))
+        || address_in(text)
+            .is_some_and(|found| ["127.", "169.254.", "fe80:", "::1"].iter().any(|own| found.starts_with(own)))
+}
+
+/// Returns the attribute for an address, which depends on its family; none if the value is not an address.
+pub(super) fn address(value: &str) -> Option<&'static str> {
+    match schema::address::read(value) {
+        Some(IpAddr::V4(_)) => Some("net.ipv4_address"),
+        Some(IpAddr::V6(_)) => Some("net.ipv6_address"),
+        None => makes_ipv4(value).then_some("net.ipv4_address"),
+    }
+}
+
+/// Returns whether a value is an IPv4 address that an expression computes, such as `10.0.0.{n1}`.
+fn makes_ipv4(value: &str) -> bool {
+    let Some((first, rest)) = value.split_once('{') else { return false };
+    let behind = rest.split('{').map(|part| part.split_once('}').map_or("{", |(_, behind)| behind));
+    let around = [first].into_iter().chain(behind).collect::<String>();
+    around.matches('.').count() == 3
+        && around.bytes().all(|byte| byte.is_ascii_digit() || matches!(byte, b'.' | b'/'))
+        && matches!(Expression::parse(value), Ok(Some(_)))
+}
+
+/// Returns the attribute for the address or name under which a node is reached; none for a template.
+pub(super) fn reached_at(value: &str) -> Option<&'static str> {
+    let is_name = || value.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'-' | b'_'));
+    let meant = || schema::address::check_resembling(value).err().map(|_| ADDRESS);
+    address(value).or_else(meant).or_else(|| is_name().then_some("net.hostname"))
+}
+
+/// Splits the address of a management controller that a program wrote as a URL, such as `redfish://10.0.0.1/redfish/v1`,
+/// into the address and the method. A port that is not the usual one stays with the address.
+pub(super) fn controller_url(value: &str) -> Option<(&str, &'static str)> {
+    let (scheme, rest) = value.split_once("://")?;
+    let host = rest.split(['/', '?']).next()?;
+    let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
+    let (bare, port) = match host.strip_prefix('[') {
+        Some(inner) => inner.split_once(']')?,
+        None => host.split_once(':').unwrap_or((host, "")),
+    };
+    let is_usual = matches!(port.trim_start_matches(':'), "" | "443" | "623");
+    let host = if is_usual { bare } else { host };
+    let method = if scheme.starts_with("ipmi") || scheme == "libvirt" { "ipmi" } else { "redfish" };
+    (!host.is_empty()).then_some((host, method))
+}
+
+/// Returns the method by which a driver of another program reaches a management controller; the name itself if unknown.
+fn method(driver: &str) -> &str {
+    let small = driver.to_ascii_lowercase();
+    match () {
+        () if small.contains("ipmi") => "ipmi",
+        () if ["redfish", "idrac", "ilo"].iter().any(|name| small.starts_with(name)) => "redfish",
+        () => driver,
+    }
+}
+
+/// Returns a hardware address in the usual spelling, `52:54:00:12:34:56`; none if the text is not one.
+pub fn hardware_address(text: &str) -> Option<String> {
+    let digits: String = text.trim().chars().filter(|sign| !matches!(sign, ':' | '-' | '.' | ' ')).collect();
+    let is_one = matches!(digits.len(), 12 | 16 | 40) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let pairs = || digits.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_lowercase());
+    is_one.then(|| pairs().collect::<Vec<_>>().join(":"))
+}
+
+/// Returns whether a text can only be a hardware address. Twelve digits alone may be a serial number.
+pub(super) fn is_hardware_address(text: &str) -> bool {
+    let is_grouped = text.matches([':', '-']).count() >= 5 || text.split('.').all(|group| group.len() == 4);
+    is_grouped && address(text).is_none() && hardware_address(text).is_some()
+}
+
+/// Returns whether a text stands for no value at all: a dash, or what programs write for a value that is missing.
+pub fn is_no_value(text: &str) -> bool {
+    const WORDS: [&str; 8] = ["none", "null", "nil", "nan", "undef", "undefined", "<none>", "(null)"];
+    is_blank(text) || WORDS.iter().any(|word| text.eq_ignore_ascii_case(word))
+}
+
+/// Returns whether a cell is marked as blank. Words such as `none` may be values in columns with the names of attributes.
+pub(super) fn is_blank(cell: &str) -> bool {
+    ["", "-", "--", "—", "n/a", "#n/a"].iter().any(|blank| cell.eq_ignore_ascii_case(blank))
+}
+
+/// Returns the text that a web page shows for a cell.
+pub(super) fn without_markup(cell: &str) -> String {
+    let mut text = cell.to_owned();
+    if cell.contains("</") || cell.contains("<br") {
+        let mut parts = cell.split('<');
+        text = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            text.push_str(if part.starts_with("br") { "\n" } else { "" });
+            text.push_str(part.split_once('>').map_or(part, |(_, shown)| shown));
+        }
+    }
+    if text.contains('&') {
+        let signs = [("&nbsp;", " "), ("&quot;", "\""), ("&#39;", "'"), ("&lt;", "<"), ("&gt;", ">"), ("&amp;", "&")];
+        text = signs.iter().fold(text, |text, (name, sign)| text.replace(name, sign));
+    }
+    text.trim().to_owned()
+}
+
+/// Returns a whole number without a point, if the attribute has such numbers.
+pub(super) fn whole_number(to: &str, value: &str) -> Option<String> {
+    let is_number = to.rsplit('.').next().is_some_and(|last| NUMBERS.contains(&last)) && !to.starts_with("custom.");
+    let number: f64 = Some(value).filter(|value| is_number && value.contains(['.', 'e', 'E']))?.parse().ok()?;
+    ((0.0..1e9).contains(&number) && number.fract() == 0.0).then(|| number.to_string())
+}
+
+/// Returns whether a text is a number as a spreadsheet shortens it: `8,93901E+18`.
+pub fn is_rounded(text: &str) -> bool {
+    text.split_once("E+")
+        .is_some_and(|(digits, power)| digits.replace(',', ".").parse::<f64>().is_ok() && power.parse::<u16>().is_ok())
+}
+
+/// Returns whether a text is a date, as a spreadsheet makes it of `1-2`: `01-Feb`, `01.02.2026` or `2026-02-01`.
+pub fn is_date(text: &str) -> bool {
+    const MONTHS: &str = "Jan Feb Mar Mrz Apr May Mai Jun Jul Aug Sep Oct Okt Nov Dec Dez";
+    let kind = |part: &str| match part.parse::<u16>() {
+        Ok(1900..=2099) => 'y',
+        Ok(_) if part.len() <= 2 => 'n',
+        _ if MONTHS.split(' ').any(|month| month == part) => 'm',
+        _ => '?',
+    };
+    let parts = text.split(['-', '/', '.', ' ']).filter(|part| !part.is_empty());
+    let form: String =
+        parts.enumerate().filter(|(at, part)| *at < 3 || !part.contains(':')).map(|(_, part)| kind(part)).collect();
+    ["nm", "mn", "nmn", "nmy", "nny", "ynn"].contains(&&*form)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hardware_address_has_one_spelling() {
+        for text in ["52:54:00:AB:cd:01", "52-54-00-ab-cd-01", "5254.00ab.cd01", "525400ABCD01"] {
+            assert_eq!(hardware_address(text).as_deref(), Some("52:54:00:ab:cd:01"));
+        }
+        assert_eq!(hardware_address("eth0"), None);
+    }
+
+    #[test]
+    fn the_address_of_a_controller_may_be_a_url() {
+        for (url, found) in [
+            ("redfish://10.80.1.1/redfish/v1/Systems/1", ("10.80.1.1", "redfish")),
+            ("idrac-virtualmedia+https://admin@bmc1:443/x", ("bmc1", "redfish")),
+            ("ipmi://[2001:db8::1]:623", ("2001:db8::1", "ipmi")),
+            ("https://10.80.1.1:8443/redfish/v1", ("10.80.1.1:8443", "redfish")),
+            ("ipmi://[2001:db8::1]:6230", ("[2001:db8::1]:6230", "ipmi")),
+        ] {
+            assert_eq!(controller_url(url), Some(found));
+        }
+        assert_eq!(controller_url("10.0.0.1"), None);
+    }
+
+    #[test]
+    fn an_address_is_known_by_its_form() {
+        assert_eq!(address("192.0.2.1/24"), Some("net.ipv4_address"));
+        assert_eq!(address("Main street 3"), None);
+        assert_eq!(address("10.0.{location.row}.{n1+100}/24"), Some("net.ipv4_address"));
+        assert_eq!(address("{node}.example.org"), None);
+        assert_eq!(reached_at("{{ name }}.lan"), None);
+    }
+}

@@ -1,0 +1,83 @@
+//! An import shows how it reads, can be corrected, and is safe to repeat.
+
+use crate::site::{Output, Site};
+
+const GUESTS: &[u8] = b"VM,Host,Kommentar,Passwort,Cabinet\nweb,hv1,old,hush-1,7\ndb,hv1,new,hush-2,8\n";
+
+/// Runs the command that an answer names behind these words.
+#[track_caller]
+fn run_named(site: &Site, answer: &Output, words: &str) {
+    let command = answer.stderr.lines().find_map(|line| line.strip_prefix(words)?.strip_prefix(": collective "));
+    site.ok(&command.unwrap_or_else(|| panic!("{answer:?}")).split(' ').collect::<Vec<_>>());
+}
+
+#[test]
+fn the_reading_is_short_and_shows_guesses_but_no_secrets() {
+    let site = Site::on_loopback("mgt1");
+    let shown = site.import("vms.csv", GUESTS, &["--dry-run"]).stderr;
+    let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+    for part in ["read as a table", "VM -> node web (guessed)", "Host -> custom.Host hv1", "Passwort ********"] {
+        assert!(words.contains(part), "{part} in {shown}");
+    }
+    assert!(!shown.contains("hush"), "{shown}");
+
+    let cells = |word: &str| (0..200).map(|column| format!(",{word}{column}")).collect::<String>();
+    let wide = format!("node{}\nn1{}\n", cells("Column "), cells("\u{202e}value "));
+    let shown = site.import("wide.csv", wide.as_bytes(), &[]).stderr;
+    assert!(shown.lines().count() <= 13 && shown.contains("more; -v shows all"), "{shown}");
+    assert!(!shown.contains('\u{202e}'), "{shown}");
+}
+
+#[test]
+fn corrections_are_kept_in_a_file() {
+    let site = Site::on_loopback("mgt1");
+    let file = site.home().join("site.toml").display().to_string();
+    let flags = ["--column", "Host=custom.host", "--column", "Kommentar=", "--group-by", "rack", "--dry-run"];
+    let first = site.import("vms.csv", GUESTS, &[&flags[..], &["--save-reading", &file]].concat());
+    assert!(first.stderr.contains("left out: Kommentar"), "{first:?}");
+
+    let second = site.import("vms.csv", GUESTS, &["--reading", &file]);
+
+    assert!(second.code == 0 && !second.stderr.contains("guessed"), "{second:?}");
+    assert_eq!(site.ok(&["attrib", "rack7", "custom.host"]), "web: custom.host: hv1\n");
+    assert!(!site.ok(&["attrib", "everything"]).contains("old"));
+    assert!(site.import("vms.csv", GUESTS, &["--column", "Host=location.rak"]).refused(64).contains("location.rack"));
+    std::fs::write(&file, "[colums]\n").expect("our directory");
+    assert!(site.import("vms.csv", GUESTS, &["--reading", &file]).refused(65).contains("line 1"));
+}
+
+#[test]
+fn a_second_import_names_what_it_changes_or_leaves_it() {
+    let site = Site::on_loopback("mgt1");
+    site.import("hosts.csv", b"node,serial\nn9,J2\nn10,J3001\n", &[]).good();
+    site.ok(&["attrib", "n10", "id.serial=NEWBOARD"]);
+    let table = b"node,serial\nn9,J2\nn10,J3001\nn11,J4\n";
+
+    assert_eq!(site.import("hosts.csv", table, &["--new-only"]).good(), "1 node and 0 groups imported\n");
+    assert_eq!(site.ok(&["attrib", "n[10-11]", "id.serial"]), "n10: id.serial: NEWBOARD\nn11: id.serial: J4\n");
+
+    let again = site.import("hosts.csv", table, &[]);
+    assert!(again.stderr.contains("1 value changed: n10 id.serial NEWBOARD -> J3001\n"), "{again:?}");
+    run_named(&site, &again, "to undo it");
+    assert_eq!(site.ok(&["attrib", "n10", "id.serial"]), "n10: id.serial: NEWBOARD\n");
+}
+
+#[test]
+fn pruning_stays_within_the_groups_of_the_file() {
+    let site = Site::on_loopback("mgt1");
+    site.import("all.csv", b"node,groups\nn1,a own\nn2,a\nn3,a\nn4,b\nother,own\n", &[]).good();
+    let (table, all) = ("node,groups\nn1,b\nn2,a\nn4,b\n", "n1\nn2\nn3\nn4\nother\n");
+    let tried = site.import("now.csv", table.as_bytes(), &["--prune", "--dry-run"]);
+    assert!(tried.stdout.contains("node n3: removed"), "{tried:?}");
+    assert_eq!(site.import("now.csv", format!("{table}n 3,a\n").as_bytes(), &["--prune"]).code, 107);
+    assert_eq!(site.import("now.csv", b"node\nn1\n", &["--prune"]).code, 64);
+    assert_eq!(site.ok(&["node", "list"]), all);
+
+    let done = site.import("now.csv", table.as_bytes(), &["--prune"]);
+
+    assert_eq!(site.ok(&["node", "list"]), "n1\nn2\nn4\nother\n");
+    assert_eq!(site.ok(&["range", "expand", "a"]), "n2\n");
+    assert_eq!(site.ok(&["range", "expand", "own"]), "n1\nother\n");
+    run_named(&site, &done, "to undo the removal");
+    assert_eq!(site.ok(&["node", "list"]), all);
+}
