@@ -3,6 +3,8 @@
 mod ansible;
 pub(super) mod confluent;
 pub(super) mod formats;
+mod networks;
+mod template;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -36,6 +38,9 @@ pub(super) struct ExportArgs {
     /// For whom it is written
     #[arg(long, default_value = "confluent", value_name = "FORMAT")]
     format: ExportFormat,
+    /// Fill in this template instead, in the language of Jinja; examples are in /usr/share/doc/collective/examples/templates
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["format", "password_file", "exact_names"])]
+    template: Option<PathBuf>,
     /// Write this file instead of standard output; with confluent also a folder, as `confluentdbutil restore` takes it
     #[arg(long, value_name = "PATH")]
     to: Option<PathBuf>,
@@ -84,6 +89,9 @@ impl ExportArgs {
 
 /// Exports nodes and groups.
 pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, Failure> {
+    if let Some(file) = &args.template {
+        return template::export(cx, args, file);
+    }
     let password = password(cx, args)?;
     let mut site = read_site(cx, args)?;
     if args.format == ExportFormat::Ansible {

@@ -36,6 +36,7 @@ mod states;
 mod streams;
 mod switching;
 mod takeover;
+mod templates;
 mod tools;
 mod traces;
 mod watch;

@@ -1,0 +1,82 @@
+//! The networks of nodes, for templates. Each value is checked, so that it can stand anywhere in a server's file.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use crate::nodes::inventory::hardware_address;
+use crate::nodes::name::NodeName;
+use crate::nodes::schema::{self, CONTROLLER};
+
+/// One network of a node: its attributes `net.*`, or `net.NAME.*`.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Network {
+    /// `eth0` for `net.eth0.*`; empty for `net.*`.
+    pub(super) name: String,
+    pub(super) hwaddr: Option<String>,
+    pub(super) ipv4_address: Option<IpAddr>,
+    pub(super) ipv4_gateway: Option<IpAddr>,
+    pub(super) ipv6_address: Option<IpAddr>,
+    /// The names of the node on it; at least one.
+    pub(super) hostnames: Vec<String>,
+}
+
+/// Returns whether a text is one word, which means nothing else in the files of other programs.
+pub(super) fn is_word(text: &str) -> bool {
+    NodeName::new(text).is_ok()
+}
+
+/// Returns the networks on which a node has an address, given its values. What is not valid is left out, with a note.
+pub(super) fn of(node: &str, values: &BTreeMap<String, String>, notes: &mut Vec<String>) -> Vec<Network> {
+    let attributes = values.keys().filter_map(|name| name.strip_prefix("net."));
+    let names: BTreeSet<&str> = attributes.map(|rest| rest.rsplit_once('.').map_or("", |(name, _)| name)).collect();
+    let mut networks: Vec<Network> = Vec::new();
+    for name in names {
+        let mut checked = |last: &str, what: &str, is_valid: &dyn Fn(&str) -> bool| {
+            let attribute = if name.is_empty() { format!("net.{last}") } else { format!("net.{name}.{last}") };
+            let value = values.get(&attribute)?;
+            notes.extend((!is_valid(value)).then(|| format!("{node}: {attribute} is left out: it is not {what}")));
+            Some(value.as_str()).filter(|value| is_valid(value))
+        };
+        let mut address = |last: &str, is_ipv4: bool| {
+            let is_valid = |text: &str| schema::address::read(text).is_some_and(|address| address.is_ipv4() == is_ipv4);
+            checked(last, "such an address", &is_valid).and_then(schema::address::read)
+        };
+        let (ipv4_address, ipv4_gateway, ipv6_address) =
+            (address("ipv4_address", true), address("ipv4_gateway", true), address("ipv6_address", false));
+        let hwaddr = checked("hwaddr", "a hardware address", &|text| hardware_address(text).is_some())
+            .and_then(hardware_address);
+        let words =
+            |text: &str| text.split([',', ' ']).filter(|word| !word.is_empty()).map(str::to_owned).collect::<Vec<_>>();
+        let mut hostnames =
+            checked("hostname", "a list of names", &|text| words(text).iter().all(|word| is_word(word)))
+                .map(words)
+                .unwrap_or_default();
+        if ipv4_address.is_none() && ipv6_address.is_none() {
+            continue;
+        }
+        if networks.is_empty() {
+            hostnames.retain(|other| other != node);
+            hostnames.insert(0, node.to_owned());
+        } else if hostnames.is_empty() {
+            hostnames.push(with_ending(node, &name.replace('.', "-")));
+        }
+        networks.push(Network { name: name.to_owned(), hwaddr, ipv4_address, ipv4_gateway, ipv6_address, hostnames });
+    }
+    // A table may have `IP` beside `MAC eth0`.
+    let mut cards = values.iter().filter(|(name, _)| name.starts_with("net.") && name.ends_with(".hwaddr"));
+    if let ([only], Some((_, card)), None) = (&mut networks[..], cards.next(), cards.next()) {
+        only.hwaddr = hardware_address(card);
+    }
+    networks
+}
+
+/// Returns the IP address of a node's management controller, and a name for it.
+pub(super) fn controller(node: &str, values: &BTreeMap<String, String>) -> Option<(IpAddr, String)> {
+    Some((schema::address::read(schema::address::without_url(values.get(CONTROLLER)?))?, with_ending(node, "bmc")))
+}
+
+/// Returns `n1-ib0.example.org` for `n1.example.org`.
+fn with_ending(node: &str, ending: &str) -> String {
+    let (short, domain) = node.split_at(node.find('.').unwrap_or(node.len()));
+    format!("{short}-{ending}{domain}")
+}

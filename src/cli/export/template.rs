@@ -1,0 +1,170 @@
+//! `node export --template`: makes the files of other programs from attributes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::{Enumerator, Object, Value};
+use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior};
+
+use super::formats::Site;
+use super::networks::{self, Network, is_word};
+use super::{EXPORT_TIMEOUT, ExportArgs, read_site, write_file};
+use crate::cli::context::{Context, Failure, refuse, unexpected};
+use crate::nodes::schema;
+use crate::proto::request::{ErrorCode, Request, Response};
+
+/// The attributes of a node, or those of one family of them, as a template sees them: `node.location.rack`.
+#[derive(Debug)]
+struct Attributes {
+    values: Arc<BTreeMap<String, String>>,
+    /// What the names begin with, such as `location.`.
+    family: String,
+    /// What is not an attribute.
+    more: BTreeMap<&'static str, Value>,
+}
+
+impl Attributes {
+    /// Returns the names below a family, without it.
+    fn below<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a str> {
+        self.values.range(family.to_owned()..).map_while(move |(name, _)| name.strip_prefix(family))
+    }
+}
+
+impl Object for Attributes {
+    fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
+        let key = key.as_str()?;
+        let name = format!("{}{key}", self.family);
+        let value = self.values.get(schema::canonical(&name)).map(Value::from);
+        self.more.get(key).cloned().or(value).or_else(|| {
+            let family = format!("{name}.");
+            let is_family = self.below(&family).next().is_some() || schema::is_family(&name);
+            is_family
+                .then(|| Value::from_object(Self { values: Arc::clone(&self.values), family, more: BTreeMap::new() }))
+        })
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        Enumerator::Values(self.more.keys().copied().chain(self.below(&self.family)).map(Value::from).collect())
+    }
+}
+
+/// Fills in a template. A file that would stay the same is not written, so that nothing restarts because of it.
+pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -> Result<u8, Failure> {
+    let template = cx.read_file(file, 1 << 20)?;
+    let site = read_site(cx, args)?;
+    let Response::Status(status) = cx.ask(&Request::Status, EXPORT_TIMEOUT)? else { return Err(unexpected()) };
+    let request = Request::Managers { nodes: args.noderange.clone(), why: false };
+    let Response::Managers(found) = cx.ask(&request, EXPORT_TIMEOUT)? else { return Err(unexpected()) };
+    let candidates =
+        found.nodes.iter().map(|node| (node.node.as_str(), node.candidates.iter().map(|name| name.as_str()).collect()));
+    let mut notes = Vec::new();
+    let known = variables(&site, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.collect(), &mut notes);
+    let text = fill(&template, known, &mut notes).map_err(|error| {
+        let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
+        let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
+        let hint = "a value that some nodes lack needs {% if ... %} or | default(...); nothing was written";
+        refuse(ErrorCode::BadData, format!("{}{line}: {}{cause}", file.display(), error.kind()), hint)
+    })?;
+    notes.iter().try_for_each(|note| cx.note(note))?;
+    let Some(path) = &args.to else {
+        cx.io.stdout.write_all(text.as_bytes())?;
+        return Ok(0);
+    };
+    if path.is_file() && std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
+        cx.note(&format!("{} is up to date", path.display()))?;
+        return Ok(0);
+    }
+    write_file(path, text.as_bytes(), if args.has_secrets() { 0o600 } else { 0o666 })
+        .map_err(|error| refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), ""))?;
+    cx.note(&format!("{} is written", path.display()))?;
+    Ok(0)
+}
+
+/// Returns the text that a template makes.
+fn fill(template: &str, variables: Value, notes: &mut Vec<String>) -> Result<String, Error> {
+    let mut environment = Environment::new();
+    environment
+        .set_syntax(SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true).build()?);
+    environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
+    environment.set_auto_escape_callback(|_| AutoEscape::None);
+    let refused = Arc::new(Mutex::new(BTreeSet::new()));
+    let seen = Arc::clone(&refused);
+    environment.add_filter("word", move |value: Value, about: Option<String>| match value.as_str() {
+        Some(text) if !is_word(text) => {
+            // The value may be a secret, so only what it is about is told.
+            seen.lock().unwrap_or_else(PoisonError::into_inner).insert(about.unwrap_or_else(|| "a value".to_owned()));
+            Value::UNDEFINED
+        }
+        _ => value,
+    });
+    let text = environment.render_str(template, variables)?;
+    let refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
+    notes.extend(
+        refused
+            .iter()
+            .map(|about| format!("{about} is left out: it is not one word of letters, digits, dots and dashes")),
+    );
+    Ok(text)
+}
+
+/// Returns what a template knows on a member, given the candidates of each node.
+fn variables(site: &Site, member: &str, candidates: &BTreeMap<&str, Vec<&str>>, notes: &mut Vec<String>) -> Value {
+    let (mut nodes, mut leases, mut taken) = (Vec::new(), Vec::new(), BTreeMap::new());
+    for node in &site.nodes {
+        // No value can begin a line of its own.
+        let one_line =
+            |text: &str| text.replace(|sign: char| sign.is_control() || matches!(sign, '\u{2028}' | '\u{2029}'), " ");
+        let values =
+            node.attributes.iter().filter_map(|(name, held)| Some((name.clone(), one_line(held.value.as_deref()?))));
+        let values: BTreeMap<String, String> = values.filter(|(_, value)| !value.is_empty()).collect();
+        let networks = networks::of(&node.name, &values, notes);
+        let candidates = candidates.get(node.name.as_str()).map_or(&[][..], Vec::as_slice);
+        let controller = networks::controller(&node.name, &values)
+            .map(|(address, name)| Value::from_pairs([("address", address.to_string()), ("hostname", name)]));
+        let more = BTreeMap::from([
+            ("name", Value::from(&node.name)),
+            ("groups", node.groups.iter().collect()),
+            ("candidates", candidates.iter().copied().collect()),
+            ("networks", networks.iter().map(|network| Value::from_pairs(fields(network))).collect()),
+            ("controller", controller.unwrap_or(Value::UNDEFINED)),
+        ]);
+        let shown = Value::from_object(Attributes { values: Arc::new(values), family: String::new(), more });
+        for network in networks.iter().filter(|_| candidates.contains(&member)) {
+            let (Some(hwaddr), Some(address)) = (&network.hwaddr, network.ipv4_address) else { continue };
+            // A server refuses its whole file if an address is in it twice.
+            let keys = [hwaddr.clone(), address.to_string()];
+            if let Some((key, other)) = keys.iter().find_map(|key| taken.get_key_value(key)) {
+                notes.push(format!("{} gets no lease: {other} has {key}, too", node.name));
+                continue;
+            }
+            taken.extend(keys.map(|key| (key, &node.name)));
+            leases.push(Value::from_pairs(fields(network).into_iter().chain([("node", shown.clone())])));
+        }
+        nodes.push(shown);
+    }
+    let groups =
+        Value::from_pairs(site.groups.iter().map(|(name, group)| (name, group.nodes.iter().collect::<Value>())));
+    Value::from_pairs([
+        ("member", member.into()),
+        ("nodes", nodes.into()),
+        ("leases", leases.into()),
+        ("groups", groups),
+    ])
+}
+
+/// Returns the values that a network has.
+fn fields(network: &Network) -> Vec<(&'static str, Value)> {
+    let addresses = [
+        ("ipv4_address", network.ipv4_address),
+        ("ipv4_gateway", network.ipv4_gateway),
+        ("ipv6_address", network.ipv6_address),
+    ];
+    let addresses = addresses.into_iter().filter_map(|(name, address)| Some((name, address?.to_string().into())));
+    let hwaddr = network.hwaddr.iter().map(|hwaddr| ("hwaddr", hwaddr.into()));
+    addresses
+        .chain(hwaddr)
+        .chain([("name", network.name.as_str().into()), ("hostnames", network.hostnames.iter().collect())])
+        .collect()
+}

@@ -1,0 +1,146 @@
+//! The shipped templates and their hook, tried with the programs that read their files.
+
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::site::{COLLECTIVE, PATIENCE, Site, clean, run, three, wait_until};
+
+fn shipped(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/templates").join(name)
+}
+
+fn is_installed(program: &str) -> bool {
+    let is_there = run(clean("sh").args(["-c", &format!("command -v {program}")])).code == 0;
+    if !is_there {
+        eprintln!("SKIPPED: {program} is not installed");
+    }
+    is_there
+}
+
+fn script(path: &Path, text: &str) {
+    std::fs::write(path, text).expect("our directory");
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).expect("our file");
+}
+
+/// Starts a member with a plain node, and others whose names and values would mean something in a server's file.
+fn site() -> Site {
+    let site = Site::on_loopback("mgt1");
+    let addresses =
+        ["net.ipv4_address=10.7.0.{n1}/24", "net.hwaddr=02:00:00:00:00:0{n1}", "net.ipv4_gateway=10.7.0.254"];
+    site.ok(&[&["node", "define", "n[1-4]"], &addresses[..]].concat());
+    site.ok(&["attrib", "n1", "deployment.pendingprofile=rocky9", "dns.domain=lan", "bmc=10.9.0.1"]);
+    site.ok(&["attrib", "n2", "deployment.pendingprofile=x,evil\"", "net.hostname=a\nevil=1", "dns.domain=b evil"]);
+    site.ok(&["attrib", "n3", "net.hwaddr=02:00:00:00:00:03,evil"]);
+    site.ok(&["attrib", "n4", "net.hwaddr=02:00:00:00:00:01"]);
+    site.ok(&["node", "define", "ignore", "net.ipv4_address=10.7.0.5", "net.hwaddr=02:00:00:00:00:05"]);
+    site
+}
+
+/// Fills in a shipped template. Returns its file and its text.
+#[track_caller]
+fn export(site: &Site, name: &str) -> (String, String) {
+    let (template, file) = (shipped(&format!("{name}.j2")), site.home().join(name).display().to_string());
+    site.ok(&["node", "export", "--template", &template.display().to_string(), "--to", &file]);
+    let text = std::fs::read_to_string(&file).expect("it was written");
+    assert!(!text.contains("evil"), "{text}");
+    (file, text)
+}
+
+#[test]
+fn no_value_adds_a_line_or_an_option() {
+    let site = site();
+    let hosts = "10.7.0.5 ignore\n10.7.0.1 n1.lan n1\n10.9.0.1 n1-bmc\n10.7.0.2 n2\n10.7.0.3 n3\n10.7.0.4 n4\n";
+    assert_eq!(export(&site, "hosts").1.split_once('\n').map(|(_, rest)| rest), Some(hosts));
+    let dnsmasq = export(&site, "dnsmasq.conf").1;
+    assert!(dnsmasq.matches("dhcp-host=").count() == 3 && !dnsmasq.contains("ignore"), "{dnsmasq}");
+
+    let fill = |template: &str| site.run_with(&["node", "export", "n2", "--template", "-"], template);
+    assert_eq!(fill("{{ nodes[0].net.hostname }} {{ nodes[0].rack | default('-') }}").good(), "a evil=1 -");
+    assert!(fill("\n{{ nodes[0].location.rack }}").refused(65).contains("line 2"));
+}
+
+#[test]
+fn kea_and_conserver_accept_their_files() {
+    let site = site();
+    let own = site.home().join("own.conf");
+    let (file, text) = export(&site, "kea-dhcp4.conf");
+    let reservations: serde_json::Value = serde_json::from_str(&text).expect("JSON");
+    assert_eq!(reservations[1]["boot-file-name"], "rocky9/boot.ipxe", "{text}");
+    if is_installed("kea-dhcp4") {
+        let text = format!(r#"{{"Dhcp4": {{"reservations-global": true, "reservations": <?include "{file}"?>}}}}"#);
+        std::fs::write(&own, text).expect("our directory");
+        run(clean("kea-dhcp4").env("KEA_LOCKFILE_DIR", site.home()).arg("-t").arg(&own)).good();
+    }
+    let (file, text) = export(&site, "conserver.conf");
+    assert!(text.contains("console n1 {") && !text.contains("n2"), "{text}");
+    if is_installed("conserver") {
+        std::fs::write(&own, format!("access * {{ trusted 127.0.0.1; }}\n#include {file}\n")).expect("our directory");
+        run(clean("conserver").args(["-S", "-p", "7782", "-C"]).arg(&own)).good();
+    }
+}
+
+#[test]
+fn dnsmasq_gives_a_machine_its_address_and_boot_file() {
+    if !["dnsmasq", "busybox", "ip"].into_iter().all(is_installed) {
+        return;
+    }
+    if !Command::new("unshare").args(["-n", "true"]).output().is_ok_and(|output| output.status.success()) {
+        return eprintln!("SKIPPED: network namespaces need root");
+    }
+    let site = site();
+    let (file, _) = export(&site, "dnsmasq.conf");
+    script(
+        &site.home().join("bound"),
+        "#!/bin/sh\n[ $1 != bound ] || echo $ip $hostname $router ${boot_file:-$bootfile}\n",
+    );
+    // The server and the machine each have a network namespace. All of it ends with the first process of its own.
+    let text = format!(
+        "set -e; mount -t tmpfs none /run; ip netns add machine
+        ip link add server type veth peer name card netns machine
+        ip address add 10.7.0.254/24 dev server; ip link set server up
+        dnsmasq --conf-file={file} --port=0 --user=root --pid-file= --leasefile-ro --log-facility=$PWD/dnsmasq.log \
+            --dhcp-range=10.7.0.0,static,255.255.255.0
+        ask() {{
+            ip -n machine link set card address $1 up; shift
+            ip netns exec machine busybox udhcpc -fqn -t 30 -T 1 -i card -s ./bound -O bootfile \"$@\" | grep ^10
+        }}
+        ask 02:00:00:00:00:01; ask 02:00:00:00:00:01 -x 93:0007; ask 02:00:00:00:00:01 -x 77:69505845
+        ask 02:00:00:00:00:02"
+    );
+    let answers =
+        run(clean("unshare").args(["-nmpf", "--kill-child", "sh", "-c", &text]).current_dir(site.home())).good();
+    let expected =
+        ["undionly.kpxe", "ipxe.efi", "rocky9/boot.ipxe"].map(|file| format!("10.7.0.1 n1 10.7.0.254 {file}\n"));
+    assert_eq!(answers, expected.concat() + "10.7.0.2 n2 10.7.0.254\n");
+}
+
+#[test]
+fn the_hook_keeps_the_files_of_each_member_up_to_date() {
+    let sites = three();
+    let hook = std::fs::read_to_string(shipped("files")).expect("the hook");
+    for site in &sites {
+        let home = site.home();
+        std::fs::create_dir(home.join("hooks.d/batch.d")).expect("our directory");
+        std::fs::copy(shipped("dnsmasq.conf.j2"), home.join("dnsmasq.conf.j2")).expect("our directory");
+        let folder = home.display().to_string();
+        let hook = hook
+            .replace("=/etc/collective/templates", &format!("={folder}"))
+            .replace("=/srv/collective", &format!("={folder}"));
+        let command = format!("{COLLECTIVE} --socket {} node", site.socket().display());
+        script(&home.join("hooks.d/batch.d/files"), &hook.replace("collective node", &command));
+    }
+    let are_served = |expected: [bool; 3]| {
+        wait_until(&format!("n1 is served by {expected:?}"), PATIENCE, || {
+            let text = |site: &Site| std::fs::read_to_string(site.home().join("dnsmasq.conf")).ok();
+            sites.iter().map(|site| Some(text(site)?.contains("10.7.0.1,n1"))).eq(expected.map(Some))
+        });
+    };
+    let values = ["net.ipv4_address=10.7.0.1", "net.hwaddr=02:00:00:00:00:01", "collective.managercandidates=mgt[2-3]"];
+    sites[0].ok(&[&["node", "define", "n1"], &values[..]].concat());
+    are_served([false, true, true]);
+    sites[1].ok(&["attrib", "n1", "collective.managercandidates=mgt[1-2]"]);
+    are_served([true, true, false]);
+    sites[2].ok(&["node", "remove", "n1"]);
+    are_served([false; 3]);
+}
