@@ -35,6 +35,8 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
     let is_name = |item: &Tree<'_>| {
         item.text().is_some_and(|name| NodeName::new(name.split('[').next().unwrap_or_default()).is_ok())
     };
+    let is_of_host =
+        |(name, tree): &(Cow<'_, str>, Tree<'_>)| tree.text().is_some_and(|text| fields::is_of_machine(name, &text));
     let (entries, mut own, mut hosts, mut others) = (tree.entries(), 0, 0, 0);
     for (name, part) in &entries {
         match &*part.open() {
@@ -44,7 +46,7 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
             Value::Map(fields) if fields.iter().any(|field| is_part(field) || field.0.starts_with("ansible_")) => {
                 own += 1;
             }
-            Value::Map(_) if is_host(part) => hosts += 1,
+            Value::Map(fields) if fields.iter().any(is_of_host) => hosts += 1,
             // The oldest form of a group.
             Value::List(items) if !items.is_empty() && items.iter().all(is_name) => own += 1,
             _ => others += 1,

@@ -91,10 +91,10 @@ pub(super) fn naming(table: &mut Table<'_>, intake: &mut Intake) -> Result<usize
         differ(samples[at].iter().map(|(row, text)| (text, cards.map(|cards| table.rows[*row].text(cards)))))
     };
     // A column with an unknown name needs more: names such as hosts have, and a sign that the rows are machines.
-    let is_machine = |at: usize| {
+    let has_machines = (0..names.len()).any(|at| {
         samples[at].first().is_some_and(|(_, text)| fields::is_of_machine(&names[at], text))
             || by_values(&names[at], &samples[at]).is_some()
-    };
+    });
     let is_unknown = |at: &usize| {
         let has_addresses = |other: usize| is_most(other, &|text| values::address(text).is_some());
         !fields::is_known(&names[*at])
@@ -103,10 +103,10 @@ pub(super) fn naming(table: &mut Table<'_>, intake: &mut Intake) -> Result<usize
             && named.iter().all(|other| is_place(*other) && *at < *other || has_addresses(*other))
             && is_most(*at, &|text| is_name(text) && text.contains(|sign: char| !sign.is_alphabetic()))
             && has_own(*at)
-            && (0..names.len()).any(is_machine)
+            && has_machines
     };
     let mut unknown: Vec<usize> = free().filter(is_unknown).collect();
-    // Serial numbers have capitals. Without a header, any column but the first may have passwords.
+    // Serial numbers have capitals. Without a header the first one counts, because a later one may have passwords.
     unknown.sort_by_key(|at| !is_unnamed(&names[*at]) && is_most(*at, &|text| text.contains(char::is_uppercase)));
     let weigh = |at: &usize| (!has_names(*at), has_names(*at) && !has_own(*at));
     let Some(best) = named.iter().chain(&unknown).copied().min_by_key(weigh) else {

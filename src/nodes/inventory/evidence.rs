@@ -37,7 +37,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
             found.push((String::new(), records));
         }
         None if tree.is_list() && first.is_none() => return Ok(()),
-        None => find("", vec![tree.clone()], &reading, &mut found),
+        None => find(("", 0), vec![tree.clone()], &reading, &mut found),
     }
     // Lists of the same form belong together, such as `masters` and `workers`.
     let form = |records: &[Record<'_>]| {
@@ -82,7 +82,12 @@ fn named_list(path: &str) -> Option<usize> {
 }
 
 /// Collects the records of machines among the values at a path, or below them: the items of lists, or the entries of maps.
-fn find<'a>(path: &str, values: Vec<Tree<'a>>, reading: &Reading, found: &mut Vec<(String, Vec<Record<'a>>)>) {
+fn find<'a>(
+    (path, depth): (&str, usize),
+    values: Vec<Tree<'a>>,
+    reading: &Reading,
+    found: &mut Vec<(String, Vec<Record<'a>>)>,
+) {
     // Each of several documents may be a list.
     let opened = |item: Tree<'a>| if item.is_list() { item.items() } else { vec![item] };
     let listed: Vec<Record<'a>> =
@@ -105,7 +110,7 @@ fn find<'a>(path: &str, values: Vec<Tree<'a>>, reading: &Reading, found: &mut Ve
     }
     let maps = values.iter().chain(listed.iter().map(|(_, item)| item));
     let keyed: Vec<Record<'a>> = maps.flat_map(Tree::entries).map(|(key, tree)| (Some(key), tree)).collect();
-    if take(&keyed) || path.matches('.').count() >= DEPTH_MAX {
+    if take(&keyed) || depth == DEPTH_MAX {
         return;
     }
     let mut below: BTreeMap<String, Vec<Tree<'a>>> = BTreeMap::new();
@@ -116,16 +121,15 @@ fn find<'a>(path: &str, values: Vec<Tree<'a>>, reading: &Reading, found: &mut Ve
         let key = key.unwrap_or_default();
         // A single record with an address may be a cluster, which lists its machines.
         let lists = |key: &str| named_list(key).is_some_and(|at| at < 4);
-        match is_taken {
-            true if !lists(&key) => tree
-                .entries()
-                .into_iter()
-                .filter(|(inner, _)| lists(inner))
-                .for_each(|(inner, tree)| descend(&format!("{key}.{inner}"), tree)),
-            _ => descend(&key, tree),
+        if !is_taken || lists(&key) {
+            descend(&key, tree);
+            continue;
+        }
+        for (inner, tree) in tree.entries().into_iter().filter(|(inner, _)| lists(inner)) {
+            descend(&format!("{key}.{inner}"), tree);
         }
     }
-    below.into_iter().for_each(|(path, values)| find(&path, values, reading, found));
+    below.into_iter().for_each(|(path, values)| find((&path, depth + 1), values, reading, found));
 }
 
 /// Returns whether records are about machines: something in them shows it, or the name of their list does.
@@ -212,6 +216,12 @@ mod tests {
         ] {
             assert!(!refusal(text).contains("Main street"), "{text}");
         }
+    }
+
+    #[test]
+    fn the_search_for_records_has_an_end() {
+        let deep = format!("{}1{}", r#"{"":"#.repeat(5_000), "}".repeat(5_000));
+        assert!(refusal(&deep).contains("not an inventory"));
     }
 
     #[test]

@@ -72,7 +72,9 @@ impl<'a, 'r> Records<'a, 'r> {
             if let Some(text) = shown_value(&tree)
                 .filter(|_| is_reference(&tree) || inner.is_empty() && fields::column(&name).is_some())
             {
-                inner.retain(|(path, tree)| tree.text().as_ref() != Some(&text) || self.wanted(path) == Wanted::Told);
+                let is_repeated =
+                    |tree: &Tree<'_>| fields::column(&name).is_some() && tree.text().as_ref() == Some(&text);
+                inner.retain(|(path, tree)| !is_repeated(tree) || self.wanted(path) == Wanted::Told);
                 rest = Some(tree.with(Value::Text(text)));
             }
             flat.extend(inner.into_iter().chain(rest.map(|rest| (name, rest))));
