@@ -306,17 +306,20 @@ impl Driver {
         mut stop: Pin<&mut impl Future<Output = ()>>,
     ) -> anyhow::Result<Ended> {
         let mut stopping = false;
-        let mut was_asked = false;
+        let (mut was_asked, mut has_job_ended) = (false, false);
         loop {
             // Requests and network events take turns: an overloaded member still answers, and requests delay no peer.
             let may_ask = !std::mem::take(&mut was_asked) || self.net_events.is_empty();
+            // So do the ends of jobs. Each may start the next job, and thousands in a row may fail at once.
+            let is_own_turn = !std::mem::take(&mut has_job_ended) || self.net_events.is_empty();
             tokio::select! {
                 biased;
                 () = &mut stop, if !stopping => {
                     stopping = true;
                     self.stop_core();
                 }
-                Some(event) = self.loop_events.recv() => {
+                Some(event) = self.loop_events.recv(), if is_own_turn => {
+                    has_job_ended = matches!(event, LoopEvent::JobDone(..));
                     if let Some(ended) = self.on_loop_event(event).await? {
                         return Ok(ended);
                     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use super::{takeover, trouble};
 use crate::cli::format::fold_for_people;
 use crate::cli::machines::quoted;
+use crate::cli::render::shortened;
 use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran};
@@ -103,9 +104,11 @@ fn shell_word(word: &str) -> String {
     if is_plain { word.to_owned() } else { quoted(word) }
 }
 
-/// Formats nodes before a cause.
+/// Formats nodes before a cause. Of very many, it names the first.
 pub(super) fn named(nodes: &[&NodeName]) -> String {
-    fold_for_people(nodes.iter().map(|node| node.as_str()))
+    let all = fold_for_people(nodes.iter().map(|node| node.as_str()));
+    let some = shortened(&all);
+    if some == all { all } else { format!("{some} ({})", count(nodes.len(), "node")) }
 }
 
 #[cfg(test)]

@@ -57,6 +57,8 @@ pub(crate) struct Actions {
     /// The questions whether batches may begin on more nodes, each with its batch.
     permissions: Calls<u64>,
     unsent: Unsent,
+    /// When the ends are written down at the latest.
+    ends_due: Option<Instant>,
     /// Whether more actions could have started than one turn allows.
     has_more: bool,
 }
@@ -279,6 +281,7 @@ impl Actions {
             return;
         }
         self.lose_silent_managers(cx, parts);
+        let batches = self.batches.len();
         for key in self.batches.keys().copied().collect::<Vec<_>>() {
             if self.batches.get(&key).is_some_and(|batch| cx.now.boot >= batch.until) {
                 self.time_out(cx, key);
@@ -291,7 +294,7 @@ impl Actions {
                 self.answer_batch(cx, key);
             }
         }
-        self.write_ends(cx);
+        self.write_ends(cx, self.batches.len() < batches);
         self.keeping.give_up(|call| call.purpose.until <= cx.now.boot);
     }
 
@@ -343,6 +346,6 @@ impl Actions {
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let batches = self.batches.values().flat_map(|batch| [Some(batch.until), batch.strays.due()]).flatten();
         let keeping = self.keeping.iter().map(|call| call.purpose.until);
-        batches.chain(keeping).chain(self.early_due()).chain(self.has_more.then_some(now)).min()
+        batches.chain(keeping).chain(self.early_due()).chain(self.ends_due).chain(self.has_more.then_some(now)).min()
     }
 }

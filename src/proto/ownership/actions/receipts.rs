@@ -25,6 +25,8 @@ const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 const NODES_A_LINE: usize = 2_000;
 /// How many lines about ends travel together.
 const ENDS_A_CALL: usize = 200;
+/// How long the first of them waits for others.
+const ENDS_WAIT: Duration = Duration::from_millis(100);
 /// How many characters of an error are kept.
 const ERROR_CHARS_MAX: usize = 200;
 
@@ -273,11 +275,18 @@ impl Actions {
         self.ends.extend(serde_json::to_string(&line).ok());
     }
 
-    /// Writes down how actions ended, here and on the voters that answer. Nobody waits for that.
-    pub(super) fn write_ends(&mut self, cx: &mut Context) {
+    /// Writes down how actions ended, here and on the voters that answer. Nobody waits for that. While many follow, they
+    /// travel together; but not after a request was answered, whose user may read the log next.
+    pub(super) fn write_ends(&mut self, cx: &mut Context, has_answered: bool) {
         if self.ends.is_empty() {
             return;
         }
+        let due = *self.ends_due.get_or_insert(cx.now.boot + ENDS_WAIT);
+        let are_more_coming = !self.batches.is_empty() && self.batches.values().all(|batch| !batch.queue.is_empty());
+        if are_more_coming && !has_answered && cx.now.boot < due && self.ends.len() < ENDS_A_CALL {
+            return;
+        }
+        self.ends_due = None;
         let lines = std::mem::take(&mut self.ends);
         let voters: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
         for voter in voters {

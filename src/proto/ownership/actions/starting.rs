@@ -99,7 +99,8 @@ impl Actions {
         if !self.has_receipt(cx, parts, key) {
             return;
         }
-        let Some(batch) = self.batches.get(&key) else { return };
+        let is_answered = |batch: &&Batch| !matches!(batch.permission, Permission::Asked(_)) || cx.stopping.is_some();
+        let Some(batch) = self.batches.get(&key).filter(is_answered) else { return };
         let taken: usize = self.jobs.values().filter(|job| job.lane == batch.lane).map(|job| job.weight as usize).sum();
         let mut room = batch.lane.places().saturating_sub(taken) / batch.weight as usize;
         let (mut later, mut to_ask, mut started) = (Vec::new(), Vec::new(), 0);
@@ -133,9 +134,11 @@ impl Actions {
                     self.start(cx, parts, (key, node), work.clone(), until);
                     continue;
                 }
-                Some(_) if is_permitted => self.has_more = true,
+                Some(_) if is_permitted => (self.has_more, room) = (true, 0),
                 Some(_) => to_ask.push(node.clone()),
-                None => {}
+                None if is_early => {}
+                // The lease is overdue. Looking at more nodes would only delay it further.
+                None => room = 0,
             }
             later.push(node);
         }
