@@ -5,6 +5,8 @@ mod progress;
 mod prune;
 mod shown;
 
+use std::fs::File;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -159,13 +161,13 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
     // If it cannot be read, the daemon refuses it, too, and says why.
     let (mut told, mut gone) = (Vec::new(), Vec::new());
     if let Ok(inventory) = inventory::read(&import) {
-        told = show(cx, &file, &inventory)?;
+        told = show(cx, args, &file, &inventory)?;
         if let Some(path) = &args.save_reading {
             corrections.save(cx, path, &inventory)?;
         }
         let is_guess = !inventory.guesses.is_empty() || inventory.columns.iter().any(|column| column.is_guess);
         let asks = (is_guess || inventory.is_misnamed) && !args.yes && !args.dry_run && !cx.quiet;
-        if asks && can_ask(cx, args) && !cx.confirm("Import it like this?")? {
+        if asks && can_ask(cx, args) && !confirm(cx, args, "Import it like this?")? {
             let hint = "correct the reading with --column, --part or --format; -y accepts it";
             return Err(refuse(ErrorCode::NeedsForce, "nothing was imported", hint));
         }
@@ -201,9 +203,14 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
 
 /// Prints how an inventory was read. At a terminal its warnings follow, so that they are seen before a question; they are
 /// returned.
-fn show(cx: &mut Context<'_, '_>, file: &Path, inventory: &Inventory) -> Result<Vec<String>, Failure> {
+fn show(
+    cx: &mut Context<'_, '_>,
+    args: &ImportArgs,
+    file: &Path,
+    inventory: &Inventory,
+) -> Result<Vec<String>, Failure> {
     shown::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
-    if !cx.io.stdin_is_terminal && !cx.io.stdout_is_terminal {
+    if !can_ask(cx, args) && !cx.io.stdout_is_terminal {
         return Ok(Vec::new());
     }
     // The reading shows where secrets go.
@@ -222,9 +229,30 @@ fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>) {
     }
 }
 
-/// Returns whether somebody can answer a question: stdin is a terminal, and was not read as the file.
+/// Returns whether somebody can answer a question. If stdin is the file, that takes a terminal on stderr with this process
+/// in its foreground: a job in the background would be stopped by reading from it.
 fn can_ask(cx: &Context<'_, '_>, args: &ImportArgs) -> bool {
-    cx.io.stdin_is_terminal && args.file != Path::new("-")
+    if !is_piped(args) {
+        return cx.io.stdin_is_terminal;
+    }
+    // Unit tests have streams of their own, and must not ask at the terminal of whoever runs them.
+    !cfg!(test) && rustix::termios::tcgetpgrp(std::io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
+}
+
+fn is_piped(args: &ImportArgs) -> bool {
+    ["-", "/dev/stdin", "/dev/fd/0"].iter().any(|name| args.file == Path::new(name))
+}
+
+/// Asks a question, if [`can_ask`], and returns whether the answer is yes.
+fn confirm(cx: &mut Context<'_, '_>, args: &ImportArgs, question: &str) -> Result<bool, Failure> {
+    if !is_piped(args) {
+        return cx.confirm(question);
+    }
+    write!(cx.io.stderr, "{question} [y/N] ")?;
+    cx.io.stderr.flush()?;
+    let mut answer = String::new();
+    let read = File::open("/dev/tty").and_then(|terminal| BufReader::new(terminal).read_line(&mut answer));
+    Ok(read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 /// Adds the command that takes a change back. The daemon names it only for changes of several nodes.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, note_undo};
+use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, confirm, note_undo};
 use crate::cli::context::{Context, Failure, refuse, unexpected};
 use crate::cli::format::fold_for_people;
 use crate::nodes::attributes::{EVERYTHING, GROUPS};
@@ -41,7 +41,7 @@ pub(super) fn plan(
     };
     let question =
         doubt.as_ref().map_or_else(|| format!("Remove {nodes}?"), |doubt| format!("Remove {nodes}, although {doubt}?"));
-    if args.yes || args.dry_run || if can_ask(cx, args) { cx.confirm(&question)? } else { doubt.is_none() } {
+    if args.yes || args.dry_run || if can_ask(cx, args) { confirm(cx, args, &question)? } else { doubt.is_none() } {
         return Ok(gone);
     }
     let message =
