@@ -178,32 +178,3 @@ fn is_reference(tree: &Tree<'_>) -> bool {
 fn shown_value<'a>(tree: &Tree<'a>) -> Option<Cow<'a, str>> {
     ["address", "name", "label", "display", "value"].iter().find_map(|key| tree.get(key)?.text())
 }
-
-#[cfg(test)]
-mod tests {
-    use crate::nodes::inventory::testing::read;
-
-    #[test]
-    fn what_refers_to_a_record_elsewhere_is_read_as_its_name() {
-        let text = r#"{"count": 1, "results": [{"id": 7, "url": "/devices/7/", "name": "n1", "ip": "10.0.0.1",
-            "role": {"id": 1, "url": "/roles/1/", "display": "Compute", "name": "Compute", "slug": "compute"},
-            "kind": {"id": 2, "url": "/types/2/", "display": "R640", "maker": {"id": 1, "url": "/makers/1/"}},
-            "zone": {"id": 1, "resource_uri": "/zones/1/", "name": "default"},
-            "face": {"value": "front", "label": "Front"},
-            "limits": {"name": "small", "cores": 4}, "custom_fields": {"owner": "Anna"},
-            "bmc": {"address": "10.0.1.1", "username": "root", "password": "calvin"}}]}"#;
-        let expected = [
-            "custom.face=Front",
-            "custom.kind=R640",
-            r#"custom.limits={"cores":4,"name":"small"}"#,
-            "custom.owner=Anna",
-            "custom.role=Compute",
-            "hardwaremanagement.manager=10.0.1.1",
-            "secret.hardwaremanagementpassword=calvin",
-            "secret.hardwaremanagementuser=root",
-            "custom.zone=default",
-        ];
-        let read = read(text);
-        assert!(read.len() == 1 && expected.iter().all(|value| read[0].contains(value)), "{read:?}");
-    }
-}

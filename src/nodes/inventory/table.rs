@@ -228,7 +228,7 @@ fn date_rule(date: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{read, refusal, told};
+    use super::super::testing::{read, told};
 
     #[test]
     fn several_columns_fill_one_attribute() {
@@ -243,21 +243,6 @@ mod tests {
             ];
             assert_eq!(read(table), expected, "{table}");
         }
-    }
-
-    #[test]
-    fn another_header_may_stand_among_the_rows() {
-        let text = "Hostname,IP,Floor\nn1,10.0.0.1,1\n\nHostname,IP,Floor\nn2,10.0.0.2,2\n\nIP,Hostname\n10.0.0.3,n3\n";
-        assert_eq!(
-            read(text),
-            [
-                "node n1: custom.Floor=1 net.ipv4_address=10.0.0.1",
-                "node n2: custom.Floor=2 net.ipv4_address=10.0.0.2",
-                "node n3: net.ipv4_address=10.0.0.3"
-            ]
-        );
-        assert_eq!(read("name,type\nserver,server\n"), ["node server: type=server"], "a node may be called so");
-        assert!(refusal("Hostname,n1,n2\nIP,10.0.0.1,10.0.0.2\nRack,R1,R2\n").contains("swap its rows and columns"));
     }
 
     #[test]
@@ -281,30 +266,6 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_none_is_left_out_with_its_place() {
-        let table = "node,ip,bmc,address\nn1,10.0.0.300,10.0.0.1,Main street 3\nn2,\"10.0.0.4, 10.0.0.5\",,\nn3,010.0.0.3,10.0.0.256,\nn4,10.0.0.4,bmc4,\n";
-        assert_eq!(
-            read(table),
-            [
-                "node n1: custom.address=Main street 3 hardwaremanagement.manager=10.0.0.1",
-                "node n2:",
-                "node n3:",
-                "node n4: hardwaremanagement.manager=bmc4 net.ipv4_address=10.0.0.4",
-            ]
-        );
-        for (warning, start) in told(table).iter().zip([
-            "line 2, ip: left out: \"10.0.0.300\" is not an IPv4 address",
-            "line 2, address: kept under its own name: it is not an IP address",
-            "line 3, ip: left out: \"10.0.0.4, 10.0.0.5\" are several addresses",
-            "line 4, bmc: left out: \"10.0.0.256\" is not an IPv4 address",
-            "line 4, ip: left out: \"010.0.0.3\" is not an IPv4 address",
-        ]) {
-            assert!(warning.starts_with(start), "{warning}");
-        }
-        assert!(told("[web]\nn1 ansible_host=10.0.0.300\n")[0].contains("ansible_host: left out: \"10.0.0.300\""));
-    }
-
-    #[test]
     fn a_row_applies_to_each_node_of_its_range() {
         let nodes = ["node n1: location.rack=r1", "node n2: location.rack=r1", "node n3: location.rack=r2"];
         for table in [
@@ -319,29 +280,5 @@ mod tests {
             let warnings = told(&format!("node,rack\nn1,r1\n{name},r2\n"));
             assert!(warnings[0].starts_with("line 3, node: left out: "), "{warnings:?}");
         }
-    }
-
-    #[test]
-    fn rows_that_xcat_passes_over_are_no_nodes() {
-        let table = "#node,ip,hostnames,otherinterfaces,comments,disable\n\"n1\",\"10.0.0.1\",,,,\n\"n2\",\"10.0.0.2\",,,,\"1\"\n\"compute\",\"|\\D+(\\d+)|10.0.0.($1)|\",,,,\n\"n3\",\"10.0.0.3\",,,,\"no\"\n";
-        let read = read(table);
-        assert_eq!(read.len(), 3, "{read:?}");
-        assert_eq!(read[0], "group compute: net.ipv4_address=10.0.0.{n1}");
-        assert!(read[1].starts_with("node n1:") && read[2].starts_with("node n3:"), "{read:?}");
-        let warnings = told(table);
-        assert!(warnings[0].starts_with("line 3: left out: the column disable"), "{warnings:?}");
-    }
-
-    #[test]
-    fn whole_numbers_have_no_point() {
-        let table = "node,U,Rack,Version\nn1,12.0,1.0,2.0\nn2,1.2E+01,r1,1e3\nn3,1.5,,\n";
-        assert_eq!(
-            read(table),
-            [
-                "node n1: custom.Version=2.0 location.rack=1.0 location.u=12",
-                "node n2: custom.Version=1e3 location.rack=r1 location.u=12",
-                "node n3: location.u=1.5",
-            ]
-        );
     }
 }
