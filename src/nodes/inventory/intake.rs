@@ -221,7 +221,7 @@ impl Intake {
 
     /// Sets the custom attribute of a name, even if the name also stands for another one.
     pub(super) fn set_custom(&mut self, owner: &Owner, name: &str, value: &str, place: &dyn Display) {
-        if self.name(name).column.is_some_and(schema::is_sealed) {
+        if self.reading.is_sealed(name) || self.name(name).column.is_some_and(schema::is_sealed) {
             return self.keep_secret(owner, name, None, value, place);
         }
         self.keep(owner, name, None, value, place);

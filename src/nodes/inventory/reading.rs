@@ -112,6 +112,11 @@ impl Reading {
         self.columns.iter().find(|(name, _)| is_called(column, name)).map(|(_, to)| to.as_str())
     }
 
+    /// Returns whether the user said that a column goes to a secret.
+    pub(super) fn is_sealed(&self, column: &str) -> bool {
+        self.told(column).is_some_and(schema::is_sealed)
+    }
+
     /// Returns whether the user said which column names the nodes.
     pub(super) fn names_nodes(&self) -> bool {
         self.columns.values().any(|to| to == NODE)

@@ -66,6 +66,10 @@ impl<'a, 'r> Records<'a, 'r> {
         self.has_address =
             self.table.format.is_some() || entries.iter().any(|(name, _)| self.wanted(name) == Wanted::Address);
         for (name, tree) in entries {
+            if self.reading.is_sealed(&name) {
+                flat.push((name, tree));
+                continue;
+            }
             let mut inner = Vec::new();
             let mut rest = self.open(&name, &tree, 0, &mut inner);
             // Such an object stands for its name: `{"id": 1, "name": "R1"}`.
@@ -107,7 +111,7 @@ impl<'a, 'r> Records<'a, 'r> {
                 return (!rest.is_empty()).then(|| tree.with(Value::Map(rest)));
             }
             (Value::List(items), _) if items.first().is_some_and(|item| item.text().is_none()) && depth < DEPTH_MAX => {
-                let mut is_first = true;
+                let (mut is_first, before) = (true, out.len());
                 for (index, item) in items.iter().enumerate().take(ITEMS_MAX) {
                     // An item is called by what it says it is: `{"type": "bmc", ...}`, `{"Key": "Name", "Value": ...}`.
                     let labels =
@@ -125,7 +129,8 @@ impl<'a, 'r> Records<'a, 'r> {
                     };
                     self.open(&path, value.as_ref().unwrap_or(item), depth + 1, out);
                 }
-                false
+                // The list is kept as a whole, which would show the secret.
+                return (!out[before..].iter().any(|(path, _)| self.reading.is_sealed(path))).then(|| tree.clone());
             }
             (_, Wanted::Always | Wanted::Address) => !text().is_empty(),
             (_, Wanted::IfAddress) => !self.has_address && text().lines().next().is_some_and(is_address),
@@ -176,5 +181,6 @@ fn is_reference(tree: &Tree<'_>) -> bool {
 
 /// Returns the text that stands for an object in the response of an API.
 fn shown_value<'a>(tree: &Tree<'a>) -> Option<Cow<'a, str>> {
-    ["address", "name", "label", "display", "value"].iter().find_map(|key| tree.get(key)?.text())
+    let found = ["address", "name", "label", "display", "value"].iter().find_map(|key| tree.get(key)?.text());
+    found.filter(|_| secrets::beside_its_name(tree).is_none())
 }

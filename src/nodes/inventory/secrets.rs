@@ -3,6 +3,8 @@
 //! A false alarm is better than a missed secret, as long as the user is informed. Values that only relate to secrets,
 //! such as a password policy or the path of a key, are not secrets.
 
+use super::tree::Tree;
+
 /// Words that indicate a secret anywhere in a name.
 const SECRETS: &[&str] = &[
     "password",
@@ -186,6 +188,14 @@ pub(super) fn is_secret(name: &str, value: &str) -> bool {
     is_secret_value(value) || is_meaningful(value) && is_secret_name(name)
 }
 
+/// Returns the key of the secret in an object such as `{"name": "DB_PASSWORD", "value": "..."}`.
+pub(super) fn beside_its_name(object: &Tree<'_>) -> Option<String> {
+    let is_value = |key: &str| ["value", "val", "content", "data", "default"].contains(&&*key.to_lowercase());
+    let (values, others): (Vec<_>, Vec<_>) = object.entries().into_iter().partition(|(key, _)| is_value(key));
+    let (key, _) = values.iter().find(|(_, value)| value.text().is_none_or(|text| is_meaningful(&text)))?;
+    others.iter().filter_map(|(_, name)| name.text()).any(|name| is_secret_name(&name)).then(|| key.to_string())
+}
+
 /// Returns whether a value could be a secret at all. An empty value, `yes` or `no` reveals nothing.
 pub(super) fn is_meaningful(value: &str) -> bool {
     const NOTHING: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "none", "~"];
@@ -240,7 +250,12 @@ pub(super) fn is_secret_value(value: &str) -> bool {
     if value.starts_with("eyJ") && value.matches('.').count() == 2 && !value.contains(' ') {
         return true;
     }
-    has_login(value) || has_assignment(value) || is_login_at(value)
+    // A cell may have JSON as its text.
+    let is_json = value.starts_with(['{', '[']) && (value.contains("\":") || value.contains("':"));
+    is_json && value.split(['"', '\'']).any(is_secret_name)
+        || has_login(value)
+        || has_assignment(value)
+        || is_login_at(value)
 }
 
 /// Returns whether a text is a login with its host, as in `root:calvin@10.0.1.1`.

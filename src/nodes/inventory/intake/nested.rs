@@ -59,20 +59,22 @@ impl Intake {
                 {
                     self.set(owner, &format!("{name}.{key}"), Some(CONTROLLER), &address, place);
                 }
-                let to =
-                    to.filter(|to| !matches!(takes, Some(Values::Address | Values::Groups)) && !schema::is_sealed(to));
-                if let Some(text) = self.json((owner, place), name, tree, &mut Vec::new(), 0) {
-                    self.store(owner, name, to, &text, place);
+                let is_sealed = to.is_some_and(schema::is_sealed);
+                let to = to.filter(|_| !matches!(takes, Some(Values::Address | Values::Groups)));
+                match self.json((owner, place, is_sealed), name, tree, &mut Vec::new(), 0) {
+                    Some(text) if is_sealed => self.keep_secret(owner, name, to, &text, place),
+                    Some(text) => self.store(owner, name, to, &text, place),
+                    None => {}
                 }
             }
         }
     }
 
     /// Returns a value as compact JSON, unless nothing is left of it without its secrets. These are stored by themselves;
-    /// `found` has their names so far.
+    /// `found` has their names so far. `at` ends with whether the whole value becomes a secret: then they stay in it.
     fn json(
         &mut self,
-        at: (&Owner, &dyn Display),
+        at: (&Owner, &dyn Display, bool),
         name: &str,
         tree: &Tree<'_>,
         found: &mut Vec<String>,
@@ -82,7 +84,7 @@ impl Intake {
         match &*tree.open() {
             _ if depth == DEPTH_MAX => self.leave_out(at.1, format!("more than {DEPTH_MAX} levels of lists and maps")),
             Value::Nothing => return Some("null".to_owned()),
-            Value::Text(text) | Value::Plain(text) if secrets::is_secret(name, text) => {
+            Value::Text(text) | Value::Plain(text) if !at.2 && secrets::is_secret(name, text) => {
                 found.push(name.to_owned());
                 let same = found.iter().filter(|other| *other == name).count();
                 let name = if same == 1 { name.to_owned() } else { format!("{name}.{same}") };
@@ -100,9 +102,13 @@ impl Intake {
                     .then(|| format!("[{}]", texts.join(",")));
             }
             Value::Map(entries) if entries.iter().all(|(key, _)| key != "__ansible_vault") => {
-                let sorted: BTreeMap<&str, &Tree<'_>> = entries.iter().map(|(key, tree)| (&**key, tree)).collect();
+                let mut sorted: BTreeMap<&str, &Tree<'_>> = entries.iter().map(|(key, tree)| (&**key, tree)).collect();
                 if let Some(inner) = sorted.get("__ansible_unsafe") {
                     return self.json(at, name, inner, found, depth + 1);
+                }
+                if let Some(key) = secrets::beside_its_name(tree).filter(|_| !at.2) {
+                    sorted.remove(&*key);
+                    self.leave_secret(&format!("{name}.{key}"), "it stands beside the name of a secret", at.1);
                 }
                 let pair = |(key, value)| {
                     Some(format!(
