@@ -165,32 +165,29 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
 
 /// Returns a warning if an API answered with only the first of several pages.
 pub(super) fn missing(answer: &Tree<'_>, found: usize) -> Option<String> {
-    const COUNTS: [&str; 7] =
-        ["count", "total", "totalCount", "total_count", "totalResults", "totalSize", "recordsTotal"];
-    const NEXT: [&str; 8] = [
-        "next",
-        "nextPageToken",
-        "next_page_token",
-        "nextPage",
-        "next_page",
-        "nextLink",
-        "@odata.nextLink",
-        "continue",
-    ];
-    let parts = [Some(answer.clone()), answer.get("metadata"), answer.get("meta"), answer.get("links")];
-    let text = |names: &[&str]| {
-        let places = names.iter().flat_map(|name| parts.iter().flatten().map(move |part| (part, *name)));
-        places
-            .filter_map(|(part, name)| Some(part.get(name)?.text()?.into_owned()))
-            .find(|text| text != "false" && !text.is_empty())
+    const COUNTS: &str =
+        "count total totalcount totalresults totalsize totalrecords totalitems totalelements recordstotal";
+    let parts =
+        ["metadata", "meta", "links", "_links", "pagination", "paging"].iter().filter_map(|key| answer.get(key));
+    let entries = parts.chain([answer.clone()]).flat_map(|part| part.entries());
+    let entries: Vec<_> = entries.map(|(key, value)| (fields::plain(&key), value)).collect();
+    let is_count = |key: &str| COUNTS.split(' ').any(|count| count == key) || key.ends_with("odatacount");
+    let counts =
+        entries.iter().filter(|(key, _)| is_count(key)).filter_map(|(_, value)| value.text()?.parse::<usize>().ok());
+    let total = counts.max().filter(|total| *total > found);
+    let is_next = |(key, value): &(String, Tree<'_>)| {
+        let is_step = ["page", "link", "token", "cursor", "marker", "url", "uri"].iter().any(|word| key.contains(word));
+        (["next", "continue", "hasmore", "hasnext"].contains(&&**key) || key.contains("next") && is_step)
+            && value.text().map_or(!value.entries().is_empty(), |text| !["", "false", "0"].contains(&&*text))
     };
-    let total = text(&COUNTS).and_then(|total| total.parse::<usize>().ok()).filter(|total| *total > found);
     match total {
         Some(total) => Some(format!(
             "these are {found} of {total} records: import the other pages as well, or ask for all of them at once"
         )),
-        None => text(&NEXT)
-            .map(|_| format!("these are only the {found} records of the first page: import the next pages as well")),
+        None => entries
+            .iter()
+            .any(is_next)
+            .then(|| format!("these are only the {found} records of the first page: import the next pages as well")),
     }
 }
 
@@ -239,7 +236,8 @@ mod tests {
     #[test]
     fn an_answer_with_more_pages_is_told() {
         for (rest, told_of) in [
-            (r#""count": 3"#, "1 of 3 records"),
+            (r#""count": 1, "total": 3"#, "1 of 3 records"),
+            (r#""nextPageUri": "/x?start=1""#, "first page"),
             (r#""next": "https://x/?page=2""#, "first page"),
             (r#""metadata": {"continue": "abc"}"#, "first page"),
         ] {
