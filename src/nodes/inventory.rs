@@ -54,7 +54,7 @@ pub use self::fields::NODE;
 pub use self::import::{Import, ImportFormat};
 pub use self::intake::ColumnReading;
 pub use self::reading::{FileFormat, Reading, Replace, destination};
-pub use self::values::{hardware_address, is_date, is_no_value, is_rounded};
+pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
 use self::intake::{Intake, Weight};
 use super::attributes::plan::Draft;

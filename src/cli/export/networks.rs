@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::nodes::inventory::hardware_address;
+use crate::nodes::inventory::{hardware_address, is_unusable};
 use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, CONTROLLER};
 
@@ -34,6 +34,8 @@ pub(super) fn of(node: &str, values: &BTreeMap<String, String>, notes: &mut Vec<
         let mut checked = |last: &str, what: &str, is_valid: &dyn Fn(&str) -> bool| {
             let attribute = if name.is_empty() { format!("net.{last}") } else { format!("net.{name}.{last}") };
             let value = values.get(&attribute)?;
+            let what = if is_unusable(value) { "an address by which a node can be reached" } else { what };
+            let is_valid = |value: &str| is_valid(value) && !is_unusable(value);
             notes.extend((!is_valid(value)).then(|| format!("{node}: {attribute} is left out: it is not {what}")));
             Some(value.as_str()).filter(|value| is_valid(value))
         };
@@ -65,14 +67,15 @@ pub(super) fn of(node: &str, values: &BTreeMap<String, String>, notes: &mut Vec<
     // A table may have `IP` beside `MAC eth0`.
     let mut cards = values.iter().filter(|(name, _)| name.starts_with("net.") && name.ends_with(".hwaddr"));
     if let ([only], Some((_, card)), None) = (&mut networks[..], cards.next(), cards.next()) {
-        only.hwaddr = hardware_address(card);
+        only.hwaddr = hardware_address(card).filter(|card| !is_unusable(card));
     }
     networks
 }
 
 /// Returns the IP address of a node's management controller, and a name for it.
 pub(super) fn controller(node: &str, values: &BTreeMap<String, String>) -> Option<(IpAddr, String)> {
-    Some((schema::address::read(schema::address::without_url(values.get(CONTROLLER)?))?, with_ending(node, "bmc")))
+    let address = values.get(CONTROLLER).filter(|address| !is_unusable(address))?;
+    Some((schema::address::read(schema::address::without_url(address))?, with_ending(node, "bmc")))
 }
 
 /// Returns `n1-ib0.example.org` for `n1.example.org`.

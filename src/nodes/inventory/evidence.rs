@@ -67,6 +67,9 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
         intake.plan.guesses.push(format!("{} may have machines, too: --part names the list to read", paths(&others)));
     }
     read.iter().flat_map(|(_, records)| records).for_each(|record| table.add(record));
+    for name in table.firsts.iter().filter(|name| reading.told(name).is_none() && fields::column(name).is_some()) {
+        intake.explain(name, "the first of several".to_owned(), true);
+    }
     if let Some(missing) = missing(tree, table.table.rows.len()) {
         intake.plan.is_partial = true;
         intake.report(Weight::Misfit, "", missing);

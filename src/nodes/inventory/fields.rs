@@ -207,7 +207,7 @@ pub(super) fn is_card(word: &str) -> bool {
 pub(super) fn is_controller(word: &str) -> bool {
     let word = plain(word);
     let word = word.trim_end_matches(|sign: char| sign.is_ascii_digit());
-    column(word) == Some(CONTROLLER) || ["mgmt", "management", "oob"].contains(&word)
+    column(word) == Some(CONTROLLER) || ["mgmt", "management", "oob", "mp"].contains(&word)
 }
 
 /// Returns whether a field shows that its record is about a machine. Users, too, have names and notes.

@@ -2,7 +2,7 @@
 //! named by their paths; the rest stays as it is.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::fields::{self, ADDRESS, HWADDR, KEY, NODE};
 use super::reading::is_called;
@@ -38,6 +38,8 @@ enum Wanted {
 #[derive(Debug)]
 pub(super) struct Records<'a, 'r> {
     pub(super) table: Table<'a>,
+    /// The columns that come from the first of several items of a list.
+    pub(super) firsts: BTreeSet<String>,
     reading: &'r Reading,
     /// What is known about each path, because most records have the same ones.
     paths: BTreeMap<String, Wanted>,
@@ -49,7 +51,8 @@ pub(super) struct Records<'a, 'r> {
 
 impl<'a, 'r> Records<'a, 'r> {
     pub(super) fn new(reading: &'r Reading) -> Self {
-        Self { table: Table::default(), reading, paths: BTreeMap::new(), has_name: false, has_address: false }
+        let (table, firsts, paths) = Default::default();
+        Self { table, firsts, reading, paths, has_name: false, has_address: false }
     }
 
     /// Adds the row of a record.
@@ -100,7 +103,7 @@ impl<'a, 'r> Records<'a, 'r> {
     fn open(&mut self, path: &str, tree: &Tree<'a>, depth: usize, out: &mut Entries<'a>) -> Option<Tree<'a>> {
         let wanted = if depth == 0 { Wanted::Never } else { self.wanted(path) };
         let text = || tree.text().map_or_else(|| lines(tree), Cow::into_owned);
-        let is_address = |text: &str| values::address_in(text).is_some() || values::is_hardware_address(text);
+        let is_address = |text: &str| is_any_address(text) && !values::is_private_to_host(text);
         let is_wanted = match (&*tree.open(), wanted) {
             (_, Wanted::Told) => true,
             (Value::Map(entries), _) if !entries.is_empty() && depth < DEPTH_MAX => {
@@ -111,23 +114,22 @@ impl<'a, 'r> Records<'a, 'r> {
                 return (!rest.is_empty()).then(|| tree.with(Value::Map(rest)));
             }
             (Value::List(items), _) if items.first().is_some_and(|item| item.text().is_none()) && depth < DEPTH_MAX => {
-                let (mut is_first, before) = (true, out.len());
+                let (mut is_first, before, mut rivals) = (true, out.len(), Vec::new());
                 for (index, item) in items.iter().enumerate().take(ITEMS_MAX) {
-                    // An item is called by what it says it is: `{"type": "bmc", ...}`, `{"Key": "Name", "Value": ...}`.
-                    let labels =
-                        ["Key", "key", "name", "type", "interface"].iter().filter_map(|key| item.get(key)?.text());
-                    let label = labels
-                        .map(|label| (!fields::is_known(&label) && !fields::is_controller(&label), label))
-                        .min_by_key(|label| label.0);
                     let value = item.get("Value").or_else(|| item.get("value"));
-                    let path = match label {
+                    let path = match label(item, value.is_some()) {
                         Some((is_plain, label)) if !is_plain || value.is_some() || !is_first => {
                             format!("{path}.{label}")
                         }
-                        _ if std::mem::take(&mut is_first) => path.to_owned(),
+                        _ if !is_private(item) && std::mem::take(&mut is_first) => path.to_owned(),
                         _ => format!("{path}.{index}"),
                     };
+                    let (begin, is_rival) = (out.len(), value.is_none() && label(item, false).is_none_or(|it| it.0));
                     self.open(&path, value.as_ref().unwrap_or(item), depth + 1, out);
+                    rivals.extend((is_rival && !is_private(item)).then_some(begin..out.len()));
+                }
+                if let [first, _, ..] = &rivals[..] {
+                    self.firsts.extend(out[first.clone()].iter().map(|(path, _)| path.to_string()));
                 }
                 // The list is kept as a whole, which would show the secret.
                 return (!out[before..].iter().any(|(path, _)| self.reading.is_sealed(path))).then(|| tree.clone());
@@ -165,6 +167,28 @@ impl<'a, 'r> Records<'a, 'r> {
         self.paths.insert(path.to_owned(), wanted);
         wanted
     }
+}
+
+/// Returns whether the name of a list's item says nothing, and that name. An item is called by what it says it is:
+/// `{"type": "bmc", ...}`, or as a pair `{"Key": "Name", "Value": ...}`.
+fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
+    let labels = ["Key", "key", "name", "label", "type", "interface"].iter().filter_map(|key| item.get(key)?.text());
+    let is_ipmi = item.get("port").and_then(|port| port.text()).is_some_and(|port| port == "623");
+    let judge = |label: Cow<'a, str>| match fields::is_controller(&label) {
+        false if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_controller) => (false, "bmc".into()),
+        is_controller => (!is_controller && !fields::is_known(&label), label),
+    };
+    is_ipmi.then(|| "bmc".into()).into_iter().chain(labels).map(judge).min_by_key(|label| label.0)
+}
+
+fn is_any_address(text: &str) -> bool {
+    values::address_in(text).is_some() || values::is_hardware_address(text)
+}
+
+/// Returns whether an item has addresses, but none by which other machines reach it.
+fn is_private(item: &Tree<'_>) -> bool {
+    let texts = item.entries().into_iter().filter_map(|(_, value)| value.text()).filter(|text| is_any_address(text));
+    texts.map(|text| values::is_private_to_host(&text)).min() == Some(true)
 }
 
 /// Returns the items of a list, a line for each.

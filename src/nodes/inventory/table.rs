@@ -1,6 +1,7 @@
 //! Tables: rows of cells in named columns. Every file with a row, record or line for each node becomes one.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use super::columns::{self, Column};
 use super::fields::{self, ADDRESS, HWADDR, NODE};
@@ -8,7 +9,7 @@ use super::intake::{Intake, Weight};
 use super::tree::Tree;
 use super::{InventoryError, ranges, values};
 use crate::nodes::attributes::{GROUPS, Owner};
-use crate::nodes::schema;
+use crate::nodes::schema::{self, CONTROLLER};
 
 /// The rows of a file, before anything is known about their meaning.
 #[derive(Debug, Default)]
@@ -91,6 +92,8 @@ impl<'a> Table<'a> {
         let mut first = BTreeMap::new();
         for row in &mut self.rows {
             row.cells.sort_by_key(|cell| columns[cell.column].precedence);
+            let controller = row.cells.iter().find(|cell| columns[cell.column].to.as_deref() == Some(CONTROLLER));
+            let controller = controller.and_then(|cell| ip(&cell.text));
             for owner in owners(row, naming, &self.names[naming], intake)? {
                 if let (Owner::Node(node), None, false) = (&owner, self.format, row.is_part)
                     && let Some(before) = first.insert(node.clone(), row.place.clone())
@@ -100,7 +103,14 @@ impl<'a> Table<'a> {
                 }
                 intake.row = Some(Vec::new());
                 for cell in row.cells.iter().filter(|cell| cell.column != naming) {
-                    take(&owner, &self.names[cell.column], &columns[cell.column], cell, &row.place, intake);
+                    take(
+                        &owner,
+                        &self.names[cell.column],
+                        &columns[cell.column],
+                        cell,
+                        (&row.place, controller),
+                        intake,
+                    );
                 }
             }
         }
@@ -176,8 +186,13 @@ fn owners(row: &Row<'_>, naming: usize, column: &str, intake: &mut Intake) -> Re
     Ok(nodes.into_iter().map(Owner::Node).collect())
 }
 
-/// Passes one cell to the intake.
-fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: &str, intake: &mut Intake) {
+fn ip(text: &str) -> Option<IpAddr> {
+    values::address_in(text).and_then(schema::address::read)
+}
+
+/// Passes one cell to the intake, given the place of its row and the address of the controller there.
+fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: (&str, Option<IpAddr>), intake: &mut Intake) {
+    let (row, controller) = row;
     let (to, text, place) = (column.to.as_deref(), &*cell.text, &format_args!("{row}, {name}"));
     let attribute = to.unwrap_or_default();
     let is_checked = cell.is_typed && !column.is_secret && to != Some("");
@@ -186,6 +201,7 @@ fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: &str, 
             && ![GROUPS, "info", "deployment"].iter().any(|it| attribute.starts_with(it))
     };
     let is_address = !column.is_own && (attribute.ends_with("_address") || attribute.ends_with("hwaddr"));
+    let is_taken = |item: &str| is_address && !column.is_told && controller.is_some() && ip(item) == controller;
     let several =
         |sign: char| sign == '\n' || matches!(sign, ',' | ';') && (column.is_told || text.matches(':').count() > 9);
     match &cell.tree {
@@ -204,10 +220,19 @@ fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: &str, 
             let all: Vec<&str> = text.split(several).map(str::trim).filter(|item| !item.is_empty()).collect();
             let is_second = |item: &str| values::address_in(item).is_some_and(|found| found.contains(':'));
             for family in [false, true] {
-                let own = all.iter().find(|item| is_second(item) == family && !values::is_private_to_host(item));
-                own.into_iter().for_each(|item| intake.set(owner, name, to, item, place));
+                let is_own =
+                    |item: &&&str| is_second(item) == family && !values::is_private_to_host(item) && !is_taken(item);
+                let mut own = all.iter().filter(is_own);
+                own.next().into_iter().for_each(|item| intake.set(owner, name, to, item, place));
+                if own.next().is_some() && !column.is_told {
+                    intake.explain(name, "the first of several".to_owned(), true);
+                }
             }
             intake.set_custom(owner, name, &all.join(","), place);
+        }
+        _ if is_taken(text) => {
+            intake.report(Weight::Note, place, "kept under its own name: it is the controller's address".to_owned());
+            intake.set_custom(owner, name, text, place);
         }
         _ => match values::whole_number(attribute, text) {
             Some(number) => intake.set(owner, name, to, &number, place),

@@ -18,6 +18,9 @@ const NUMBERS: [&str; 7] = ["port", "vlan", "index", "height", "u", "mtu", "vlan
 pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<'v, str>), String> {
     let value: Cow<'v, str> = match to {
         _ if value.is_empty() => value.into(),
+        _ if to.starts_with("net.") && !to.ends_with("gateway") && is_unusable(value) => {
+            return Err("is not an address by which a node can be reached".to_owned());
+        }
         _ if to.starts_with("net.") && to.ends_with("ipv4_address") => {
             let Some(found) = address_in(value) else {
                 return schema::address::check_resembling(value).map(|()| (None, value.into()));
@@ -55,8 +58,18 @@ pub(super) fn address_in(text: &str) -> Option<&str> {
 /// Returns whether an address is one that many machines have, each for itself or its containers.
 pub(super) fn is_private_to_host(text: &str) -> bool {
     ["(docker", "(br-", "(virbr", "(cni", "(lo)"].iter().any(|card| text.contains(card))
-        || address_in(text)
-            .is_some_and(|found| ["127.", "169.254.", "fe80:", "::1"].iter().any(|own| found.starts_with(own)))
+        || address_in(text).and_then(schema::address::read).is_some_and(|found| found.is_loopback())
+        || is_unusable(text)
+}
+
+/// Returns whether a text is a link-local or empty IP address, or a hardware address of all zeros or all ones.
+pub fn is_unusable(text: &str) -> bool {
+    match address_in(text).and_then(schema::address::read) {
+        Some(IpAddr::V4(found)) => found.is_link_local() || found.is_unspecified(),
+        Some(IpAddr::V6(found)) => found.is_unicast_link_local() || found.is_unspecified(),
+        None => hardware_address(text)
+            .is_some_and(|found| ["00", "ff"].iter().any(|all| found.split(':').all(|pair| pair == *all))),
+    }
 }
 
 /// Returns the attribute for an address, which depends on its family; none if the value is not an address.

@@ -79,14 +79,8 @@ impl Intake {
         }
         known.shown.borrow_mut().push(to.to_owned());
         let example = if known.is_secret || schema::is_sealed(to) { HIDDEN.to_owned() } else { cut(value) };
-        let (why, is_guess) = known.why.borrow().clone();
-        self.plan.columns.push(ColumnReading {
-            name: name.trim().to_owned(),
-            to: to.to_owned(),
-            example,
-            why,
-            is_guess,
-        });
+        let (name, to) = (name.trim().to_owned(), to.to_owned());
+        self.plan.columns.push(ColumnReading { name, to, example, ..ColumnReading::default() });
     }
 
     /// Makes a group of a value, if the user groups by its column or attribute. A number gets that word in front: `rack7`.
@@ -132,6 +126,10 @@ impl Intake {
         // A column is not left out because some of its values are.
         let is_kept = |name: &str| self.names.get(name).is_some_and(|known| known.shown.borrow().len() > 1);
         self.plan.columns.retain(|column| !column.to.is_empty() || !is_kept(&column.name));
+        // The reason is not about the copy that keeps the column's name.
+        for column in self.plan.columns.iter_mut().filter(|it| !it.to.starts_with("custom.") || !is_kept(&it.name)) {
+            (column.why, column.is_guess) = self.names[&column.name].why.borrow().clone();
+        }
         Ok(())
     }
 }
