@@ -162,6 +162,11 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
     let (mut told, mut gone) = (Vec::new(), Vec::new());
     if let Ok(inventory) = inventory::read(&import) {
         told = show(cx, args, &file, &inventory)?;
+        // A reading file may serve several files, but what is typed is meant for this one.
+        let mut typed = args.column.iter().filter_map(|text| text.rsplit_once('='));
+        if let Some(message) = typed.find_map(|(name, _)| inventory.absent.get(name.trim())) {
+            return Err(refuse(ErrorCode::BadData, message, "correct --column; nothing was imported"));
+        }
         if let Some(path) = &args.save_reading {
             corrections.save(cx, path, &inventory)?;
         }

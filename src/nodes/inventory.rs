@@ -86,7 +86,9 @@ pub struct Inventory {
     pub columns: Vec<ColumnReading>,
     /// What was guessed, apart from columns.
     pub guesses: Vec<String>,
-    /// Whether the user named columns that the file lacks.
+    /// The columns that the user named and the file lacks, each with a message that says so.
+    pub absent: BTreeMap<String, String>,
+    /// Whether something that the user said about columns had no effect.
     pub is_misnamed: bool,
     /// Whether the file has rows that name no node, or is one of several pages.
     pub is_partial: bool,

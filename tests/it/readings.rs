@@ -42,6 +42,10 @@ fn corrections_are_kept_in_a_file() {
     assert_eq!(site.ok(&["attrib", "rack7", "custom.host"]), "web: custom.host: hv1\n");
     assert!(!site.ok(&["attrib", "everything"]).contains("old"));
     assert!(site.import("vms.csv", GUESTS, &["--column", "Host=location.rak"]).refused(64).contains("location.rack"));
+    assert!(site.import("vms.csv", GUESTS, &["--column", "Hots="]).refused(65).contains("did you mean \"Host\""));
+    std::fs::write(&file, "[columns]\nHots = \"\"\n").expect("our directory");
+    let warned = site.import("vms.csv", GUESTS, &["--reading", &file, "--dry-run"]);
+    assert!(warned.code == 0 && warned.stderr.contains("no column \"Hots\""), "{warned:?}");
     std::fs::write(&file, "[colums]\n").expect("our directory");
     assert!(site.import("vms.csv", GUESTS, &["--reading", &file]).refused(65).contains("line 1"));
 }

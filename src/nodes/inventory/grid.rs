@@ -73,12 +73,16 @@ pub(super) fn tables(lines: Vec<Line>, word: &str, intake: &mut Intake) -> Resul
         return Err(refuse(format!("{word} {}", lines[at].0), cause));
     }
     let is_numbered = intake.reading.columns.iter().any(|(name, to)| to == NODE && name.parse::<u8>().is_ok());
-    let has_header = known > 0 || !is_numbered && !is_row(&lines[at].1, below);
+    let has_header =
+        known > 0 || (!is_numbered || filled(&lines[at].1).any(fields::is_known)) && !is_row(&lines[at].1, below);
     if !has_header && !is_numbered {
         intake.plan.guesses.push("the table has no header, so its columns have numbers".to_owned());
     }
+    let numbers: Vec<usize> = intake.reading.columns.keys().filter_map(|name| name.parse().ok()).collect();
     let begin = |(number, cells): &Line| {
+        let is_meant = |at: usize| numbers.contains(&at) && !filled(cells).any(|cell| cell == at.to_string());
         let name = |(at, cell): (usize, &String)| match cell.trim() {
+            name if has_header && !name.is_empty() && is_meant(at + 1) => format!("{name} (column {})", at + 1),
             name if has_header && !name.is_empty() => name.to_owned(),
             _ => format!("column {}", at + 1),
         };

@@ -123,9 +123,10 @@ impl Reading {
     }
 }
 
-/// Returns whether a user means a column by a name. One without a heading has its number.
+/// Returns whether a user means a column by a name. One of a table also has its number.
 pub(super) fn is_called(column: &str, name: &str) -> bool {
-    column.trim().to_lowercase() == name.trim().to_lowercase() || column.strip_prefix("column ") == Some(name)
+    let number = column.strip_prefix("column ").or_else(|| column.rsplit_once(" (column ")?.1.strip_suffix(')'));
+    column.trim().to_lowercase() == name.trim().to_lowercase() || number == Some(name)
 }
 
 /// Returns in full where a column goes, given the user's word for it: `rack` is `location.rack`.

@@ -119,6 +119,8 @@ impl Intake {
         let unused = self.reading.group_by.iter().enumerate().filter(|(at, _)| grouped.iter().all(|(by, ..)| by != at));
         let unused = unused.map(|(_, word)| format!("no group is made of {word:?}: no node has such a value"));
         let told = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
+        let lacking = self.reading.columns.keys().filter(|name| !is_there(name));
+        self.plan.absent = lacking.map(|name| (name.clone(), absent(name))).collect();
         for message in told.map(absent).chain(unused).collect::<Vec<_>>() {
             self.plan.is_misnamed = true;
             self.report(Weight::Misfit, "", message);
