@@ -27,7 +27,8 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of an inventory in bytes: what the daemon accepts, minus the quoting.
 const IMPORT_BYTES_MAX: u64 = 47 << 20;
 /// How many warnings, and how many changes of a dry run, a terminal shows without -v.
-const LINES_MAX: usize = 8;
+const WARNINGS_MAX: usize = 3;
+const CHANGES_MAX: usize = 5;
 /// The file of a Confluent dump that contains the nodes.
 const DUMP_FILES: [&str; 3] = ["main.json", "main.yaml", "main.yml"];
 /// The file beside it that contains the key of its secrets.
@@ -189,7 +190,7 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
         let is_told =
             |note: &String| note.starts_with("read as ") || note.starts_with("guessed: ") || told.contains(note);
         done.notes.retain(|note| !is_told(note));
-        cut(cx, &mut done.changes);
+        cut(cx, &mut done.changes, CHANGES_MAX);
     }
     note_undo(&mut done);
     let removed = prune::remove(cx, &gone, args.dry_run);
@@ -221,15 +222,15 @@ fn show(
     // The reading shows where secrets go.
     let mut lines = inventory.warnings.clone();
     lines.retain(|line| !line.contains("kept as the secret"));
-    cut(cx, &mut lines);
+    cut(cx, &mut lines, WARNINGS_MAX);
     lines.iter().try_for_each(|line| cx.note(line))?;
     Ok(inventory.warnings.clone())
 }
 
 /// Shortens lines that would push the reading off a terminal.
-fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>) {
-    if cx.io.stdout_is_terminal && !cx.verbose && lines.len() > LINES_MAX + 1 {
-        let more = lines.drain(LINES_MAX..).count();
+fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>, most: usize) {
+    if cx.io.stdout_is_terminal && !cx.verbose && lines.len() > most + 1 {
+        let more = lines.drain(most..).count();
         lines.push(format!("and {more} more lines; -v shows all"));
     }
 }

@@ -4,9 +4,10 @@ use crate::cli::format::{fold_for_people, table};
 use crate::nodes::count::count;
 use crate::nodes::inventory::{ColumnReading, Inventory, NODE};
 
-/// How many columns get a line of their own, and how many guesses do.
-const ROWS_MAX: usize = 9;
-const GUESSES_MAX: usize = 4;
+/// How many columns get a line of their own, at least and at most, and how many guesses do.
+const ROWS_MIN: usize = 5;
+const ROWS_MAX: usize = 10;
+const GUESSES_MAX: usize = 3;
 /// How many letters a line with a list of columns may have.
 const LIST_MAX: usize = 76;
 
@@ -15,6 +16,13 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
     let short = |text: &str, most: usize| -> String {
         let is_long = !is_whole && text.chars().count() > most;
         if is_long { text.chars().take(most - 3).chain("...".chars()).collect() } else { text.to_owned() }
+    };
+    // Paths differ at their ends.
+    let path = |text: &str, most: usize| -> String {
+        let Some(over) = text.chars().count().checked_sub(most + 1).filter(|_| !is_whole) else {
+            return text.to_owned();
+        };
+        text.chars().take(6).chain("...".chars()).chain(text.chars().skip(over + 10)).collect()
     };
     let most = |most: usize| if is_whole { usize::MAX } else { most };
     let part = if inventory.part.is_empty() { String::new() } else { format!(" at {}", inventory.part) };
@@ -30,7 +38,7 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
     let (left_out, mut kept): (Vec<_>, Vec<_>) = inventory.columns.iter().partition(|column| column.to.is_empty());
     kept.sort_by_key(|column| (column.to != NODE, !column.is_guess, is_custom(column)));
     // Every column that becomes one of our attributes matters more than the length.
-    let rows = kept.iter().filter(|column| !is_custom(column)).count().clamp(ROWS_MAX, 2 * ROWS_MAX - 4);
+    let rows = kept.iter().filter(|column| !is_custom(column)).count().clamp(ROWS_MIN, ROWS_MAX);
     let (listed, rest) = kept.split_at(most(rows).min(kept.len()));
     let row = |column: &&ColumnReading| {
         let mark = if column.is_guess {
@@ -40,7 +48,7 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
         } else {
             format!("({})", column.why)
         };
-        vec![short(&column.name, 28), format!("-> {}", short(&column.to, 34)), short(&column.example, 24), mark]
+        vec![path(&column.name, 28), format!("-> {}", path(&column.to, 34)), short(&column.example, 24), mark]
     };
     lines.extend(table(None, listed.iter().map(row).collect()).lines().map(|line| format!("  {line}")));
     let (custom, others): (Vec<_>, Vec<_>) = rest.iter().copied().partition(is_custom);
@@ -48,7 +56,7 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
         let mut line = format!("  {title}:");
         let mut columns = columns.iter().peekable();
         while let Some(column) = columns.next_if(|_| line.len() < most(LIST_MAX)) {
-            line += &format!(" {},", short(&column.name, 28));
+            line += &format!(" {},", path(&column.name, 28));
         }
         match columns.count() {
             0 => lines.extend(line.strip_suffix(',').map(str::to_owned)),
