@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::{ImportArg, ImportArgs};
 use crate::cli::context::{Context, Failure, refuse};
 use crate::cli::export::write_file;
-use crate::nodes::inventory::{Inventory, NODE, destination};
+use crate::nodes::inventory::{ColumnReading, Inventory, NODE, destination};
 use crate::proto::request::ErrorCode;
 
 /// The options that a reading file has, under the names of their flags.
@@ -93,7 +93,12 @@ impl Corrections {
     pub(super) fn save(mut self, cx: &mut Context<'_, '_>, path: &Path, inventory: &Inventory) -> Result<(), Failure> {
         // A URL also tells the method, and some values of a column may not have fitted.
         let is_main = |to: &str| to != "hardwaremanagement.method" && !to.starts_with("custom.") && !to.is_empty();
-        for column in inventory.columns.iter().filter(|column| column.is_guess && is_main(&column.to)) {
+        // Without a reason the format itself says what names the nodes, and naming a column would change the format.
+        let is_told = self.columns.values().any(|to| to == NODE);
+        let is_naming = |column: &ColumnReading| column.to == NODE && !column.why.is_empty() && !is_told;
+        for column in
+            inventory.columns.iter().filter(|column| column.is_guess && is_main(&column.to) || is_naming(column))
+        {
             self.columns.entry(column.name.clone()).or_insert_with(|| column.to.clone());
         }
         if !inventory.guesses.is_empty() && !inventory.part.is_empty() && !inventory.part.contains(',') {

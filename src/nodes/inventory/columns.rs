@@ -13,7 +13,8 @@ use crate::nodes::schema::{self, CONTROLLER};
 /// How many rows give evidence. The others are taken to be alike.
 const LOOKED_AT: usize = 500;
 /// Words in the names of columns whose addresses are those of something else.
-const OF_OTHERS: &str = "gateway gw mask netmask subnet dns ntp switch pdu router vip old last hypervisor parent";
+const OF_OTHERS: &str =
+    "gateway gw mask netmask subnet dns ntp switch pdu router vip old last hypervisor parent docker0 virbr0";
 
 /// Where a column goes.
 #[derive(Debug)]

@@ -1,7 +1,7 @@
 //! Evidence: finds the records of machines in JSON and YAML. Something in them must show what they are, because the
 //! answers of most programs are objects, too.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::fields::{self, KEY, NODE};
 use super::intake::{Intake, Weight};
@@ -142,7 +142,13 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
     let (names, rows, is_list) = (&sample.table.names, &sample.table.rows, records[0].0.is_none());
     let is_address =
         |text: &str| values::address(text).is_some() && !text.contains(".0/") || values::is_hardware_address(text);
-    let has_name = names.iter().any(|name| !name.contains('.') && fields::rank(name).is_some());
+    // At the top, a key such as `certname` will do if it tells the records apart.
+    let is_key = |at: usize| {
+        let all: BTreeSet<&str> = rows.iter().map(|row| row.text(at)).collect();
+        path.is_empty() && fields::plain(&names[at]).ends_with("name") && all.len() == rows.len().max(2)
+    };
+    let has_name =
+        (0..names.len()).any(|at| !names[at].contains('.') && (fields::rank(&names[at]).is_some() || is_key(at)));
     let shows = |name: &str, text: &str| {
         // An address within a record is its own if it has a name, and does not list machines.
         let is_own = !name.contains('.') || has_name && name.split('.').all(|step| named_list(step).is_none());

@@ -101,7 +101,7 @@ fn guess(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
         keywords(text).filter(|_| table.is_none_or(|(_, known)| known == 0) || text.contains(['=', '{']))
     {
         let cause = format!(
-            "its lines begin with keywords ({keywords}): this is the configuration of a program, not a list of nodes"
+            "its lines begin with keywords ({keywords}): this is the configuration of a program, not a list of nodes; if it is one, say how to read it with --format or --column 'NAME=node'"
         );
         return Err(refuse("", cause));
     }
@@ -336,7 +336,7 @@ fn unknown(text: &str) -> InventoryError {
     let first =
         if super::secrets::is_secret_value(&first) { String::new() } else { format!(" It begins with {first:?}.") };
     let cause = format!(
-        "this is not an inventory that is known.{first} Known formats are: Ansible (JSON, YAML, INI), tables with a header, xlsx, records in JSON or YAML, Confluent's dump, xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS and NetBox, /etc/hosts, names one a line, ClusterShell and genders; name one with --format"
+        "this is not an inventory that is known.{first} Known formats are: Ansible (JSON, YAML, INI), tables with a header, xlsx, records in JSON or YAML, Confluent's dump, xCAT's lsdef -z, Slurm, Warewulf, Ironic, Metal3, MAAS and NetBox, /etc/hosts, names one a line, ClusterShell and genders; name one with --format, the column of the nodes with --column 'NAME=node', or the list of records with --part PATH"
     );
     refuse("", cause)
 }

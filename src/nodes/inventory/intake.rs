@@ -189,7 +189,7 @@ impl Intake {
                 self.show(name, "", "");
             }
             (Some(GROUPS), Owner::Node(node)) => {
-                for group in self.group_names(value, place) {
+                for group in self.group_names(name, value, place) {
                     if let Some(group) = self.group(&group, place) {
                         self.join(node, &group);
                         self.show(name, GROUPS, group.as_str());
@@ -200,7 +200,7 @@ impl Intake {
             (Some(to), _) if known.own.as_deref() == Some(to) => self.keep(owner, name, Some(to), value, place),
             (Some(to), _) => match values::read(to, value) {
                 Ok((attribute, read)) => {
-                    if attribute.is_none() && told.is_none() {
+                    if attribute.is_none() && told.is_none() && to != METHOD {
                         let message = format!("{}: kept under its own name: it is not an IP address", cut(name));
                         self.report(Weight::Note, place, message);
                     }
@@ -381,9 +381,14 @@ impl Intake {
 
     /// Splits a list of groups. Where commas separate the names, a blank is part of one, unless it separates names that
     /// are known. Some programs name groups by a path: `prod/web`.
-    fn group_names(&mut self, list: &str, place: impl Display) -> Vec<String> {
+    fn group_names(&mut self, column: &str, list: &str, place: impl Display) -> Vec<String> {
         let signs = [',', ';', '\n'];
-        if !list.contains(signs) && !list.contains('/') {
+        // A number is part of a name: `RHEL 9 Web`.
+        let has_number = list.split_whitespace().any(|word| word.parse::<f32>().is_ok());
+        if !list.contains(signs) && !list.contains('/') && (!has_number || column == GROUPS) {
+            if list.trim().contains(' ') && column != GROUPS && self.name(column).told.is_none() {
+                self.explain(column, format!("{:?} is several groups; with a comma behind it, one", cut(list)), true);
+            }
             return list.split_whitespace().map(str::to_owned).collect();
         }
         let mut names = Vec::new();

@@ -20,7 +20,7 @@ pub(super) fn records<'a>(tree: &Tree<'a>, intake: &mut Intake) -> Result<Option
     let (mut records, mut other) = (Vec::new(), String::new());
     for item in documents.into_iter().flat_map(|tree| tree.get("items").map_or(vec![tree], |items| items.items())) {
         if let Some(kind) = kind(&item).filter(|kind| !matches!(&**kind, "Node" | "BareMetalHost")) {
-            other = format!("objects of Kubernetes of the kind {kind} are not machines");
+            other = format!("objects of Kubernetes of the kind {kind} are not known as machines");
             intake.report(Weight::Note, "", format!("left out: {other}"));
             continue;
         }
@@ -42,7 +42,7 @@ pub(super) fn records<'a>(tree: &Tree<'a>, intake: &mut Intake) -> Result<Option
     if records.is_empty() {
         return Err(refuse(
             "",
-            format!("{other}: import those of the kinds Node and BareMetalHost, or name a list in them with --part")
+            format!("{other}: import those of the kinds Node and BareMetalHost, read these with --column 'metadata.name=node', or name a list in them with --part")
                 .trim_start_matches(": "),
         ));
     }

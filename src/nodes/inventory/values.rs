@@ -34,6 +34,8 @@ pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<
         }
         CONTROLLER if value.contains(' ') => address_in(value).unwrap_or(value).into(),
         CONTROLLER => controller_url(value).map_or(value, |(address, _)| address).into(),
+        // A number is a code of the other program.
+        METHOD if !value.contains(char::is_alphabetic) => return Ok((None, value.into())),
         METHOD => method(value).into(),
         _ => value.into(),
     };

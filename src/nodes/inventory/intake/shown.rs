@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::{Intake, Weight, cut};
-use crate::nodes::attributes::Owner;
+use crate::nodes::attributes::{GROUPS, Owner};
 use crate::nodes::inventory::fields::{self, NODE};
 use crate::nodes::inventory::reading::is_called;
 use crate::nodes::inventory::{InventoryError, refuse, secrets};
@@ -117,7 +117,12 @@ impl Intake {
             return Err(refuse("", absent(name)));
         }
         let unused = self.reading.group_by.iter().enumerate().filter(|(at, _)| grouped.iter().all(|(by, ..)| by != at));
-        let unused = unused.map(|(_, word)| format!("no group is made of {word:?}: no node has such a value"));
+        let is_listed = |word: &str| {
+            self.plan.columns.iter().any(|it| it.to == GROUPS && (is_called(&it.name, word) || word == GROUPS))
+        };
+        let unused = unused
+            .filter(|(_, word)| !is_listed(word))
+            .map(|(_, word)| format!("no group is made of {word:?}: no node has such a value"));
         let told = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
         let lacking = self.reading.columns.keys().filter(|name| !is_there(name));
         self.plan.absent = lacking.map(|name| (name.clone(), absent(name))).collect();
