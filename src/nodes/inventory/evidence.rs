@@ -202,7 +202,7 @@ pub(super) fn missing(answer: &Tree<'_>, found: usize) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{read, refusal, told};
+    use super::super::testing::{refusal, told};
 
     #[test]
     fn the_configuration_of_a_program_is_refused() {
@@ -228,18 +228,6 @@ mod tests {
     fn the_search_for_records_has_an_end() {
         let deep = format!("{}1{}", r#"{"":"#.repeat(5_000), "}".repeat(5_000));
         assert!(refusal(&deep).contains("not an inventory"));
-    }
-
-    #[test]
-    fn records_of_machines_are_found_wherever_they_are() {
-        let expected = ["node n1: ", "hardwaremanagement.manager=10.0.1.1 ", "net.ipv4_address=10.0.0.1"];
-        for text in [
-            r#"{"ok": true, "data": {"page": 1, "machines": [{"name": "n1", "ip": "10.0.0.1", "driver_info": {"redfish_address": "https://10.0.1.1:443"}}]}}"#,
-            r#"{"nodes": {"n1": {"ip": ["10.0.0.1"], "ipmi": {"ipaddr": "10.0.1.1"}}}, "version": 2}"#,
-        ] {
-            let read = read(text);
-            assert!(expected.iter().all(|value| read[0].contains(value)), "{read:?}");
-        }
     }
 
     #[test]

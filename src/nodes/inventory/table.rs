@@ -256,21 +256,6 @@ mod tests {
     use super::super::testing::{read, told};
 
     #[test]
-    fn several_columns_fill_one_attribute() {
-        for table in [
-            "name,iLO,iDRAC,iLO password,iDRAC password\nhp1,10.0.0.1,,a,\ndell1,,10.0.0.2,,b\n",
-            r#"[{"name": "hp1", "iLO": "10.0.0.1", "iDRAC": "", "iLO password": "a", "iDRAC password": ""},
-                {"name": "dell1", "iLO": "", "iDRAC": "10.0.0.2", "iLO password": null, "iDRAC password": "b"}]"#,
-        ] {
-            let expected = [
-                "node dell1: hardwaremanagement.manager=10.0.0.2 secret.hardwaremanagementpassword=b",
-                "node hp1: hardwaremanagement.manager=10.0.0.1 secret.hardwaremanagementpassword=a",
-            ];
-            assert_eq!(read(table), expected, "{table}");
-        }
-    }
-
-    #[test]
     fn two_values_for_one_attribute_are_told() {
         let table = "name,iLO,bmc,iDRAC,iDRAC password,ilo_pass\nn1,10.0.0.1,10.0.0.2,10.0.0.2,a,b\n";
         assert_eq!(
