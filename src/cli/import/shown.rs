@@ -3,6 +3,7 @@
 use crate::cli::format::{fold_for_people, table};
 use crate::nodes::count::count;
 use crate::nodes::inventory::{ColumnReading, Inventory, NODE};
+use crate::nodes::schema::is_sealed;
 
 /// How many columns get a line of their own, at least and at most, and how many guesses do.
 const ROWS_MIN: usize = 5;
@@ -34,7 +35,8 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
         count(inventory.groups.len(), "group")
     )];
 
-    let is_custom = |column: &&ColumnReading| column.to.starts_with("custom.") && column.why.is_empty();
+    let is_custom =
+        |column: &&ColumnReading| column.to.starts_with("custom.") && !is_sealed(&column.to) && column.why.is_empty();
     let (left_out, mut kept): (Vec<_>, Vec<_>) = inventory.columns.iter().partition(|column| column.to.is_empty());
     kept.sort_by_key(|column| (column.to != NODE, !column.is_guess, is_custom(column)));
     // Every column that becomes one of our attributes matters more than the length.

@@ -34,7 +34,8 @@ fn samples<'t>(table: &'t Table<'_>) -> Vec<Vec<(usize, &'t str)>> {
     let mut samples = vec![Vec::new(); table.names.len()];
     for (at, row) in table.rows.iter().enumerate().take(LOOKED_AT) {
         for cell in row.cells.iter().filter(|cell| !values::is_no_value(&cell.text)) {
-            samples[cell.column].push((at, cell.text.lines().next().unwrap_or_default()));
+            let first = cell.text.lines().min_by_key(|line| values::is_private_to_host(line));
+            samples[cell.column].push((at, first.unwrap_or_default()));
         }
     }
     samples

@@ -10,6 +10,7 @@ use super::table::{Cell, Row, Table};
 use super::tree::{Entries, Place, Tree, Value};
 use super::{Reading, secrets, values};
 use crate::nodes::attributes::GROUPS;
+use crate::nodes::schema::CONTROLLER;
 
 /// The column for a value that stands in the place of a record, as in `n1: 10.0.0.1`.
 pub(super) const VALUE: &str = "(value)";
@@ -157,6 +158,8 @@ impl<'a, 'r> Records<'a, 'r> {
                 Wanted::Told
             }
             Some(ADDRESS) => Wanted::Address,
+            // `bmc.main` or `bmc.status` is not the controller itself.
+            Some(CONTROLLER) if fields::column(last).is_none() => Wanted::Never,
             // The `id` of an object is that of its record in a database.
             Some(to) if last != "id" && ![NODE, GROUPS, "info.note"].contains(&to) => Wanted::Always,
             _ if fields::of_card(path).is_some() => Wanted::Always,
@@ -174,9 +177,10 @@ impl<'a, 'r> Records<'a, 'r> {
 fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
     let labels = ["Key", "key", "name", "label", "type", "interface"].iter().filter_map(|key| item.get(key)?.text());
     let is_ipmi = item.get("port").and_then(|port| port.text()).is_some_and(|port| port == "623");
-    let judge = |label: Cow<'a, str>| match fields::is_controller(&label) {
-        false if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_controller) => (false, "bmc".into()),
-        is_controller => (!is_controller && !fields::is_known(&label), label),
+    let judge = |label: Cow<'a, str>| match fields::column(&label) {
+        Some(CONTROLLER) => (false, label),
+        _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_controller) => (false, "bmc".into()),
+        _ => (!fields::is_controller(&label) && !fields::is_known(&label), label),
     };
     is_ipmi.then(|| "bmc".into()).into_iter().chain(labels).map(judge).min_by_key(|label| label.0)
 }

@@ -224,7 +224,8 @@ fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: (&str,
                     |item: &&&str| is_second(item) == family && !values::is_private_to_host(item) && !is_taken(item);
                 let mut own = all.iter().filter(is_own);
                 own.next().into_iter().for_each(|item| intake.set(owner, name, to, item, place));
-                if own.next().is_some() && !column.is_told {
+                let is_rival = |item: &&str| !is_address || ip(item).is_some() || values::is_hardware_address(item);
+                if own.any(is_rival) && !column.is_told {
                     intake.explain(name, "the first of several".to_owned(), true);
                 }
             }
