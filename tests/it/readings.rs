@@ -44,7 +44,8 @@ fn corrections_are_kept_in_a_file() {
     assert!(site.import("vms.csv", GUESTS, &["--column", "Host=location.rak"]).refused(64).contains("location.rack"));
     site.import("hosts.csv", b"Hostname,rack\nn1,7\n", &["--save-reading", &file, "--dry-run"]).good();
     assert!(std::fs::read_to_string(&file).expect("a reading").contains("Hostname = \"node\""));
-    assert!(site.import("vms.csv", GUESTS, &["--column", "Hots="]).refused(65).contains("did you mean \"Host\""));
+    let refused = site.import("vms.csv", GUESTS, &["--column", "Hots="]);
+    assert!(refused.code == 65 && refused.stderr.contains("did you mean \"Host\""), "{refused:?}");
     std::fs::write(&file, "[columns]\nHots = \"\"\n").expect("our directory");
     let warned = site.import("vms.csv", GUESTS, &["--reading", &file, "--dry-run"]);
     assert!(warned.code == 0 && warned.stderr.contains("no column \"Hots\""), "{warned:?}");
