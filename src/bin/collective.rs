@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     let (stdin, stdout) = (std::io::stdin(), std::io::stdout());
     let mut io = Io {
         stdin_is_terminal: stdin.is_terminal(),
-        is_attended: is_attended(),
+        is_watched: is_watched(),
         stdout_is_terminal: stdout.is_terminal(),
         stdin: &mut stdin.lock(),
         stdout: &mut stdout.lock(),
@@ -32,10 +32,10 @@ fn main() -> ExitCode {
     ExitCode::from(run(std::env::args_os(), &environment, &mut io, &offline))
 }
 
-/// Returns whether somebody would see a question and can answer it. A job in the background would stop at it.
-fn is_attended() -> bool {
-    let is_in_background = tcgetpgrp(std::io::stdin()).is_ok_and(|foreground| foreground != getpgrp());
-    std::io::stdin().is_terminal() && std::io::stderr().is_terminal() && !is_in_background
+/// Returns whether somebody would see a question. A job in the background would stop at it.
+fn is_watched() -> bool {
+    let is_in_background = tcgetpgrp(std::io::stderr()).is_ok_and(|foreground| foreground != getpgrp());
+    std::io::stderr().is_terminal() && !is_in_background
 }
 
 /// Returns whether this program runs as the daemon. It holds all of that for the demo, so packages have it once, under both names.

@@ -60,8 +60,8 @@ pub struct Io<'a> {
     pub stderr: &'a mut dyn Write,
     /// Whether stdin is a terminal, so that questions can be asked.
     pub stdin_is_terminal: bool,
-    /// Whether somebody would see a question and can answer it: stderr is a terminal, too, and this is no background job.
-    pub is_attended: bool,
+    /// Whether somebody would see a question: stderr is a terminal, and this is no background job.
+    pub is_watched: bool,
     /// Whether stdout is a terminal, so that words may be coloured.
     pub stdout_is_terminal: bool,
     /// Prints a prompt on the terminal and reads a line without echo.

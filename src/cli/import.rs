@@ -235,14 +235,9 @@ fn cut(cx: &Context<'_, '_>, lines: &mut Vec<String>, most: usize) {
     }
 }
 
-/// Returns whether somebody can answer a question. If stdin is the file, that takes a terminal on stderr with this process
-/// in its foreground: a job in the background would be stopped by reading from it.
+/// Returns whether somebody can answer a question. If stdin is the file, the answer comes from the terminal itself.
 fn can_ask(cx: &Context<'_, '_>, args: &ImportArgs) -> bool {
-    if !is_piped(args) {
-        return cx.io.stdin_is_terminal;
-    }
-    // Unit tests have streams of their own, and must not ask at the terminal of whoever runs them.
-    !cfg!(test) && rustix::termios::tcgetpgrp(std::io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
+    if is_piped(args) { cx.io.is_watched } else { cx.io.stdin_is_terminal }
 }
 
 fn is_piped(args: &ImportArgs) -> bool {

@@ -15,7 +15,7 @@ pub(super) fn ask_first(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner
         if let Some(agreed) = ask_at_terminal(cx, order, manner)? {
             return Ok(Some(agreed));
         }
-        if !ask_above(cx, manner.maxnodes, &order.nodes)? && !cx.io.is_attended {
+        if !ask_above(cx, manner.maxnodes, &order.nodes)? && !is_attended(cx) {
             refuse_very_many(cx, order)?;
         }
     }
@@ -23,9 +23,14 @@ pub(super) fn ask_first(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner
     Ok(None)
 }
 
+/// Returns whether somebody would see a question and can answer it.
+const fn is_attended(cx: &Context<'_, '_>) -> bool {
+    cx.io.stdin_is_terminal && cx.io.is_watched
+}
+
 /// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.
 fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> Result<Option<Preview>, Failure> {
-    if !cx.io.is_attended {
+    if !is_attended(cx) {
         return Ok(None);
     }
     let nodes = match nodes_of(cx, &order.nodes) {

@@ -128,7 +128,7 @@ impl Call {
             stdout: &mut out,
             stderr: &mut err,
             stdin_is_terminal: self.terminal,
-            is_attended: self.terminal,
+            is_watched: self.terminal,
             stdout_is_terminal: false,
             read_secret,
         };

@@ -162,7 +162,7 @@ fn a_reader_that_has_seen_enough_is_no_error() {
         stdout: &mut Closed,
         stderr: &mut err,
         stdin_is_terminal: false,
-        is_attended: false,
+        is_watched: false,
         stdout_is_terminal: false,
         read_secret,
     };
