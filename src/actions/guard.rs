@@ -72,9 +72,15 @@ impl Guard {
     /// # Errors
     /// When the guard cannot be started. The service must not be started then.
     pub(super) async fn stop_at(&self, file: &Path, deadline: Instant) -> io::Result<()> {
-        let (tell, written) = oneshot::channel();
-        self.send((format!("stop {} {}\n", deadline.as_nanos(), file.display()), Some(tell)))?;
-        written.await.map_err(|_| io::ErrorKind::BrokenPipe.into())
+        // The first try may only find out that the guard has ended.
+        for _ in 0..2 {
+            let (tell, written) = oneshot::channel();
+            self.send((format!("stop {} {}\n", deadline.as_nanos(), file.display()), Some(tell)))?;
+            if written.await.is_ok() {
+                return Ok(());
+            }
+        }
+        Err(io::ErrorKind::BrokenPipe.into())
     }
 
     /// Notifies the guard that no process of a job is left.
@@ -101,6 +107,8 @@ impl Guard {
         lines: &'a mut Option<mpsc::UnboundedSender<Line>>,
     ) -> io::Result<&'a mpsc::UnboundedSender<Line>> {
         let mut command = Command::new(&self.program);
+        // The daemon may have been started through a link to the client's program, which goes by this name.
+        command.arg0("collectived");
         command.arg(GUARD_FLAG).arg(std::process::id().to_string()).env_clear().current_dir("/").process_group(0);
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let mut tries = 0;
