@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::fields::{self, KEY, NODE};
 use super::intake::{Intake, Weight};
 use super::records::{Record, Records, VALUE};
-use super::tree::{Tree, Value};
+use super::tree::{Entries, Tree, Value};
 use super::{InventoryError, Reading, kubernetes, refuse, values};
 use crate::nodes::schema;
 
@@ -63,6 +63,8 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     let paths =
         |parts: &[&(String, _)]| parts.iter().take(5).map(|(path, _)| &**path).collect::<Vec<&str>>().join(", ");
     intake.plan.part = paths(&read);
+    let mut around = Vec::new();
+    outside(("", 0), tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &mut around);
     if !others.is_empty() {
         intake.plan.guesses.push(format!("{} may have machines, too: --part names the list to read", paths(&others)));
     }
@@ -70,7 +72,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     for name in table.firsts.iter().filter(|name| reading.told(name).is_none() && fields::column(name).is_some()) {
         intake.explain(name, "the first of several".to_owned(), true);
     }
-    if let Some(missing) = missing(tree, table.table.rows.len()) {
+    if let Some(missing) = missing(&around, &intake.plan.part, table.table.rows.len()) {
         intake.plan.is_partial = true;
         intake.report(Weight::Misfit, "", missing);
     }
@@ -172,32 +174,50 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
         || path.is_empty() && (names.iter().any(is_ours) || names.iter().all(|name| fields::is_known(name)))
 }
 
-/// Returns a warning if an API answered with only the first of several pages.
-pub(super) fn missing(answer: &Tree<'_>, found: usize) -> Option<String> {
-    const COUNTS: &str =
-        "count total totalcount totalresults totalsize totalrecords totalitems totalelements recordstotal";
-    let parts =
-        ["metadata", "meta", "links", "_links", "pagination", "paging"].iter().filter_map(|key| answer.get(key));
-    let entries = parts.chain([answer.clone()]).flat_map(|part| part.entries());
-    let entries: Vec<_> = entries.map(|(key, value)| (fields::plain(&key), value)).collect();
-    let is_count = |key: &str| COUNTS.split(' ').any(|count| count == key) || key.ends_with("odatacount");
-    let counts =
-        entries.iter().filter(|(key, _)| is_count(key)).filter_map(|(_, value)| value.text()?.parse::<usize>().ok());
-    let total = counts.max().filter(|total| *total > found);
-    let is_next = |(key, value): &(String, Tree<'_>)| {
-        let is_step = ["page", "link", "token", "cursor", "marker", "url", "uri"].iter().any(|word| key.contains(word));
-        (["next", "continue", "hasmore", "hasnext"].contains(&&**key) || key.contains("next") && is_step)
-            && value.text().map_or(!value.entries().is_empty(), |text| !["", "false", "0"].contains(&&*text))
-    };
-    match total {
-        Some(total) => Some(format!(
-            "these are {found} of {total} records: import the other pages as well, or ask for all of them at once"
-        )),
-        None => entries
-            .iter()
-            .any(is_next)
-            .then(|| format!("these are only the {found} records of the first page: import the next pages as well")),
+/// Collects the objects of a document with their paths, apart from the records at `parts`.
+fn outside<'a>((path, depth): (&str, usize), tree: &Tree<'a>, parts: &[&str], found: &mut Vec<(String, Entries<'a>)>) {
+    let entries = tree.entries();
+    for (key, inner) in
+        entries.iter().filter(|(key, _)| depth < DEPTH_MAX && (!parts.contains(&path) || is_paging(key)))
+    {
+        let path = format!("{path}.{key}").trim_start_matches('.').to_owned();
+        if !parts.contains(&&*path) {
+            outside((&path, depth + 1), inner, parts, found);
+        }
     }
+    found.push((path.to_owned(), entries));
+}
+
+/// Returns whether a name is one that APIs give to what they say about their pages.
+fn is_paging(name: &str) -> bool {
+    ["meta", "links", "page", "pagin"].iter().any(|word| fields::plain(name).contains(word))
+}
+
+/// Returns a warning if the objects around the records at `part` show that an API answered with one of several pages.
+fn missing(around: &[(String, Entries<'_>)], part: &str, found: usize) -> Option<String> {
+    const COUNTS: &str =
+        "count total totalcount totalresults totalsize totalrecords totalitems totalelements totalentries recordstotal";
+    let number = |value: &Tree<'_>| value.text()?.parse::<usize>().ok();
+    let is_count = |key: &str| COUNTS.split(' ').any(|count| count == key) || key.ends_with("odatacount");
+    // Other objects count other things: `memory.total`.
+    let counting = around.iter().filter(|(path, entries)| {
+        part.starts_with(path) || is_paging(path) || entries.iter().any(|(key, _)| is_paging(key))
+    });
+    let counts = counting.flat_map(|(_, entries)| entries).filter(|(key, _)| is_count(&fields::plain(key)));
+    if let Some(total) = counts.filter_map(|(_, value)| number(value)).max().filter(|total| *total > found) {
+        return Some(format!(
+            "these are {found} of {total} records: import the other pages as well, or ask for all of them at once"
+        ));
+    }
+    let is_next = |key: &str, value: &Tree<'_>| {
+        let is_step = ["page", "link", "token", "cursor", "marker", "url", "uri"].iter().any(|word| key.contains(word));
+        (["next", "continue", "hasmore", "hasnext"].contains(&key) || key.contains("next") && is_step)
+            && value.text().map_or(!value.entries().is_empty(), |text| !["", "false", "0"].contains(&&*text))
+            || ["lastpage", "totalpages", "pagecount"].contains(&key) && number(value) > Some(1)
+    };
+    let has_next =
+        around.iter().flat_map(|(_, entries)| entries).any(|(key, value)| is_next(&fields::plain(key), value));
+    has_next.then(|| format!("these are only the {found} records of one page: import the other pages as well"))
 }
 
 #[cfg(test)]
@@ -234,9 +254,9 @@ mod tests {
     fn an_answer_with_more_pages_is_told() {
         for (rest, told_of) in [
             (r#""count": 1, "total": 3"#, "1 of 3 records"),
-            (r#""nextPageUri": "/x?start=1""#, "first page"),
-            (r#""next": "https://x/?page=2""#, "first page"),
-            (r#""metadata": {"continue": "abc"}"#, "first page"),
+            (r#""nextPageUri": "/x?start=1""#, "one page"),
+            (r#""next": "https://x/?page=2""#, "one page"),
+            (r#""metadata": {"continue": "abc"}"#, "one page"),
         ] {
             let told = told(&format!(r#"{{{rest}, "results": [{{"name": "n1", "ip": "10.0.0.1"}}]}}"#));
             assert!(told[0].contains(told_of), "{told:?}");
