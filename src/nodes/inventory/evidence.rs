@@ -65,6 +65,10 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     intake.plan.part = paths(&read);
     let mut around = Vec::new();
     outside(("", 0), tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &mut around);
+    let is_alike = |entries: &Entries<'_>| best.len() > 1 && entries.iter().map(|(name, _)| name).eq(&best);
+    if let Some((path, _)) = around.iter().find(|(_, entries)| reading.part.is_none() && is_alike(entries)) {
+        intake.report(Weight::Note, path, format!("not read: it looks like one more record; --part {path} reads it"));
+    }
     if !others.is_empty() {
         intake.plan.guesses.push(format!("{} may have machines, too: --part names the list to read", paths(&others)));
     }
@@ -115,6 +119,15 @@ fn find<'a>(
     }
     let maps = values.iter().chain(listed.iter().map(|(_, item)| item));
     let keyed: Vec<Record<'a>> = maps.flat_map(Tree::entries).map(|(key, tree)| (Some(key), tree)).collect();
+    // An object with fields such as `hostname` is one record, and its keys are no nodes.
+    let is_field = |(key, tree): &Record<'_>| {
+        let (Some(key), Some(text)) = (key, tree.text()) else { return false };
+        reading.told(key).is_some()
+            || fields::rank(key).map_or(fields::is_known(key), |_| values::address(&text).is_none())
+    };
+    if reading.part.is_some() && keyed.iter().take(LOOKED_AT * 10).any(is_field) {
+        take(&values.iter().map(|tree| (None, tree.clone())).collect::<Vec<_>>());
+    }
     if take(&keyed) || depth == DEPTH_MAX {
         return;
     }
