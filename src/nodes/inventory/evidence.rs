@@ -80,6 +80,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
         intake.plan.is_partial = true;
         intake.report(Weight::Misfit, "", missing);
     }
+    intake.paths = table.paths.into_keys().collect();
     table.table.read(intake)
 }
 

@@ -37,6 +37,8 @@ pub(super) struct Intake {
     pub(super) named: usize,
     /// In a table, the attributes that the present row has set, each with its column.
     pub(super) row: Option<Vec<(AttributeName, String)>>,
+    /// The paths of the values within records, which a user may mean by a column.
+    pub(super) paths: Vec<String>,
     findings: Findings,
     /// Each attribute name that occurs, checked once. Many nodes have the same few attributes.
     attributes: BTreeMap<String, Option<AttributeName>>,

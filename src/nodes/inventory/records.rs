@@ -25,7 +25,7 @@ pub(super) type Record<'a> = (Option<Cow<'a, str>>, Tree<'a>);
 
 /// When a value within a record becomes a column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wanted {
+pub(super) enum Wanted {
     Told,
     /// It is the address of the node.
     Address,
@@ -43,7 +43,7 @@ pub(super) struct Records<'a, 'r> {
     pub(super) firsts: BTreeSet<String>,
     reading: &'r Reading,
     /// What is known about each path, because most records have the same ones.
-    paths: BTreeMap<String, Wanted>,
+    pub(super) paths: BTreeMap<String, Wanted>,
     /// Whether the present record has a name outside of its objects.
     has_name: bool,
     /// Whether it has an address there, or its format says where that is.
@@ -66,7 +66,9 @@ impl<'a, 'r> Records<'a, 'r> {
             own.retain(|(name, _)| entries.iter().all(|(other, _)| other != name));
             entries.extend(own);
         }
-        self.has_name = key.is_some() || entries.iter().any(|(name, _)| self.wanted(name) == Wanted::IfNameless);
+        // An object is no name, but may have it: `{"server": {...}}`.
+        self.has_name = key.is_some()
+            || entries.iter().any(|(name, tree)| self.wanted(name) == Wanted::IfNameless && tree.entries().is_empty());
         self.has_address =
             self.table.format.is_some() || entries.iter().any(|(name, _)| self.wanted(name) == Wanted::Address);
         for (name, tree) in entries {

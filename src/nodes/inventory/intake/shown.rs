@@ -105,11 +105,14 @@ impl Intake {
         let is_there =
             |name: &String| schema::is_pattern(name) || self.names.keys().any(|column| is_called(column, name));
         let absent = |name: &String| {
-            let near = schema::nearest(name, self.names.keys().map(String::as_str));
-            format!(
-                "the file has no column {name:?}{}",
-                near.map(|near| format!("; did you mean {near:?}?")).unwrap_or_default()
-            )
+            // The user may have typed the end of a path, or one that the reading shortened.
+            let (small, all) = (name.to_lowercase(), || self.names.keys().chain(&self.paths).map(String::as_str));
+            let (head, end) =
+                small.split_once("...").map_or(("", format!(".{small}")), |(head, end)| (head, end.to_owned()));
+            let whole =
+                all().find(|path| path.to_lowercase().strip_prefix(head).is_some_and(|rest| rest.ends_with(&end)));
+            let near = whole.or_else(|| schema::nearest(name, all())).map(|near| format!("; did you mean {near:?}?"));
+            format!("the file has no column {name:?}{}", near.unwrap_or_default())
         };
         let naming: Vec<&String> =
             self.reading.columns.iter().filter(|(_, to)| *to == NODE).map(|(name, _)| name).collect();
