@@ -222,7 +222,7 @@ fn by_values(name: &str, sample: &[(usize, &str)]) -> Option<&'static str> {
         words.iter().map(String::as_str).chain(name.split([' ', '_', '-', '.'])).any(fields::is_controller);
     let addresses: Vec<&str> = texts()
         .filter_map(values::address_in)
-        .filter(|found| !found.starts_with("255.") && !found.contains(".0/"))
+        .filter(|found| !found.starts_with("255.") && !values::is_network(found))
         .collect();
     if are_all(&addresses) {
         return if is_controller || texts().all(is_url) { Some(CONTROLLER) } else { values::address(addresses[0]) };

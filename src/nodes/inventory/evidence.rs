@@ -157,7 +157,7 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
     records.iter().take(LOOKED_AT).for_each(|record| sample.add(record));
     let (names, rows, is_list) = (&sample.table.names, &sample.table.rows, records[0].0.is_none());
     let is_address =
-        |text: &str| values::address(text).is_some() && !text.contains(".0/") || values::is_hardware_address(text);
+        |text: &str| values::address(text).is_some() && !values::is_network(text) || values::is_hardware_address(text);
     // At the top, a key such as `certname` will do if it tells the records apart.
     let is_key = |at: usize| {
         let all: BTreeSet<&str> = rows.iter().map(|row| row.text(at)).collect();

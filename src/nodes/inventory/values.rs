@@ -21,6 +21,7 @@ pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<
         _ if to.starts_with("net.") && !to.ends_with("gateway") && is_unusable(value) => {
             return Err("is not an address by which a node can be reached".to_owned());
         }
+        _ if to.ends_with("_address") && is_network(value) => return Err("is a network, not a machine".to_owned()),
         _ if to.starts_with("net.") && to.ends_with("ipv4_address") => {
             let Some(found) = address_in(value) else {
                 return schema::address::check_resembling(value).map(|()| (None, value.into()));
@@ -57,11 +58,22 @@ pub(super) fn address_in(text: &str) -> Option<&str> {
     found.next().filter(|_| found.next().is_none() && words.len() <= 3)
 }
 
-/// Returns whether an address is one that many machines have, each for itself or its containers.
+/// Returns whether an address is one that many machines have: each for itself or its containers, or as their network.
 pub(super) fn is_private_to_host(text: &str) -> bool {
     ["(docker", "(br-", "(virbr", "(cni", "(lo)"].iter().any(|card| text.contains(card))
         || address_in(text).and_then(schema::address::read).is_some_and(|found| found.is_loopback())
         || is_unusable(text)
+        || is_network(text)
+}
+
+/// Returns whether the host part of an address is all zeros. A link between two machines has no address of its own.
+pub(super) fn is_network(text: &str) -> bool {
+    let prefix = text.rsplit_once('/').and_then(|(_, prefix)| prefix.parse::<u32>().ok());
+    match (schema::address::read(text), prefix) {
+        (Some(IpAddr::V4(found)), Some(prefix @ ..31)) => found.to_bits().trailing_zeros() >= 32 - prefix,
+        (Some(IpAddr::V6(found)), None | Some(..127)) => found.to_bits().trailing_zeros() >= 128 - prefix.unwrap_or(64),
+        _ => false,
+    }
 }
 
 /// Returns whether a text is a link-local or empty IP address, or a hardware address of all zeros or all ones.
