@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::fields::{self, ADDRESS, FAR, HWADDR, NODE};
+use super::fields::{self, ADDRESS, FAR, HWADDR, NODE, OF_OTHERS};
 use super::intake::Intake;
 use super::table::Table;
 use super::{InventoryError, ranges, refuse, secrets, values};
@@ -12,9 +12,6 @@ use crate::nodes::schema::{self, CONTROLLER};
 
 /// How many rows give evidence. The others are taken to be alike.
 const LOOKED_AT: usize = 500;
-/// Words in the names of columns whose addresses are those of something else.
-const OF_OTHERS: &str =
-    "gateway gw mask netmask subnet dns ntp switch pdu router vip old last hypervisor parent docker0 virbr0";
 
 /// Where a column goes.
 #[derive(Debug)]

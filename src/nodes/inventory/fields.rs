@@ -19,6 +19,9 @@ pub(super) const PASSWORD: &str = "secret.hardwaremanagementpassword";
 pub(super) const KEY: &str = "(name)";
 /// From this rank on only a part of a column's name says that it names something, as in `metadata.name`.
 pub(super) const FAR: usize = 100;
+/// Words in the names of columns whose addresses are those of something else.
+pub(super) const OF_OTHERS: &str =
+    "gateway gw mask netmask subnet dns ntp switch pdu router vip old last hypervisor parent docker0 virbr0";
 
 /// The words that names of columns and keys consist of, each with its spellings.
 const WORDS: &[(&str, &str)] = &[
@@ -76,6 +79,7 @@ const WORDS: &[(&str, &str)] = &[
         "primary main internal default boot pxe nic interface interfaces networkdevices devicetype hardware bios smbios",
     ),
     ("", "driver info details data properties parameters attributes metadata spec status labels nics tags"),
+    ("", "information attrs vars variables facts dmi"),
 ];
 
 /// Where columns go, and their names as words in any order. Of those for nodes, an earlier one is the more likely.
@@ -94,11 +98,14 @@ const MEANINGS: &[(&str, &str)] = &[
     ("net.switch", "switch"),
     ("net.switchport", "switch port"),
     ("net.vlan_id", "vlan, vlan id"),
-    (CONTROLLER, "controller, controller ip, controller host, controller host name, management ip, power ip"),
+    (
+        CONTROLLER,
+        "controller, controller ip, controller host, controller host name, management ip, power ip, power management ip",
+    ),
     ("hardwaremanagement.port", "controller port, management port"),
-    (METHOD, "management type, power type"),
-    (USER, "controller user, management user, power user"),
-    (PASSWORD, "controller password, management password, power password"),
+    (METHOD, "management type, power type, power management type"),
+    (USER, "controller user, management user, power user, power management user"),
+    (PASSWORD, "controller password, management password, power password, power management password"),
     ("secret.snmpcommunity", "snmp community, snmp read community"),
     ("location.rack", "rack, rack name"),
     ("location.room", "room"),
@@ -115,7 +122,11 @@ const MEANINGS: &[(&str, &str)] = &[
 
 /// Returns where a column goes by its name, in any spelling: `IPMI IPADDR`, `bmcAddress`, `driver_info.ipmi_address`.
 pub(super) fn column(name: &str) -> Option<&'static str> {
-    find(name).map(|(to, _)| to)
+    // These say what they are in whichever object they stand: `extra.ipmi.address`.
+    let is_plain = |found: &(&str, usize)| matches!(*found, (CONTROLLER, 1) | (USER | PASSWORD, 0));
+    let is_own = || words(name).iter().all(|word| word != "custom" && OF_OTHERS.split(' ').all(|other| other != word));
+    let ends = name.rmatch_indices('.').take(2).filter_map(|(at, _)| find(&name[at..]));
+    find(name).or_else(|| ends.filter(is_plain).find(|_| is_own())).map(|(to, _)| to)
 }
 
 /// Returns where a column goes, and the rank of its name among those that mean the same.
@@ -136,7 +147,8 @@ fn find(name: &str) -> Option<(&'static str, usize)> {
     let long = if words.contains(&"fqdn") { FAR / 2 } else { 0 };
     let in_form = || without(&["fqdn", "short"]).filter(|(to, _)| *to == NODE).map(|(to, rank)| (to, rank + long));
     // What is left may mean the node's address, but not its name.
-    let of_part = || without(&["", "device", "system"]).filter(|(to, _)| ![NODE, GROUPS].contains(to));
+    let is_meant = |to: &str| to != NODE && (to != GROUPS || name.to_lowercase().ends_with(".groups"));
+    let of_part = || without(&["", "device", "system", "server", "machine"]).filter(|(to, _)| is_meant(to));
     without(&[]).or_else(in_form).or_else(of_part)
 }
 

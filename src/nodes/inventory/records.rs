@@ -161,9 +161,9 @@ impl<'a, 'r> Records<'a, 'r> {
             }
             Some(ADDRESS) => Wanted::Address,
             // `bmc.main` or `bmc.status` is not the controller itself.
-            Some(CONTROLLER) if fields::column(last).is_none() => Wanted::Never,
+            Some(CONTROLLER | GROUPS) if fields::column(last).is_none() => Wanted::Never,
             // The `id` of an object is that of its record in a database.
-            Some(to) if last != "id" && ![NODE, GROUPS, "info.note"].contains(&to) => Wanted::Always,
+            Some(to) if last != "id" && ![NODE, "info.note"].contains(&to) => Wanted::Always,
             _ if fields::of_card(path).is_some() => Wanted::Always,
             _ if fields::rank(path).is_some() => Wanted::IfNameless,
             _ if secrets::words(last).iter().any(is_address) => Wanted::IfAddress,
