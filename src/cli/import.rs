@@ -164,9 +164,10 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
     if let Ok(inventory) = inventory::read(&import) {
         told = show(cx, args, &file, &inventory)?;
         // A reading file may serve several files, but what is typed is meant for this one.
-        let mut typed = args.column.iter().filter_map(|text| text.rsplit_once('='));
-        if let Some(message) = typed.find_map(|(name, _)| inventory.absent.get(name.trim())) {
-            return Err(refuse(ErrorCode::BadData, message, "correct --column; nothing was imported"));
+        let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
+        let mut typed = columns.chain(args.group_by.iter().map(|word| (word.as_str(), "--group-by")));
+        if let Some((message, flag)) = typed.find_map(|(name, flag)| Some((inventory.absent.get(name.trim())?, flag))) {
+            return Err(refuse(ErrorCode::BadData, message, &format!("correct {flag}; nothing was imported")));
         }
         if let Some(path) = &args.save_reading {
             corrections.save(cx, path, &inventory)?;

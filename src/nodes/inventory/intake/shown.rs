@@ -123,12 +123,11 @@ impl Intake {
         let is_listed = |word: &str| {
             self.plan.columns.iter().any(|it| it.to == GROUPS && (is_called(&it.name, word) || word == GROUPS))
         };
-        let unused = unused
-            .filter(|(_, word)| !is_listed(word))
-            .map(|(_, word)| format!("no group is made of {word:?}: no node has such a value"));
-        let told = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
-        let lacking = self.reading.columns.keys().filter(|name| !is_there(name));
+        let unused: Vec<&String> = unused.map(|(_, word)| word).filter(|word| !is_listed(word)).collect();
+        let lacking = self.reading.columns.keys().chain(unused.iter().copied()).filter(|name| !is_there(name));
         self.plan.absent = lacking.map(|name| (name.clone(), absent(name))).collect();
+        let told = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
+        let unused = unused.iter().map(|word| format!("no group is made of {word:?}: no node has such a value"));
         for message in told.map(absent).chain(unused).collect::<Vec<_>>() {
             self.plan.is_misnamed = true;
             self.report(Weight::Misfit, "", message);
