@@ -290,6 +290,16 @@ pub fn changes(
 }
 
 impl Inventory {
+    /// Returns the value that a node or group has for an attribute.
+    fn value_of(&self, owner: &Owner, attribute: &str) -> Option<&str> {
+        self.assignments.get(owner)?.iter().find(|(name, _)| name.as_str() == attribute).map(|(_, value)| &**value)
+    }
+
+    /// Returns the noderange that a group follows.
+    fn noderange(&self, group: &GroupName) -> Option<&str> {
+        self.value_of(&Owner::Group(group.clone()), NODERANGE)
+    }
+
     /// Adds a part that was [taken](Self::take_part) from an inventory.
     pub fn append(&mut self, part: Self) {
         (self.is_flat, self.replace, self.regroup) = (part.is_flat, part.replace, part.regroup);

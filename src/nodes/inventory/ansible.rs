@@ -17,7 +17,7 @@ use crate::nodes::schema;
 
 const META: &str = "_meta";
 /// The fields that a group may have.
-const PARTS: [&str; 3] = ["hosts", "children", "vars"];
+pub(super) const PARTS: [&str; 3] = ["hosts", "children", "vars"];
 
 /// Returns whether most entries of a document are groups or hosts, and something in them is Ansible's own. Of several
 /// documents, each must have groups.
@@ -62,7 +62,6 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 /// # Errors
 /// [`InventoryError`] if the document is not an inventory, or if groups contain one another.
 pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
-    let is_json = tree.is_json();
     intake.taken_for("an Ansible inventory", false);
     let entries = &match tree.open().into_owned() {
         Value::Map(entries) => entries,
@@ -77,19 +76,17 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     let group_names = real("groups").unwrap_or_default();
     let names = real("variables").unwrap_or_default();
     let mut reader = Reader { intake, groups: Hierarchy::default(), depth: 0, names };
-    let is_listing = entries.iter().any(|(name, _)| name == META);
     for (name, part) in entries.iter().filter(|(name, _)| name != META) {
         let place = Place::TOP.key(name, part);
         let name = group_names.get(&**name).map_or(&**name, String::as_str);
-        let is_host = is_host(part);
-        if is_host {
+        if is_host(part) {
             reader.host(name, Some(part), UNGROUPED, &place)?;
         } else {
             reader.group(name, part, &place)?;
         }
     }
     // `{"web01": {}}` is a host without variables, unless something shows that it is a group.
-    if is_json && !is_listing {
+    if tree.is_json() && meta.is_none() {
         for (name, part) in entries {
             let is_empty = matches!(&*part.open(), Value::Map(fields) if fields.is_empty());
             if is_empty
@@ -102,22 +99,17 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
         }
     }
     let Reader { intake, groups, names, .. } = reader;
-    let variables = meta.and_then(|meta| Some((meta, meta.get("hostvars")?)));
+    let above = Place::TOP.key(META, meta.unwrap_or(tree));
+    let variables = meta.and_then(|meta| meta.get("hostvars")).unwrap_or_else(|| tree.with(Value::Nothing));
+    let place = above.key("hostvars", &variables);
     let Some(ours) = ours else {
-        if let Some((meta, variables)) = variables {
-            let is_export = entries.iter().any(|(_, part)| part.get("vars").is_some());
-            let place = Place::TOP.key(META, meta);
-            read_host_variables(intake, &variables, &place.key("hostvars", &variables), is_export)?;
-        }
+        let is_export = entries.iter().any(|(_, part)| part.get("vars").is_some());
+        read_host_variables(intake, &variables, &place, is_export)?;
         return groups.join(intake);
     };
     groups.join(intake)?;
     exported::read_groups(&ours, &Place::TOP.key(OUR_SECTION, &ours), intake);
-    if let Some((meta, variables)) = variables {
-        let place = Place::TOP.key(META, meta);
-        exported::read_hosts((&ours, &names), &variables, &place.key("hostvars", &variables), intake)?;
-    }
-    Ok(())
+    exported::read_hosts((&ours, &names), &variables, &place, intake)
 }
 
 /// Returns whether there are hosts at the top level, each with its variables.
@@ -129,8 +121,7 @@ pub(super) fn has_hosts(tree: &Tree<'_>) -> bool {
 /// accept this, but people write it. There the entry must have a known variable, so that a group with a misspelled
 /// field is not a host.
 fn is_host(part: &Tree<'_>) -> bool {
-    let opened = part.open();
-    let Value::Map(fields) = &*opened else { return false };
+    let fields = part.entries();
     let is_known =
         |name: &str| name.starts_with("ansible_") || fields::column(name).is_some() || schema::is_known(name);
     !fields.iter().any(|(field, _)| PARTS.contains(&&**field))
@@ -156,13 +147,12 @@ impl Reader<'_> {
         match &*tree.open() {
             Value::Nothing => {}
             // The oldest form of a group is a plain list of hosts.
-            Value::List(_) => self.hosts(name, tree, place)?,
+            Value::List(_) => self.members(name, true, tree, place)?,
             Value::Map(fields) => {
                 for (field, part) in fields {
                     let place = place.key(field, part);
                     match &**field {
-                        "hosts" => self.hosts(name, part, &place)?,
-                        "children" => self.children(name, part, &place)?,
+                        "hosts" | "children" => self.members(name, field == "hosts", part, &place)?,
                         "vars" => self.group_variables(name, part, &place),
                         _ => self.intake.leave_out(place, "a group has hosts, children and vars"),
                     }
@@ -174,25 +164,38 @@ impl Reader<'_> {
         Ok(())
     }
 
-    fn hosts(&mut self, group: &str, tree: &Tree<'_>, place: &Place<'_>) -> Result<(), InventoryError> {
+    /// Reads the `hosts` or `children` of a group: a list of names, or a map that also describes each.
+    fn members(
+        &mut self,
+        group: &str,
+        are_hosts: bool,
+        tree: &Tree<'_>,
+        place: &Place<'_>,
+    ) -> Result<(), InventoryError> {
+        let kind = if are_hosts { "host" } else { "group" };
+        let add = |reader: &mut Self, name: &str, part: Option<&Tree<'_>>, place: &Place<'_>| {
+            if are_hosts {
+                return reader.host(name, part, group, place);
+            }
+            reader.groups.add_child(group, name, place);
+            part.map_or(Ok(()), |part| reader.group(name, part, place))
+        };
         match &*tree.open() {
             Value::Nothing => {}
-            Value::Text(name) | Value::Plain(name) => self.host(name, None, group, place)?,
+            Value::Text(name) | Value::Plain(name) if are_hosts => add(self, name, None, place)?,
             Value::List(items) => {
                 for (index, item) in items.iter().enumerate() {
                     let place = place.item(index, item);
                     match item.text() {
-                        Some(name) => self.host(&name, None, group, &place)?,
-                        None => self.intake.leave_out(place, "the name of a host is expected"),
+                        Some(name) => add(self, &name, None, &place)?,
+                        None => self.intake.leave_out(place, format!("the name of a {kind} is expected")),
                     }
                 }
             }
             Value::Map(entries) => {
-                for (name, variables) in entries {
-                    self.host(name, Some(variables), group, &place.key(name, variables))?;
-                }
+                entries.iter().try_for_each(|(name, part)| add(self, name, Some(part), &place.key(name, part)))?;
             }
-            _ => self.intake.leave_out(place, "a list of hosts is expected"),
+            _ => self.intake.leave_out(place, format!("a list of {kind}s is expected")),
         }
         Ok(())
     }
@@ -210,30 +213,6 @@ impl Reader<'_> {
                 self.intake.variables(&Owner::Node(node.clone()), variables, place);
             }
             self.groups.add_node(group, node);
-        }
-        Ok(())
-    }
-
-    fn children(&mut self, group: &str, tree: &Tree<'_>, place: &Place<'_>) -> Result<(), InventoryError> {
-        match &*tree.open() {
-            Value::Nothing => {}
-            Value::List(items) => {
-                for (index, item) in items.iter().enumerate() {
-                    let place = place.item(index, item);
-                    match item.text() {
-                        Some(child) => self.groups.add_child(group, &child, &place),
-                        None => self.intake.leave_out(place, "the name of a group is expected"),
-                    }
-                }
-            }
-            Value::Map(entries) => {
-                for (child, part) in entries {
-                    let place = place.key(child, part);
-                    self.groups.add_child(group, child, &place);
-                    self.group(child, part, &place)?;
-                }
-            }
-            _ => self.intake.leave_out(place, "a list of groups is expected"),
         }
         Ok(())
     }
@@ -288,13 +267,10 @@ fn keep_shared(shared: &mut Option<BTreeMap<String, String>>, variables: &Tree<'
     if shared.as_ref().is_some_and(BTreeMap::is_empty) {
         return;
     }
-    let opened = variables.open();
-    let own: BTreeMap<&str, Cow<'_, str>> = match &*opened {
-        Value::Map(entries) => entries.iter().filter_map(|(name, tree)| Some((&**name, tree.text()?))).collect(),
-        _ => BTreeMap::new(),
-    };
+    let own: BTreeMap<_, _> =
+        variables.entries().into_iter().filter_map(|(name, tree)| Some((name, tree.text()?))).collect();
     match shared {
-        None => *shared = Some(own.iter().map(|(name, value)| ((*name).to_owned(), value.to_string())).collect()),
+        None => *shared = Some(own.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()),
         Some(shared) => shared.retain(|name, value| own.get(name.as_str()).is_some_and(|own| **own == **value)),
     }
 }

@@ -59,18 +59,14 @@ impl Inventory {
     /// # Errors
     /// [`InventoryProblem::Misfits`] names such a circle, if the import is strict.
     pub fn leave_circles(&mut self, source: &impl Source) -> Result<(), InventoryError> {
-        let is_noderange = |(name, _): &&(AttributeName, String)| name.as_str() == NODERANGE;
         for group in self.groups.clone() {
             let owner = Owner::Group(group.clone());
             let next = |name: &str| -> Vec<String> {
                 let Ok(group) = GroupName::new(name) else { return Vec::new() };
-                let new = self.assignments.get(&Owner::Group(group.clone())).into_iter().flatten().find(is_noderange);
-                let text = new.map(|(_, text)| text.as_str()).or_else(|| source.group_attribute(&group, NODERANGE));
+                let text = self.noderange(&group).or_else(|| source.group_attribute(&group, NODERANGE));
                 text.and_then(|text| noderange::parse(text).ok()).map_or_else(Vec::new, |parsed| parsed.words())
             };
-            let follows =
-                self.assignments.get(&owner).is_some_and(|values| values.iter().any(|value| is_noderange(&value)));
-            let Some(names) = follows.then(|| circle(group.as_str(), &next)).flatten() else { continue };
+            let Some(names) = self.noderange(&group).and_then(|_| circle(group.as_str(), &next)) else { continue };
             let message = format!(
                 "{group}: its noderange is left out: the noderanges of these groups refer to one another: {}",
                 names.join(" -> ")
@@ -79,7 +75,7 @@ impl Inventory {
                 return Err(InventoryError::at("not all of it fits", InventoryProblem::Misfits(vec![message])));
             }
             self.warnings.push(message);
-            self.assignments.entry(owner).and_modify(|values| values.retain(|value| !is_noderange(&value)));
+            self.assignments.entry(owner).and_modify(|values| values.retain(|(name, _)| name.as_str() != NODERANGE));
         }
         Ok(())
     }
@@ -118,9 +114,7 @@ impl Inventory {
         }
         let mut notes = Vec::new();
         for node in new {
-            let values = self.assignments.get(&Owner::Node(node.clone())).map_or(&[][..], Vec::as_slice);
-            let value =
-                |name: &str| values.iter().find(|(own, _)| own.as_str() == name).map(|(_, value)| value.as_str());
+            let value = |name: &str| self.value_of(&Owner::Node(node.clone()), name);
             let controller = value(CONTROLLER).map(|address| (address, value(CONTROLLER_PORT).unwrap_or_default()));
             if let Some(other) = names.get(&short(node)) {
                 notes.push(format!("{node} is a new node beside {other}: letter case and domain count in names"));

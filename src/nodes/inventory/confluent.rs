@@ -14,9 +14,7 @@ use crate::nodes::{noderange, schema};
 
 /// Returns whether a document has the top-level names of a Confluent dump.
 pub(super) fn is_dump(tree: &Tree<'_>) -> bool {
-    let opened = tree.open();
-    let Value::Map(entries) = &*opened else { return false };
-    let is_map = |name: &str| entries.iter().any(|(key, tree)| key == name && matches!(&*tree.open(), Value::Map(_)));
+    let is_map = |name: &str| tree.get(name).is_some_and(|tree| matches!(&*tree.open(), Value::Map(_)));
     is_map("nodegroups") || is_map("nodes") && (is_map("users") || is_map("usergroups"))
 }
 
@@ -25,8 +23,7 @@ pub(super) fn is_dump(tree: &Tree<'_>) -> bool {
 /// # Errors
 /// [`InventoryError`] for the files without nodes.
 pub(super) fn refuse_other_files(tree: &Tree<'_>) -> Result<(), InventoryError> {
-    let opened = tree.open();
-    let Value::Map(entries) = &*opened else { return Ok(()) };
+    let entries = tree.entries();
     let is_member = |tree: &Tree<'_>| tree.get("fingerprint").is_some() && tree.get("address").is_some();
     let is_members = !entries.is_empty() && entries.iter().all(|(_, tree)| is_member(tree));
     if is_members || tree.get("cryptkey").is_some() {
@@ -50,23 +47,25 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     let (ours, key) = (tree.get(OUR_SECTION), intake.reading.key.clone());
     let key = key.as_ref();
     (intake.has_own_all, intake.is_export) = (true, ours.is_some());
-    let mut groups = Vec::new();
-    each(tree, "nodegroups", |name, tree, place| {
-        if let Some(group) = intake.group(name, place) {
-            take_attributes(&Owner::Group(group), tree, key, place, intake);
-            groups.push(name.to_owned());
-        }
-        Ok(())
-    })?;
+    let take_groups = |tree: &Tree<'_>, intake: &mut Intake| {
+        each(tree, "nodegroups", |name, tree, place| {
+            if let Some(group) = intake.group(name, place) {
+                take_attributes(&Owner::Group(group), tree, key, place, intake);
+            }
+            Ok(())
+        })
+    };
+    take_groups(tree, intake)?;
     each(tree, "nodes", |name, tree, place| {
         let Some(node) = intake.node(name, place)? else { return Ok(()) };
-        let names = group_names(tree);
+        // They are in order of precedence.
+        let names: Vec<_> = tree.get(GROUPS).iter().flat_map(Tree::items).filter_map(|item| item.text()).collect();
         if names.iter().position(|group| group == EVERYTHING).is_some_and(|at| at + 1 < names.len()) {
             let message = format!("the group {EVERYTHING} stands before others; here it always comes last");
             intake.report(Weight::Note, place, message);
         }
         for group in names {
-            if let (true, Ok(known)) = (groups.contains(&group), GroupName::new(&group)) {
+            if let Some(known) = GroupName::new(&group).ok().filter(|known| intake.plan.groups.contains(known)) {
                 intake.join(&node, &known);
             } else if group != EVERYTHING {
                 intake.report(
@@ -80,12 +79,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
         Ok(())
     })?;
     if let Some(ours) = ours {
-        each(&ours, "nodegroups", |name, tree, place| {
-            if let Some(group) = intake.group(name, place) {
-                take_attributes(&Owner::Group(group), tree, key, place, intake);
-            }
-            Ok(())
-        })?;
+        take_groups(&ours, intake)?;
         each(&ours, "nodes", |name, tree, place| {
             if let Some(node) = intake.node(name, place)? {
                 take_attributes(&Owner::Node(node), tree, key, place, intake);
@@ -110,19 +104,11 @@ fn each(
     part.entries().iter().try_for_each(|(name, tree)| take(name, tree, &above.key(name, tree)))
 }
 
-/// Returns the groups that a node lists, in order of precedence.
-fn group_names(tree: &Tree<'_>) -> Vec<String> {
-    match tree.get(GROUPS).map(|groups| groups.open().into_owned()) {
-        Some(Value::List(items)) => items.iter().filter_map(|item| Some(item.text()?.into_owned())).collect(),
-        _ => Vec::new(),
-    }
-}
-
 /// Reads the attributes of a node or group.
 fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place: &Place<'_>, intake: &mut Intake) {
-    let opened = tree.open();
-    let Value::Map(entries) = &*opened else { return };
-    for (name, tree) in entries.iter().filter(|(name, _)| !matches!(&**name, GROUPS | "nodes" | "_expressionkeys")) {
+    for (name, tree) in
+        tree.entries().iter().filter(|(name, _)| !matches!(&**name, GROUPS | "nodes" | "_expressionkeys"))
+    {
         let place = place.key(name, tree);
         let name = schema::canonical(name);
         let text = |part: &str| tree.get(part).and_then(|tree| tree.text()).map(|text| text.into_owned());

@@ -11,10 +11,8 @@ const FINDINGS_MAX: usize = 1_000;
 /// The importance of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Weight {
-    /// Information for the user. Nothing is lost.
+    /// Information for the user, such as the name under which a secret is stored, or why it is left out.
     Note,
-    /// A secret: the name under which it is stored, or why it is left out.
-    Secret,
     /// Something that is not valid. A strict import is then refused.
     Misfit,
 }
@@ -57,11 +55,6 @@ impl Findings {
         }
     }
 
-    /// Adds a note without a place.
-    pub(super) fn note(&mut self, message: String) {
-        self.found.push(Finding { message, weight: Weight::Note, places: Vec::new(), more: 0 });
-    }
-
     /// Returns whether there is none.
     pub(super) fn is_empty(&self) -> bool {
         self.found.is_empty()
@@ -84,23 +77,19 @@ impl Findings {
 
 impl Display for Finding {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.places.split_first() {
-            None => f.write_str(&self.message),
-            Some((first, others)) => {
-                // The place often ends with the name that begins the message.
-                let (name, rest) = self.message.split_once(": ").unwrap_or(("", &self.message));
-                let is_repeated = !name.is_empty() && first.trim_end_matches("\"]").ends_with(name);
-                let colon = if first.is_empty() { "" } else { ": " };
-                write!(f, "{first}{colon}{}", if is_repeated { rest } else { &self.message })?;
-                if !others.is_empty() {
-                    write!(f, " (also {}", others.join("; "))?;
-                    if self.more > 0 {
-                        write!(f, " and {} more", self.more)?;
-                    }
-                    f.write_str(")")?;
-                }
-                Ok(())
+        let Some((first, others)) = self.places.split_first() else { return f.write_str(&self.message) };
+        // The place often ends with the name that begins the message.
+        let (name, rest) = self.message.split_once(": ").unwrap_or(("", &self.message));
+        let is_repeated = !name.is_empty() && first.trim_end_matches("\"]").ends_with(name);
+        let colon = if first.is_empty() { "" } else { ": " };
+        write!(f, "{first}{colon}{}", if is_repeated { rest } else { &self.message })?;
+        if !others.is_empty() {
+            write!(f, " (also {}", others.join("; "))?;
+            if self.more > 0 {
+                write!(f, " and {} more", self.more)?;
             }
+            f.write_str(")")?;
         }
+        Ok(())
     }
 }

@@ -292,21 +292,15 @@ fn ambiguous() -> InventoryError {
 
 /// Returns whether there are only groups with nodes below each name: no hosts, no variables.
 fn is_sources(tree: &Tree<'_>) -> bool {
-    let opened = tree.open();
-    let Value::Map(sources) = &*opened else { return false };
-    sources.iter().all(|(_, source)| match &*source.open() {
-        Value::Map(groups) => groups.iter().all(|(name, nodes)| {
-            let is_nodes = match &*nodes.open() {
-                // A group may be empty.
-                Value::Nothing => true,
-                Value::List(items) => items.iter().all(|item| item.text().is_some()),
-                Value::Text(_) | Value::Plain(_) => true,
-                _ => false,
-            };
-            is_nodes && !matches!(&**name, "hosts" | "children" | "vars")
-        }),
-        _ => false,
-    })
+    let is_map_of = |tree: &Tree<'_>, is_so: &dyn Fn(&str, &Tree<'_>) -> bool| {
+        matches!(&*tree.open(), Value::Map(_)) && tree.entries().iter().all(|(name, tree)| is_so(name, tree))
+    };
+    let is_nodes = |nodes: &Tree<'_>| match &*nodes.open() {
+        Value::List(items) => items.iter().all(|item| item.text().is_some()),
+        // A group may be empty.
+        other => matches!(other, Value::Nothing | Value::Text(_) | Value::Plain(_)),
+    };
+    is_map_of(tree, &|_, source| is_map_of(source, &|name, nodes| is_nodes(nodes) && !ansible::PARTS.contains(&name)))
 }
 
 /// Returns whether a word is an IP address, or an IPv4 address with a wrong number.

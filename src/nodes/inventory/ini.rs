@@ -1,17 +1,9 @@
 //! Ansible's INI: `[group]` with one host per line, `[group:children]` and `[group:vars]`.
 
 use super::hierarchy::{GROUP_PRIORITY, Hierarchy, UNGROUPED};
-use super::intake::{Intake, Weight};
+use super::intake::{Intake, Weight, cut};
 use super::{InventoryError, ranges};
 use crate::nodes::attributes::Owner;
-
-/// What the lines of a section contain.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
-    Hosts,
-    Children,
-    Variables,
-}
 
 /// Reads an INI inventory.
 ///
@@ -20,8 +12,8 @@ enum Part {
 pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
     intake.taken_for("an Ansible inventory", false);
     let mut groups = Hierarchy::default();
-    let (mut group, mut part) = (UNGROUPED.to_owned(), Part::Hosts);
-    groups.add(&group, &"line 1");
+    let (mut group, mut part) = (UNGROUPED, "hosts");
+    groups.add(group, &"line 1");
     for (number, line) in text.lines().enumerate().map(|(index, line)| (index + 1, line.trim())) {
         let place = format!("line {number}");
         if line.is_empty() || line.starts_with(['#', ';']) {
@@ -29,30 +21,18 @@ pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError
         }
         if let Some(section) = section(line) {
             let (name, kind) = section.rsplit_once(':').unwrap_or((section, "hosts"));
-            part = match kind {
-                "hosts" => Part::Hosts,
-                "children" => Part::Children,
-                "vars" => Part::Variables,
-                _ => {
-                    intake.report(
-                        Weight::Misfit,
-                        &place,
-                        format!("[{section}]: left out: a section is [GROUP], [GROUP:children] or [GROUP:vars]"),
-                    );
-                    Part::Hosts
-                }
-            };
-            group = name.trim().to_owned();
-            groups.add(&group, &place);
+            if !["hosts", "children", "vars"].contains(&kind) {
+                let message = format!("[{section}]: left out: a section is [GROUP], [GROUP:children] or [GROUP:vars]");
+                intake.report(Weight::Misfit, &place, message);
+            }
+            (group, part) = (name.trim(), kind);
+            groups.add(group, &place);
             continue;
         }
         match part {
-            Part::Hosts => host(line, &group, &place, &mut groups, intake)?,
-            Part::Children => {
-                let child = line.split([' ', '\t', '#']).next().unwrap_or_default();
-                groups.add_child(&group, child, &place);
-            }
-            Part::Variables => variable(line, &group, &place, &mut groups, intake),
+            "children" => groups.add_child(group, line.split([' ', '\t', '#']).next().unwrap_or_default(), &place),
+            "vars" => variable(line, group, &place, &mut groups, intake),
+            _ => host(line, group, &place, &mut groups, intake)?,
         }
     }
     groups.join(intake)
@@ -79,11 +59,8 @@ fn host(
     };
     let Some((pattern, variables)) = words.split_first() else { return Ok(()) };
     if variables.iter().any(|word| !word.contains('=') || word.starts_with('=')) {
-        let cause = format!(
-            "left out: after the host {:?} only NAME=VALUE is expected, without blanks around the sign",
-            short(pattern)
-        );
-        intake.report(Weight::Misfit, place, cause);
+        let rule = "only NAME=VALUE is expected, without blanks around the sign";
+        intake.leave_out(place, format!("after the host {:?} {rule}", cut(pattern)));
         return Ok(());
     }
     for node in intake.hosts(pattern, place)? {
@@ -155,10 +132,6 @@ fn words(line: &str) -> Option<Vec<String>> {
         }
     }
     quote.is_none().then_some(words)
-}
-
-fn short(text: &str) -> String {
-    text.chars().take(80).collect()
 }
 
 #[cfg(test)]

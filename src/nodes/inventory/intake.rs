@@ -17,7 +17,7 @@ use super::findings::Findings;
 pub(super) use super::findings::Weight;
 use super::hierarchy::{ALL, GROUP_PRIORITY};
 use super::{Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, values};
-use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
+use crate::nodes::attributes::{EVERYTHING, GROUPS, Owner};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::{AttributeName, GroupName, NodeName};
 use crate::nodes::schema::{self, CONTROLLER, Values};
@@ -125,18 +125,11 @@ impl Intake {
     /// like any other.
     pub(super) fn group(&mut self, name: &str, place: impl Display) -> Option<GroupName> {
         let name = if name == ALL && !self.has_own_all { EVERYTHING } else { name };
-        match GroupName::new(name) {
-            Ok(group) => {
-                if name != EVERYTHING && !self.plan.groups.contains(&group) {
-                    self.plan.groups.insert(group.clone());
-                }
-                Some(group)
-            }
-            Err(error) => {
-                self.report(Weight::Misfit, place, format!("left out: {}", naming(name, error)));
-                None
-            }
+        let group = GroupName::new(name).map_err(|error| self.leave_out(place, naming(name, error))).ok()?;
+        if name != EVERYTHING && !self.plan.groups.contains(&group) {
+            self.plan.groups.insert(group.clone());
         }
+        Some(group)
     }
 
     /// Adds a node to a group, after the groups that it is already in.
@@ -163,13 +156,13 @@ impl Intake {
             }
             // The second one is its older name.
             "ansible_host" | "ansible_ssh_host" => match values::reached_at(value) {
-                Some(found) if self.value_of(owner, found).is_some() => return,
+                Some(found) if self.plan.value_of(owner, found).is_some() => return,
                 found => found,
             },
             _ => known.column.filter(|to| to.starts_with("hardwaremanagement.") || to.starts_with("location.")),
         };
         // An attribute that is set by its own name takes precedence.
-        let meant = meant.filter(|meant| self.value_of(owner, meant).is_none());
+        let meant = meant.filter(|meant| self.plan.value_of(owner, meant).is_none());
         self.set(owner, name, known.own.as_deref().or(meant), value, place);
     }
 
@@ -207,7 +200,7 @@ impl Intake {
                         self.report(Weight::Note, place, message);
                     }
                     if let Some((_, method)) = values::controller_url(value).filter(|_| to == CONTROLLER)
-                        && self.value_of(owner, METHOD).is_none()
+                        && self.plan.value_of(owner, METHOD).is_none()
                         && let Some(found) = self.attribute(METHOD)
                     {
                         self.show(name, METHOD, method);
@@ -274,7 +267,7 @@ impl Intake {
             return self.leave_secret(name, &format!("a secret {rule}"), place);
         }
         if found.as_str() != name {
-            self.report(Weight::Secret, place, format!("{}: {}", cut(name), kept_as(&found)));
+            self.report(Weight::Note, place, format!("{}: {}", cut(name), kept_as(&found)));
             let plain = attribute.or(known.custom.as_deref()).filter(|plain| !schema::is_sealed(plain));
             let plain = plain.and_then(|plain| self.attribute(plain));
             self.plan.supposed.extend(plain.map(|plain| (found.clone(), plain)));
@@ -336,7 +329,7 @@ impl Intake {
         if let Some((_, other)) = self.row.iter().flatten().find(|(taken, _)| *taken == attribute) {
             let message = format!("kept under the column's own name: the column {other} has another {attribute}");
             let (first, address) =
-                (self.value_of(owner, attribute.as_str()).unwrap_or_default(), schema::address::read);
+                (self.plan.value_of(owner, attribute.as_str()).unwrap_or_default(), schema::address::read);
             if first != value && (address(value).is_none() || address(first) != address(value)) {
                 self.report(Weight::Note, place, message);
                 self.set_custom(owner, name, value, place);
@@ -370,15 +363,10 @@ impl Intake {
         self.report(Weight::Misfit, place, format!("{}: left out: {:?} {rule}", cut(name), cut(value)));
     }
 
-    /// Returns the value that a node or group has for an attribute.
-    pub(super) fn value_of(&self, owner: &Owner, attribute: &str) -> Option<&str> {
-        self.plan.assignments.get(owner)?.iter().find(|(name, _)| name.as_str() == attribute).map(|(_, value)| &**value)
-    }
-
     /// Returns whether a node has a value that one of its groups sets in this inventory.
     pub(super) fn inherits(&self, node: &NodeName, attribute: &str) -> bool {
         let groups = self.plan.nodes.get(node).into_iter().flatten().cloned().chain(GroupName::new(EVERYTHING));
-        groups.map(Owner::Group).any(|group| self.value_of(&group, schema::canonical(attribute)).is_some())
+        groups.map(Owner::Group).any(|group| self.plan.value_of(&group, schema::canonical(attribute)).is_some())
     }
 
     /// Splits a list of groups. Where commas separate the names, a blank is part of one, unless it separates names that
@@ -417,7 +405,7 @@ impl Intake {
     /// Reports a secret that is left out.
     pub(super) fn leave_secret(&mut self, name: &str, why: &str, place: impl Display) {
         self.show(name, "", "");
-        self.report(Weight::Secret, place, format!("{}: left out: {why}", cut(name)));
+        self.report(Weight::Note, place, format!("{}: left out: {why}", cut(name)));
     }
 
     fn attribute(&mut self, name: &str) -> Option<AttributeName> {
@@ -438,8 +426,9 @@ impl Intake {
             let mut first = BTreeMap::new();
             for node in self.plan.nodes.keys().filter(|_| !self.is_export) {
                 let owner = Owner::Node(node.clone());
-                let value = self.value_of(&owner, attribute).filter(|value| !value.is_empty() && !value.contains('{'));
-                let port = self.value_of(&owner, "hardwaremanagement.port").filter(|_| attribute == CONTROLLER);
+                let value =
+                    self.plan.value_of(&owner, attribute).filter(|value| !value.is_empty() && !value.contains('{'));
+                let port = self.plan.value_of(&owner, "hardwaremanagement.port").filter(|_| attribute == CONTROLLER);
                 if let Some((value, other)) = value.and_then(|value| Some((value, first.insert((value, port), node)?)))
                 {
                     notes.push((format!("{other} and {node} ({value})"), format!("two nodes with the same {what}")));
@@ -480,10 +469,7 @@ impl Intake {
     /// Removes nodes from groups that follow a noderange in this inventory, because the nodes of such groups are
     /// computed.
     fn leave_dynamic_groups(&mut self) {
-        let follows = |group: &GroupName| {
-            let values = self.plan.assignments.get(&Owner::Group(group.clone()));
-            values.into_iter().flatten().any(|(name, value)| name.as_str() == NODERANGE && !value.is_empty())
-        };
+        let follows = |group: &GroupName| self.plan.noderange(group).is_some_and(|text| !text.is_empty());
         let dynamic: BTreeSet<GroupName> = self.plan.groups.iter().filter(|group| follows(group)).cloned().collect();
         if !dynamic.is_empty() {
             self.plan.nodes.values_mut().for_each(|groups| groups.retain(|group| !dynamic.contains(group)));
@@ -501,12 +487,16 @@ impl Intake {
         self.finish_secrets();
         self.leave_dynamic_groups();
         for group in &self.plan.groups {
-            if NodeName::new(group.as_str()).is_ok_and(|node| self.plan.nodes.contains_key(&node)) {
-                self.findings.note(shared_name_note(group.as_str()));
+            if self.has_node(group.as_str()) {
+                self.findings.report(Weight::Note, "", shared_name_note(group.as_str()));
             }
         }
         for (one, other) in alike(&self.plan.groups) {
-            self.findings.note(format!("{one} and {other} are two groups, because letter case counts"));
+            self.findings.report(
+                Weight::Note,
+                "",
+                format!("{one} and {other} are two groups, because letter case counts"),
+            );
         }
         // An import must not succeed without a node if the file had some.
         let is_nothing =
@@ -536,6 +526,7 @@ fn alike(groups: &BTreeSet<GroupName>) -> Vec<(&GroupName, &GroupName)> {
     groups.iter().filter_map(|group| Some((known.insert(group.as_str().to_lowercase(), group)?, group))).collect()
 }
 
-fn cut(name: &str) -> String {
+/// Shortens a text from the file for a message.
+pub(super) fn cut(name: &str) -> String {
     name.chars().take(80).collect()
 }

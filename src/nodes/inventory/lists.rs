@@ -42,11 +42,10 @@ pub(super) fn read_hosts(text: &str, intake: &mut Intake) -> Result<(), Inventor
         let names: Vec<&str> = text.split_whitespace().filter(|word| *word != written).collect();
         // Addresses that every machine has for itself, or that several machines share, are not nodes.
         let is_one = match address.parse::<IpAddr>() {
-            Ok(IpAddr::V4(ip)) => !(ip.is_loopback() || ip.is_unspecified() || ip.is_broadcast() || ip.is_multicast()),
+            Ok(ip) if ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() => false,
+            Ok(IpAddr::V4(ip)) => !ip.is_broadcast(),
             // Systems write `fe00::0 ip6-localnet`.
-            Ok(IpAddr::V6(ip)) => {
-                !(ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() || ip.segments()[0] == 0xfe00)
-            }
+            Ok(IpAddr::V6(ip)) => ip.segments()[0] != 0xfe00,
             Err(_) => {
                 intake.leave_out(format_args!("line {line}"), "an IP address and its names are expected");
                 false

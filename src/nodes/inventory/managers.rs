@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Inventory;
-use crate::nodes::attributes::{NODERANGE, Owner};
+use crate::nodes::attributes::Owner;
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::nodes::noderange;
 use crate::nodes::schema::{CANDIDATES, MANAGER};
@@ -39,9 +39,7 @@ impl Inventory {
     /// Returns the members that are nodes of a group in this inventory.
     fn members_in<'m>(&self, group: &str, members: &'m BTreeSet<MemberName>) -> Vec<&'m str> {
         let Ok(group) = GroupName::new(group) else { return Vec::new() };
-        let own = self.assignments.get(&Owner::Group(group.clone())).into_iter().flatten();
-        let noderange = own.filter(|(name, _)| name.as_str() == NODERANGE).map(|(_, text)| text).next();
-        let followed = noderange.and_then(|text| noderange::parse(text).ok());
+        let followed = self.noderange(&group).and_then(|text| noderange::parse(text).ok());
         let followed = followed.and_then(|parsed| noderange::expand_names(&parsed).ok()).unwrap_or_default();
         let is_in = |name: &&str| {
             let groups = NodeName::new(name).ok().and_then(|node| self.nodes.get(&node));

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use super::intake::Intake;
+use super::intake::{Intake, cut};
 use super::{InventoryError, InventoryProblem, NODES_MAX};
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
@@ -49,7 +49,7 @@ pub(super) fn split_port(pattern: &str) -> (&str, Option<&str>) {
 }
 
 fn wrong(pattern: &str) -> InventoryProblem {
-    let pattern: String = pattern.chars().take(80).collect();
+    let pattern = cut(pattern);
     InventoryProblem::Format(format!("{pattern:?} is not a range of hosts: write web[01:20], web[1:9:2] or rack[a:d]"))
 }
 
@@ -84,10 +84,8 @@ fn items(range: &str) -> Option<Vec<String>> {
 /// [`InventoryProblem::Format`] describes the problem.
 pub(super) fn expand_noderange(text: &str) -> Result<Vec<String>, InventoryProblem> {
     let expanded = noderange::parse(text).and_then(|parsed| noderange::expand_names(&parsed));
-    let names = expanded.map_err(|error| {
-        let text: String = text.chars().take(80).collect();
-        InventoryProblem::Format(format!("{text:?} names no nodes: {}", error.problem))
-    })?;
+    let names = expanded
+        .map_err(|error| InventoryProblem::Format(format!("{:?} names no nodes: {}", cut(text), error.problem)))?;
     if names.is_empty() {
         return Err(InventoryProblem::Format(format!("{text:?} leaves no name")));
     }

@@ -253,12 +253,12 @@ impl<'a> Builder<'a> {
             })?;
             match event {
                 Event::Scalar { value, style, anchor_id, tag, .. } => {
-                    let value = match kind(tag.as_deref()) {
-                        Kind::Sealed => Value::Sealed,
-                        Kind::Text => Value::Text(value),
-                        Kind::Any if !matches!(style, ScalarStyle::Plain { .. }) => Value::Text(value),
-                        Kind::Any if matches!(&*value, "" | "~" | "null" | "Null" | "NULL") => Value::Nothing,
-                        Kind::Any => Value::Plain(value),
+                    let value = match tag.as_deref().map(Tag::suffix) {
+                        Some("vault" | "vault-encrypted") => Value::Sealed,
+                        Some("str" | "unsafe") => Value::Text(value),
+                        _ if !matches!(style, ScalarStyle::Plain { .. }) => Value::Text(value),
+                        _ if matches!(&*value, "" | "~" | "null" | "Null" | "NULL") => Value::Nothing,
+                        _ => Value::Plain(value),
                     };
                     self.put(Tree { mark: mark(&span), value }, anchor_id, &span)?;
                 }
@@ -320,20 +320,6 @@ impl<'a> Builder<'a> {
             Some(_) => {}
         }
         Ok(())
-    }
-}
-
-enum Kind {
-    Sealed,
-    Text,
-    Any,
-}
-
-fn kind(tag: Option<&Tag>) -> Kind {
-    match tag.map(Tag::suffix) {
-        Some("vault" | "vault-encrypted") => Kind::Sealed,
-        Some("str" | "unsafe") => Kind::Text,
-        _ => Kind::Any,
     }
 }
 

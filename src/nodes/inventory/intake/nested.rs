@@ -55,7 +55,7 @@ impl Intake {
                 // An object is never an address, but it may have one.
                 let address = ["address", "ip", "host"].iter().find_map(|key| Some((key, tree.get(key)?.text()?)));
                 if let Some((key, address)) = address.filter(|_| known.column == Some(CONTROLLER))
-                    && self.value_of(owner, CONTROLLER).is_none()
+                    && self.plan.value_of(owner, CONTROLLER).is_none()
                 {
                     self.set(owner, &format!("{name}.{key}"), Some(CONTROLLER), &address, place);
                 }
