@@ -240,13 +240,10 @@ pub fn changes(
     open: &dyn Fn(&str, &str) -> Option<String>,
 ) -> Result<Vec<Change>, AttributeError> {
     let mut draft = Draft::new(source).knowing(known);
-    for group in &plan.groups {
-        draft.define(&Owner::Group(group.clone()));
-    }
     let kept = |owner: &Owner| plan.assignments.get(owner).map_or(&[][..], Vec::as_slice);
-    if plan.replace == Replace::All {
-        for group in &plan.groups {
-            let group = Owner::Group(group.clone());
+    for group in plan.groups.iter().cloned().map(Owner::Group) {
+        draft.define(&group);
+        if plan.replace == Replace::All {
             draft.clear_all_but(&group, kept(&group));
         }
     }
@@ -326,38 +323,30 @@ impl Inventory {
     /// Removes nodes from groups that follow a noderange, because the nodes of such groups are computed. Returns these
     /// groups.
     pub fn leave_dynamic_groups(&mut self, source: &impl Source) -> BTreeSet<GroupName> {
-        let mut left = BTreeSet::new();
         if self.replace == Replace::All {
             // The groups will be those of the inventory.
-            return left;
+            return BTreeSet::new();
         }
-        for groups in self.nodes.values_mut() {
-            groups.retain(|group| {
-                let is_dynamic = source.group_attribute(group, NODERANGE).is_some_and(|text| !text.is_empty());
-                if is_dynamic {
-                    left.insert(group.clone());
-                }
-                !is_dynamic
-            });
-        }
-        left
+        self.leave_groups(|group| source.group_attribute(group, NODERANGE).is_some_and(|text| !text.is_empty()))
+    }
+
+    /// Removes the nodes from some groups. Returns those that had any.
+    fn leave_groups(&mut self, is_left: impl Fn(&GroupName) -> bool) -> BTreeSet<GroupName> {
+        self.nodes.values_mut().flat_map(|groups| groups.extract_if(.., |group| is_left(group))).collect()
     }
 
     /// Removes and returns a part that can be processed separately: first all groups, then at most `nodes` nodes at a
     /// time. Returns `None` if nothing is left.
     pub fn take_part(&mut self, nodes: usize) -> Option<Self> {
-        let groups = std::mem::take(&mut self.groups);
-        let mut part =
-            Self { groups, is_flat: self.is_flat, replace: self.replace, regroup: self.regroup, ..Self::default() };
+        let empty = Self { is_flat: self.is_flat, replace: self.replace, regroup: self.regroup, ..Self::default() };
+        let mut part = Self { groups: std::mem::take(&mut self.groups), ..empty.clone() };
         while let Some(entry) = self.assignments.last_entry().filter(|entry| matches!(entry.key(), Owner::Group(_))) {
-            let (group, attributes) = entry.remove_entry();
-            part.assignments.insert(group, attributes);
+            part.assignments.extend([entry.remove_entry()]);
         }
         while let Some(entry) = self.cleared.last_entry().filter(|entry| matches!(entry.key(), Owner::Group(_))) {
-            let (group, attributes) = entry.remove_entry();
-            part.cleared.insert(group, attributes);
+            part.cleared.extend([entry.remove_entry()]);
         }
-        if part.groups.is_empty() && part.assignments.is_empty() && part.cleared.is_empty() {
+        if part == empty {
             while part.nodes.len() < nodes
                 && let Some((node, groups)) = self.nodes.pop_first()
             {
@@ -367,9 +356,7 @@ impl Inventory {
                 part.nodes.insert(node, groups);
             }
         }
-        let is_empty =
-            part.groups.is_empty() && part.nodes.is_empty() && part.assignments.is_empty() && part.cleared.is_empty();
-        (!is_empty).then_some(part)
+        (part != empty).then_some(part)
     }
 }
 

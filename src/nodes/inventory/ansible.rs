@@ -89,11 +89,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     if tree.is_json() && meta.is_none() {
         for (name, part) in entries {
             let is_empty = matches!(&*part.open(), Value::Map(fields) if fields.is_empty());
-            if is_empty
-                && ![ALL, UNGROUPED].contains(&&**name)
-                && !reader.groups.is_child(name)
-                && reader.groups.remove_empty(name)
-            {
+            if is_empty && ![ALL, UNGROUPED].contains(&&**name) && reader.groups.remove_unused(name) {
                 reader.host(name, None, UNGROUPED, &Place::TOP.key(name, part))?;
             }
         }

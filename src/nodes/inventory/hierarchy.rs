@@ -69,19 +69,11 @@ impl Hierarchy {
         }
     }
 
-    /// Removes a group if it is empty. Returns whether it was.
-    pub(super) fn remove_empty(&mut self, group: &str) -> bool {
-        let is_empty =
-            self.groups.get(group).is_some_and(|members| members.nodes.is_empty() && members.children.is_empty());
-        if is_empty {
-            self.groups.remove(group);
-        }
-        is_empty
-    }
-
-    /// Returns whether another group contains this one.
-    pub(super) fn is_child(&self, group: &str) -> bool {
-        self.groups.values().any(|members| members.children.contains(group))
+    /// Removes a group if it is empty and no other group contains it. Returns whether it did.
+    pub(super) fn remove_unused(&mut self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|members| members.nodes.is_empty() && members.children.is_empty())
+            && !self.groups.values().any(|members| members.children.contains(group))
+            && self.groups.remove(group).is_some()
     }
 
     /// Adds every node to its groups.

@@ -47,7 +47,7 @@ pub(super) struct Intake {
     /// The groups that values make, each with the position of its column among those to group by.
     grouped: BTreeSet<(usize, NodeName, GroupName)>,
     /// Whether the inventory tells which names are groups.
-    knows_groups: bool,
+    pub(super) knows_groups: bool,
 }
 
 impl Intake {
@@ -69,18 +69,6 @@ impl Intake {
     /// Returns whether there is a node with this name.
     pub(super) fn has_node(&self, name: &str) -> bool {
         NodeName::new(name).is_ok_and(|node| self.plan.nodes.contains_key(&node))
-    }
-
-    /// Remembers that the inventory tells which names are groups.
-    pub(super) fn know_groups(&mut self) {
-        self.knows_groups = true;
-    }
-
-    /// Remembers that a node may be a group, unless the inventory tells.
-    pub(super) fn doubt(&mut self, node: &NodeName) {
-        if !self.knows_groups {
-            self.plan.doubtful.insert(node.clone());
-        }
     }
 
     /// Changes the order of a node's groups to that of a list. Groups that are not in the list come last.
@@ -466,16 +454,6 @@ impl Intake {
         }
     }
 
-    /// Removes nodes from groups that follow a noderange in this inventory, because the nodes of such groups are
-    /// computed.
-    fn leave_dynamic_groups(&mut self) {
-        let follows = |group: &GroupName| self.plan.noderange(group).is_some_and(|text| !text.is_empty());
-        let dynamic: BTreeSet<GroupName> = self.plan.groups.iter().filter(|group| follows(group)).cloned().collect();
-        if !dynamic.is_empty() {
-            self.plan.nodes.values_mut().for_each(|groups| groups.retain(|group| !dynamic.contains(group)));
-        }
-    }
-
     /// Returns the inventory, with all findings as warnings.
     ///
     /// # Errors
@@ -485,7 +463,10 @@ impl Intake {
         self.note_shared();
         let strict = self.reading.strict;
         self.finish_secrets();
-        self.leave_dynamic_groups();
+        // The nodes of a group that follows a noderange are computed.
+        let follows = |group: &&GroupName| self.plan.noderange(group).is_some_and(|text| !text.is_empty());
+        let dynamic: BTreeSet<GroupName> = self.plan.groups.iter().filter(follows).cloned().collect();
+        self.plan.leave_groups(|group| dynamic.contains(group));
         for group in &self.plan.groups {
             if self.has_node(group.as_str()) {
                 self.findings.report(Weight::Note, "", shared_name_note(group.as_str()));

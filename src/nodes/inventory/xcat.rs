@@ -59,16 +59,15 @@ pub(super) fn adjust(table: &mut Table<'_>, intake: &mut Intake) {
             is_enabled
         });
     }
-    if is_own && has_groups {
-        intake.know_groups();
-    }
+    intake.knows_groups |= is_own && has_groups;
     for row in table.rows.iter_mut().filter(|_| is_own || !has_groups) {
         let name = row.text(naming);
         let is_formula =
             |cell: &Cell<'_>| (is_own || cell.text.starts_with('|')) && Formula::read(&cell.text).is_some();
         let is_group = row.cells.iter().any(is_formula) && !intake.has_node(name)
             || is_own && (name == ALL || intake.is_group_alone(name));
-        NodeName::new(name).iter().filter(|_| is_own && !is_group).for_each(|node| intake.doubt(node));
+        // A node may be a group, unless the inventory tells.
+        intake.plan.doubtful.extend(NodeName::new(name).ok().filter(|_| is_own && !is_group && !intake.knows_groups));
         row.is_group = is_group;
     }
     convert(table, intake);
