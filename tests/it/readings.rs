@@ -46,6 +46,8 @@ fn corrections_are_kept_in_a_file() {
     assert!(std::fs::read_to_string(&file).expect("a reading").contains("Hostname = \"node\""));
     let refused = site.import("vms.csv", GUESTS, &["--column", "Hots="]);
     assert!(refused.code == 65 && refused.stderr.contains("did you mean \"Host\""), "{refused:?}");
+    let refused = site.import("vms.csv", GUESTS, &["--group-by", "site"]);
+    assert!(refused.code == 65 && refused.stderr.contains("correct --group-by"), "{refused:?}");
     std::fs::write(&file, "[columns]\nHots = \"\"\n").expect("our directory");
     let warned = site.import("vms.csv", GUESTS, &["--reading", &file, "--dry-run"]);
     assert!(warned.code == 0 && warned.stderr.contains("no column \"Hots\""), "{warned:?}");
