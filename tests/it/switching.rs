@@ -55,6 +55,17 @@ fn begin_at_terminal(site: &Site, line: &str) -> Child {
     script.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("util-linux")
 }
 
+/// Begins a command line at a terminal, and returns it with the screen once it asks.
+fn until_asked(site: &Site, line: &str) -> (Child, String) {
+    let (mut asking, mut screen) = (begin_at_terminal(site, line), Vec::new());
+    while !screen.ends_with(b"[y/N]") {
+        let mut letter = [0];
+        asking.stdout.as_mut().expect("piped").read_exact(&mut letter).expect("it asks");
+        screen.extend(letter);
+    }
+    (asking, String::from_utf8_lossy(&screen).into_owned())
+}
+
 fn answer(mut script: Child, typed: &str) -> (Option<i32>, String) {
     let mut keyboard = script.stdin.take().expect("piped");
     keyboard.write_all(typed.as_bytes()).expect("it reads on");
@@ -105,14 +116,7 @@ fn a_yes_holds_for_the_machines_that_were_shown() {
     let holding = begin_at_terminal(site, "run n3 hold");
     wait_until("n3 is held", PATIENCE, || site.ok(&["reserve"]).contains("hold"));
 
-    let mut asking = begin_at_terminal(site, "run custom.state=old flash");
-    let mut screen = Vec::new();
-    while !screen.ends_with(b"[y/N]") {
-        let mut letter = [0];
-        asking.stdout.as_mut().expect("piped").read_exact(&mut letter).expect("it asks");
-        screen.extend(letter);
-    }
-    let screen = String::from_utf8_lossy(&screen);
+    let (asking, screen) = until_asked(site, "run custom.state=old flash");
     assert!(screen.contains("would hit 2 machines") && screen.contains("left out  1 machine: n3"), "{screen}");
     site.ok(&["attrib", "n4", "custom.state=old"]);
     std::fs::write(&go, "").expect("a file");
@@ -123,6 +127,13 @@ fn a_yes_holds_for_the_machines_that_were_shown() {
     let mut nodes = lines_of(&switched);
     nodes.sort();
     assert_eq!(nodes, ["n1", "n2"]);
+
+    let (asking, _) = until_asked(site, "run n1,n2 flash");
+    site.ok(&["node", "remove", "n2"]);
+    site.ok(&["group", "define", "n2", "noderange=n[3-4]"]);
+    let (code, screen) = answer(asking, "y\n");
+    assert!(code == Some(107) && screen.contains("changed since the question"), "{screen}");
+    assert_eq!(lines_of(&switched).len(), 2);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::{Order, takeover, trouble};
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::cli::machines::nodes_of;
 use crate::cli::render::{machines, shortened};
 use crate::cli::reserve::under_way;
 use crate::cli::text::Text;
@@ -63,12 +64,7 @@ impl Preview {
         known: &[ActionSummary],
         anyway: bool,
     ) -> Result<Self, Failure> {
-        let range = || Some(order.nodes.clone());
-        let mut reserved = match cx.ask(&Request::Machines { nodes: range(), each: false }, ANSWER_TIMEOUT)? {
-            Response::Machines(found) => found.summary.reserved,
-            _ => return Err(unexpected()),
-        };
-        reserved.extend(under_way(cx, range())?);
+        let reserved = reserved(cx, &order.nodes)?;
         let is_held_back = !anyway && order.changes(known) != Some(false);
         let mut refusals = if is_held_back { refusals(cx, &reserved) } else { BTreeMap::new() };
         let refusals: Vec<_> = nodes.iter().filter_map(|node| refusals.remove(node)).collect();
@@ -88,6 +84,19 @@ impl Preview {
             refusals,
             is_known: known.is_empty() || order.changes(known).is_some(),
         })
+    }
+
+    /// Returns whether the names still mean the same machines, as far as their places tell. With `anyway`, no reservation may
+    /// have come since, either.
+    pub(super) fn still_holds(&self, cx: &mut Context<'_, '_>, anyway: bool) -> Result<bool, Failure> {
+        let range = takeover::fold(&self.nodes);
+        let now = nodes_of(cx, &range)?;
+        if now.iter().collect::<BTreeSet<_>>() != self.nodes.iter().collect() || places(cx, &self.nodes) != self.places
+        {
+            return Ok(false);
+        }
+        let was_shown = |found: &ReservedNodes| self.reserved.iter().any(|old| old.reservation == found.reservation);
+        Ok(!anyway || reserved(cx, &range)?.iter().all(was_shown))
     }
 
     /// Formats it for people. `what` is the action in their words.
@@ -133,6 +142,13 @@ impl Preview {
         }
         text.finish()
     }
+}
+
+/// Returns the reservations of nodes, and the actions under way that change them.
+fn reserved(cx: &mut Context<'_, '_>, range: &str) -> Result<Vec<ReservedNodes>, Failure> {
+    let request = Request::Machines { nodes: Some(range.to_owned()), each: false };
+    let Response::Machines(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    Ok([found.summary.reserved, under_way(cx, Some(range.to_owned()))?].concat())
 }
 
 /// Returns the results of the nodes that are reserved by others, or by an action under way.

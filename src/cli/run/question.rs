@@ -51,10 +51,14 @@ fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> 
         cx.io.stderr.write_all(text.as_bytes())?;
         return Err(refuse(ErrorCode::NeedsForce, "nothing was done: all are reserved", "insist with --anyway"));
     }
-    match cx.confirm(&format!("{text}Go on?"))? {
-        true => Ok(Some(preview)),
-        false => Err(refuse(ErrorCode::NeedsForce, "nothing was done", "--yes skips the question")),
+    if !cx.confirm(&format!("{text}Go on?"))? {
+        return Err(refuse(ErrorCode::NeedsForce, "nothing was done", "--yes skips the question"));
     }
+    if !preview.still_holds(cx, manner.anyway)? {
+        let message = "nothing was done: these nodes or their reservations have changed since the question";
+        return Err(refuse(ErrorCode::NeedsForce, message, "give the command again"));
+    }
+    Ok(Some(preview))
 }
 
 /// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless a yes comes.

@@ -202,7 +202,11 @@ impl Actions {
     /// Ends the calls to members that have been silent for a lease, and have lost the nodes. Their links last much longer.
     pub(super) fn lose_silent_managers(&mut self, cx: &Context, parts: ActionInputs<'_>) {
         let is_lost = |call: &Call<Elsewhere>| {
-            parts.peers.silent_for(cx, call.member).is_some_and(|silent| silent >= cx.roster.timing.lease())
+            // A member that hears nothing still talks, but answers no requests for leases.
+            let do_both_vote = [cx.me, call.member].iter().all(|id| cx.roster.voters().contains(id));
+            let acked = parts.leases.holder.last_ack(call.member).filter(|_| do_both_vote);
+            let silent = parts.peers.silent_for(cx, call.member).max(acked.map(|asked| cx.now.boot.since(asked)));
+            silent.is_some_and(|silent| silent >= cx.roster.timing.lease())
                 && call.purpose.nodes.first().is_some_and(|node| parts.manager_of(cx, node) != Some(call.member))
         };
         for call in self.elsewhere.give_up(is_lost) {
