@@ -17,6 +17,7 @@ use super::render::Form;
 use super::{aliases, completion, topics};
 use crate::config::{self, Config, ConfigError, DaemonArgs, KEYS, Origins, Overrides};
 use crate::proto::request::{ErrorCode, Request};
+use crate::proto::subnet::Subnet;
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
@@ -40,6 +41,13 @@ pub(super) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u
             let file = file.or_else(|| cx.environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
             if let [first, ..] = &config::unreadable(file.as_deref())[..] {
                 return Err(refuse(ErrorCode::Configuration, first.clone(), "then: systemctl restart collectived"));
+            }
+            // The daemon only warns of these, and then uses all its networks.
+            for entry in config.advertise.iter().flat_map(|text| text.split([',', ' '])).filter(|it| it.contains('/')) {
+                if let Err(why) = entry.trim().parse::<Subnet>() {
+                    let message = format!("the advertised network {entry:?} is not valid: {why}");
+                    return Err(refuse(ErrorCode::Configuration, message, "write it as 10.1.0.0/24"));
+                }
             }
             let document = BTreeMap::from([("schema", "collective.config-check/1"), ("state", "ok")]);
             cx.print_document(&document, "the configuration is valid\n")?;

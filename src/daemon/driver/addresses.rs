@@ -54,7 +54,7 @@ impl Advertised {
     /// Reads the entries. Host names are not looked up yet.
     fn read(advertise: Option<&str>, listen: SocketAddr, interfaces: &[Interface]) -> Self {
         let mut found = Self::default();
-        for entry in advertise.into_iter().flat_map(|text| text.split(',')).map(str::trim) {
+        for entry in advertise.into_iter().flat_map(|text| text.split([',', ' '])).map(str::trim) {
             if entry.contains('/') {
                 found.add_network(entry, listen, interfaces);
             } else if let Some(place) = facts::host_port(entry, listen.port()) {

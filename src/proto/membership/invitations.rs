@@ -15,6 +15,7 @@ use crate::proto::data::writes::OnConfirmed;
 use crate::proto::document::{Entity, Put};
 use crate::proto::event::RequestId;
 use crate::proto::identity::InviteId;
+use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
 use crate::proto::liveness::Liveness;
 use crate::proto::membership::Membership;
@@ -57,7 +58,7 @@ impl Membership {
             return;
         }
         let replaces = present.map(|_| terms.name.clone());
-        let addresses: Vec<_> = cx.addresses.iter().copied().chain(stand_in(cx, peers, &terms.name)).collect();
+        let addresses = for_token(cx, peers, &terms.name);
         self.read_invites(cx, data);
         match self.invites.create(terms, *entropy, (cx.me, self.fingerprint), &addresses, cx.now.wall) {
             Ok(created) => {
@@ -183,9 +184,21 @@ fn update(invites: &mut Invites, cx: &Context, data: &Data) {
     ids.into_iter().for_each(|id| invites.consumed(id, cx.roster.uses(id)));
 }
 
-/// Returns the address of a member that admits a joiner while this one is down.
-fn stand_in(cx: &Context, peers: &Peers, joiner: &MemberName) -> Option<SocketAddr> {
+/// Returns the addresses for a token, which has room for two: this member's first, then that of a member which admits the joiner
+/// while this one is down. If this member has a second network, the other address lies there, so either network will do.
+fn for_token(cx: &Context, peers: &Peers, joiner: &MemberName) -> Vec<SocketAddr> {
     let others = cx.roster.members().filter(|member| member.id != cx.me && member.name != *joiner);
     let alive = others.filter(|member| peers.state_of(member.id) == Some(Liveness::Alive));
-    alive.flat_map(|member| peers.published_by(cx, member.id)).next()
+    let is_beside = |own: &SocketAddr, id: MemberId, address: &SocketAddr| {
+        let mut subnets = peers.networks.own.subnets.iter();
+        peers.uses_networks(id) && subnets.any(|subnet| subnet.contains(own.ip()) && subnet.contains(address.ip()))
+    };
+    let stand_in = alive
+        .flat_map(|member| peers.published_by(cx, member.id).map(|address| (member.id, address)))
+        .find(|(id, address)| cx.addresses.get(1).is_none_or(|second| is_beside(second, *id, address)));
+    let mut addresses = cx.addresses.clone();
+    if let Some((_, address)) = stand_in {
+        addresses.insert(addresses.len().min(1), address);
+    }
+    addresses
 }

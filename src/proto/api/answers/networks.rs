@@ -51,7 +51,10 @@ impl Parts<'_> {
             let hint = match member {
                 Some(id) => {
                     let member = self.cx.roster.member(id).filter(|member| is_wanted(member))?;
-                    format!("Check its cable; on {}: ip -br link", member.name)
+                    format!(
+                        "Check its cable, and if no other member says so, this one's; on {} and here: ip -br address",
+                        member.name
+                    )
                 }
                 None => {
                     "Check this server's cable, the switch, and that firewalls let UDP pass: ip -br link".to_owned()

@@ -80,7 +80,7 @@ pub struct InviteToken {
     pub seed: Seed,
     /// The name of the invited member; only a suggestion if the invitation has several uses.
     pub name: MemberName,
-    /// The inviter's addresses when the token was written, then that of another member; at most [`TOKEN_ADDRESSES_MAX`]
+    /// An address of the inviter, then that of another member or its own second one; at most [`TOKEN_ADDRESSES_MAX`]
     /// are kept.
     pub addresses: Vec<SocketAddr>,
 }
