@@ -167,7 +167,7 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
         let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));
         let mut typed = columns.chain(args.group_by.iter().map(|word| (word.as_str(), "--group-by")));
         if let Some((message, flag)) = typed.find_map(|(name, flag)| Some((inventory.absent.get(name.trim())?, flag))) {
-            return Err(refuse(ErrorCode::BadData, message, &format!("correct {flag}; nothing was imported")));
+            return Err(refuse(ErrorCode::BadData, message, format!("correct {flag}; nothing was imported")));
         }
         if let Some(path) = &args.save_reading {
             corrections.save(cx, path, &inventory)?;

@@ -196,11 +196,8 @@ impl AsyncUdpSocket for Socket {
                 Ok(datagram) if state.active.passes_on(datagram.network, datagram.from, self.member, now) => {
                     let length = datagram.bytes.len().min(buffers[taken].len());
                     buffers[taken][..length].copy_from_slice(&datagram.bytes[..length]);
-                    let mut meta = RecvMeta::default();
-                    meta.addr = address_on(datagram.network, datagram.from, state.moves);
-                    (meta.len, meta.stride) = (length, length);
-                    meta.ecn = datagram.ecn;
-                    metas[taken] = meta;
+                    let (addr, ecn) = (address_on(datagram.network, datagram.from, state.moves), datagram.ecn);
+                    metas[taken] = RecvMeta { addr, len: length, stride: length, ecn, ..RecvMeta::default() };
                     taken += 1;
                 }
                 // The connection was cut while the datagram was in transit.

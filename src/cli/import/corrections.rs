@@ -39,7 +39,7 @@ fn paths<'de, D: Deserializer<'de>>(deserializer: D) -> Result<BTreeMap<String, 
     while let Some((path, value)) = left.pop() {
         match value {
             toml::Value::Table(inner) => {
-                left.extend(inner.into_iter().map(|(name, to)| (format!("{path}.{name}"), to)))
+                left.extend(inner.into_iter().map(|(name, to)| (format!("{path}.{name}"), to)));
             }
             to => drop(columns.insert(path, to.try_into().map_err(serde::de::Error::custom)?)),
         }

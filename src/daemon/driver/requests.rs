@@ -84,7 +84,7 @@ impl Driver {
             }
             Request::ShareHook { ref hook, script: Some(ref text) } => match check_script(hook, text) {
                 Err(reason) => {
-                    drop(answer.send(Refusal::new(ErrorCode::BadData, reason, "nothing was changed").into()))
+                    drop(answer.send(Refusal::new(ErrorCode::BadData, reason, "nothing was changed").into()));
                 }
                 Ok(()) => self.pass_on(Asked { request, by, within, answer }),
             },
