@@ -15,7 +15,7 @@ use crate::nodes::count::count;
 use crate::nodes::name::{NodeName, natural_cmp};
 use crate::nodes::noderange;
 use crate::proto::request::{
-    ActionResult, ActionSummary, Request, ReservedNodes, Response, STATE_UNKNOWN, Target, owner_of,
+    ActionResult, ActionSummary, ErrorCode, Request, ReservedNodes, Response, STATE_UNKNOWN, Target, owner_of,
 };
 
 /// The attributes that say where a machine is, each with its word.
@@ -147,8 +147,13 @@ impl Preview {
 /// Returns the reservations of nodes, and the actions under way that change them.
 fn reserved(cx: &mut Context<'_, '_>, range: &str) -> Result<Vec<ReservedNodes>, Failure> {
     let request = Request::Machines { nodes: Some(range.to_owned()), each: false };
-    let Response::Machines(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    Ok([found.summary.reserved, under_way(cx, Some(range.to_owned()))?].concat())
+    match cx.ask(&request, ANSWER_TIMEOUT) {
+        Ok(Response::Machines(found)) => Ok([found.summary.reserved, under_way(cx, Some(range.to_owned()))?].concat()),
+        // A daemon of an earlier release knows neither the request nor reservations.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage => Ok(Vec::new()),
+        Err(failure) => Err(failure),
+        Ok(_) => Err(unexpected()),
+    }
 }
 
 /// Returns the results of the nodes that are reserved by others, or by an action under way.
