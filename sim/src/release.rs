@@ -23,6 +23,8 @@ use minicbor::{Decoder, Encoder};
 const FIELD: u8 = 200;
 /// The values that are added to maps of fields and to choices: a number, a text, a map with a list, bytes.
 const ADDITIONS: [&[u8]; 4] = [&[0x17], b"\x63new", &[0xa1, 0x00, 0x82, 0xf5, 0xf6], &[0x42, 0xff, 0xff]];
+/// How many optional values a choice has at its end at most. A remote Run has that many.
+const OPTIONAL_MAX: u64 = 3;
 /// The key that is added to the facts that a member gossips, and to its settings.
 const NEW_KEY: &str = "next";
 
@@ -130,15 +132,16 @@ fn copy(from: &mut Decoder<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Copies the values of a choice, and adds two. The first is missing, since today's release may leave an optional value out
-/// at the end.
+/// Copies the values of a choice, and adds one behind the places of those that today's release may have left out.
 fn copy_values(from: &mut Decoder<'_>, out: &mut Vec<u8>) -> Result<(), Error> {
     let values = from.array()?.unwrap_or_default();
-    let _ = Encoder::new(&mut *out).array(values + 2);
+    let _ = Encoder::new(&mut *out).array(values + OPTIONAL_MAX + 1);
     for _ in 0..values {
         copy(from, out)?;
     }
-    let _ = Encoder::new(&mut *out).null();
+    for _ in 0..OPTIONAL_MAX {
+        let _ = Encoder::new(&mut *out).null();
+    }
     add(out);
     Ok(())
 }
@@ -190,7 +193,7 @@ mod tests {
         // [1, {0: 7, 1: 9}]; [3, [5]]; {h'aa': 1}; [7, 8], which is a version; [], an empty list.
         assert_eq!(next(&[0x82, 1, 0xa2, 0, 7, 1, 9]), [0x82, 1, 0xa3, 0, 7, 1, 9, 0x18, 200, 0x63, b'n', b'e', b'w']);
         let choice = next(&[0x82, 3, 0x81, 5]);
-        assert!(choice.starts_with(&[0x82, 3, 0x83, 5, 0xf6]) && choice.len() > 5, "{choice:?}");
+        assert!(choice.starts_with(&[0x82, 3, 0x85, 5, 0xf6, 0xf6, 0xf6]) && choice.len() > 7, "{choice:?}");
         for data in [&[0xa1, 0x41, 0xaa, 1][..], &[0x82, 7, 8], &[0x80], &[0xa0]] {
             assert_eq!(next(data), data);
         }
