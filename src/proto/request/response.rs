@@ -1,0 +1,91 @@
+//! The responses, one for each shape of JSON.
+
+use serde::{Deserialize, Serialize};
+
+#[cfg(doc)]
+use super::Request;
+use super::{
+    Actions, Attributes, Balance, Conflicts, ConsoleLog, ConsoleText, Done, Events, Forecast, Groups, History, Invited,
+    Invites, Log, Machines, Managers, Members, Nodes, PastChanges, Ping, QuorumReport, Ran, Refusal, Refused, RunSoFar,
+    SavedDocuments, SecretKeys, Show, Status, UndoPlan, View,
+};
+
+/// The response of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(untagged)]
+#[non_exhaustive]
+pub enum Response {
+    /// The request failed or was refused.
+    Error(Refused),
+    /// The response to [`Request::Show`].
+    Show(Show),
+    /// The response to [`Request::Status`].
+    Status(Box<Status>),
+    /// The response to [`Request::Members`].
+    Members(Members),
+    /// The response to [`Request::View`].
+    View(View),
+    /// The response to [`Request::Quorum`].
+    Quorum(QuorumReport),
+    /// The response to [`Request::Ping`].
+    Ping(Ping),
+    /// The response to [`Request::Invite`].
+    Invited(Invited),
+    /// The response to [`Request::Invites`].
+    Invites(Invites),
+    /// The response to [`Request::Attributes`], [`Request::AttributesAt`] and [`Request::Reveal`].
+    Attributes(Attributes),
+    /// The response to [`Request::SecretKeys`].
+    SecretKeys(SecretKeys),
+    /// The response to [`Request::Documents`].
+    Documents(SavedDocuments),
+    /// The response to [`Request::PastChanges`].
+    PastChanges(PastChanges),
+    /// The response to [`Request::History`].
+    History(History),
+    /// The response to [`Request::PlanUndo`].
+    UndoPlan(UndoPlan),
+    /// The response to [`Request::Conflicts`].
+    Conflicts(Conflicts),
+    /// The response to [`Request::ListNodes`] and [`Request::Expand`].
+    Nodes(Nodes),
+    /// The response to [`Request::ListGroups`].
+    Groups(Groups),
+    /// The response to [`Request::Managers`].
+    Managers(Managers),
+    /// The response to [`Request::PlanBalance`].
+    Balance(Balance),
+    /// The response to [`Request::WhatIf`].
+    Forecast(Forecast),
+    /// The response to [`Request::Events`].
+    Events(Events),
+    /// The response to [`Request::Actions`].
+    Actions(Actions),
+    /// The response to [`Request::Machines`] and [`Request::Changing`].
+    Machines(Machines),
+    /// The response to [`Request::Log`].
+    Log(Log),
+    /// The response to [`Request::Run`] and [`Request::HandOver`].
+    Ran(Ran),
+    /// The response to [`Request::RunSoFar`].
+    RunSoFar(RunSoFar),
+    /// The response to [`Request::Console`].
+    Console(ConsoleText),
+    /// The response to [`Request::ConsoleLog`].
+    ConsoleLog(ConsoleLog),
+    /// The response to all requests that change something.
+    Done(Done),
+}
+
+impl Response {
+    /// Creates a response of one sentence.
+    pub(crate) fn done(message: impl Into<String>) -> Self {
+        Self::Done(Done { message: message.into(), ..Done::default() })
+    }
+}
+
+impl From<Refusal> for Response {
+    fn from(error: Refusal) -> Self {
+        Self::Error(Refused { error })
+    }
+}
