@@ -384,5 +384,6 @@ pub(crate) fn requester_of(request: &Request) -> Option<Requester> {
         user,
         command,
         request: None,
+        limited: None,
     })
 }

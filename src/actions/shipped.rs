@@ -33,6 +33,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn who_may_look_changes_no_machine_and_who_may_switch_needs_no_more() {
+        use crate::proto::request::Right;
+
+        for action in all().filter(|action| action.name != "shell" && !action.terminal) {
+            let lists = action.reads.iter().map(|word| vec![word.clone()]);
+            for arguments in
+                lists.chain([vec![], vec!["off".to_owned()], vec!["clear".to_owned()], vec!["hd".to_owned()]])
+            {
+                let (right, name) = (Right::of_action(&action.name, &arguments), &action.name);
+                let only_reads = action.reads.contains(arguments.first().unwrap_or(&String::new()));
+                assert!(matches!(right, Right::Look | Right::Switch), "{name}");
+                assert!(right == Right::Switch || !action.changes_with(&arguments), "{name} {arguments:?}");
+                assert!(right == Right::Look || !only_reads, "{name} {arguments:?}");
+            }
+        }
+    }
+
+    #[test]
     fn every_shipped_definition_is_correct() {
         for (name, text) in SHIPPED {
             assert!(parse(name, text).is_ok_and(|action| !action.description.is_empty()), "{name}");

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 use super::Counts;
 use super::caller::{Caller, RequestOrigin};
 use crate::proto::core::Answer;
-use crate::proto::request::{ErrorCode, MachineSummary, Refusal, Request, Response};
+use crate::proto::request::{ErrorCode, MachineSummary, Refusal, Request, Response, Right};
 
 /// How many event streams one socket serves at once: fewer than clients, so that streams never block requests.
 pub(super) const STREAMS_MAX: usize = 32;
@@ -33,6 +33,8 @@ pub trait Handler: Send + Sync + 'static {
 pub enum Access {
     /// Everything.
     Full,
+    /// What the rights of the client's user allow.
+    Rights,
     /// Only requests that [`Request::is_read_only`] allows.
     ReadOnly,
 }
@@ -73,18 +75,35 @@ impl Api {
         }
     }
 
+    /// Returns whether a client may send an import, which may be large.
+    pub(super) async fn may_import(&self, caller: &Caller) -> bool {
+        if self.access != Access::Rights {
+            return self.access == Access::Full;
+        }
+        let Ok(person) = caller.person().await else { return false };
+        let request = Request::Rights { person: Some((*person).clone()), right: Some(Right::Edit), nodes: None };
+        matches!(self.ask(request, caller).await.whole(), Response::Rights(_))
+    }
+
     /// Checks a request against the access of its socket, logs it, and returns an answer in time.
     pub(super) async fn ask_in_place(&self, request: Request, caller: &Caller) -> Answer {
         if self.access == Access::ReadOnly && !request.is_read_only() {
             return Refusal::new(
                 ErrorCode::Permission,
                 format!("the status socket does not answer `{}`: it only reads", request.kind()),
-                "use admin.sock, as root or as a member of the group `collective`",
+                "use admin.sock, as root or as a member of the group `collective`; with rights, users.sock",
             )
             .into();
         }
         caller.log(&request);
-        let (by, deadline) = (caller.asker(&request).await, caller.deadline);
+        let limited = match self.access {
+            Access::Rights if !request.is_read_only() => match caller.person().await {
+                Ok(person) => Some(person),
+                Err(refusal) => return refusal.into(),
+            },
+            _ => None,
+        };
+        let (by, deadline) = (caller.asker(&request, limited).await, caller.deadline);
         let (is_write, began) = (request.is_write(), Instant::now());
         let answer =
             timeout(deadline + GRACE, self.handler.request(request, by, deadline)).await.unwrap_or_else(|_| {

@@ -9,9 +9,10 @@ use nix::unistd::{Uid, User};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
+use super::people::Account;
 use super::{COMMAND_HEADER, DEADLINE_HEADER, USER_HEADER};
 use crate::proto::document::Requester;
-use crate::proto::request::{Needs, Request};
+use crate::proto::request::{ErrorCode, Needs, Person, Refusal, Request};
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -19,6 +20,8 @@ const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
 const DEADLINE_MAX: Duration = Duration::from_secs(3_600);
 /// How long the lookup of a user's name may take. The system may have to ask a directory server, which may be gone.
 const NAME_WITHIN: Duration = Duration::from_secs(1);
+/// How long the lookup of a user's groups may take. Nothing can stand in for them.
+const GROUPS_WITHIN: Duration = Duration::from_secs(4);
 /// How often the log tells that one client sets attributes. The history has each change.
 const LOGGED_EVERY: Duration = Duration::from_secs(1);
 /// How many characters of a user's name and of a command are kept.
@@ -50,13 +53,15 @@ pub(super) struct Process {
     pub(super) peer: PeerCredentials,
     /// The name of its user, once it was looked up. Each lookup reads files or asks a server.
     user: OnceCell<String>,
+    /// Its user with their groups, once rights asked for them.
+    person: OnceCell<Arc<Person>>,
     /// How often it set attributes since the log last told of that; none if that was not within the last second.
     untold: Mutex<Option<u64>>,
 }
 
 impl Process {
     pub(super) fn new(peer: PeerCredentials) -> Self {
-        Self { peer, user: OnceCell::new(), untold: Mutex::default() }
+        Self { peer, user: OnceCell::new(), person: OnceCell::new(), untold: Mutex::default() }
     }
 
     /// Logs a request that sets attributes: the first one at once, and those that follow once a second with their number.
@@ -134,8 +139,23 @@ impl Caller {
         }
     }
 
+    /// Returns the user of the client process, with their groups.
+    pub(super) async fn person(&self) -> Result<Arc<Person>, Refusal> {
+        let PeerCredentials { uid, gid, .. } = self.process.peer;
+        let look_up = async || {
+            let uid = uid.ok_or(())?;
+            let found =
+                timeout(GROUPS_WITHIN, tokio::task::spawn_blocking(move || Account::of_process(uid, gid))).await;
+            if let Ok(Ok(Ok(account))) = found { Ok(Arc::new(account.person)) } else { Err(()) }
+        };
+        self.process.person.get_or_try_init(look_up).await.cloned().map_err(|()| {
+            let message = "the system does not say which groups this user is in, so their rights are not known";
+            Refusal::new(ErrorCode::TryAgain, message, "use sudo, or look why `id` fails")
+        })
+    }
+
     /// Returns the sender to record for a request: the user's ID if the system does not return the name in time.
-    pub(super) async fn asker(&self, request: &Request) -> RequestOrigin {
+    pub(super) async fn asker(&self, request: &Request, limited: Option<Arc<Person>>) -> RequestOrigin {
         let peer = self.process.peer;
         let Some(uid) = peer.uid.filter(|_| !request.is_read_only()) else {
             return RequestOrigin { peer, requester: None };
@@ -145,7 +165,7 @@ impl Caller {
             None => self.process.user.get_or_init(|| name_of(uid)).await.clone(),
         };
         let command = self.command.clone().unwrap_or_else(|| request.kind().to_owned());
-        RequestOrigin { peer, requester: Some(Requester { user, command, request: None }) }
+        RequestOrigin { peer, requester: Some(Requester { user, command, request: None, limited }) }
     }
 }
 

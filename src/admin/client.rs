@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     ADMIN_SOCKET, COMMAND_HEADER, DEADLINE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER,
+    USERS_SOCKET,
 };
 use crate::proto::request::{ErrorCode, Refusal, Request, Response};
 
@@ -127,14 +128,15 @@ pub struct Client {
 }
 
 impl Client {
-    /// Connects to a socket. If this user may not use an admin socket, connects to the status socket beside it.
+    /// Connects to a socket. If this user may not use an admin socket, connects to the one for users beside it, or
+    /// else to the status socket.
     ///
     /// # Errors
     /// [`ClientError`]. No request was sent.
     pub async fn connect(path: &Path) -> Result<Self, ClientError> {
         let (stream, read_only) = match dial(path).await {
             Ok(stream) => (stream, false),
-            Err(ClientError::Permission(denied)) => (status_socket(path, denied).await?, true),
+            Err(ClientError::Permission(denied)) => socket_beside(path, denied).await?,
             Err(error) => return Err(error),
         };
         Self::over(path, stream, read_only).await
@@ -273,13 +275,17 @@ fn explain(path: &Path, error: io::Error) -> ClientError {
     }
 }
 
-/// Connects to the status socket beside an admin socket that this user may not use.
-async fn status_socket(path: &Path, denied: PathBuf) -> Result<UnixStream, ClientError> {
+/// Connects to an open socket beside an admin socket that this user may not use. Returns also whether it only reads.
+async fn socket_beside(path: &Path, denied: PathBuf) -> Result<(UnixStream, bool), ClientError> {
     if path.file_name().is_none_or(|name| name != ADMIN_SOCKET) {
         return Err(ClientError::Permission(denied));
     }
+    if let Ok(stream) = dial(&path.with_file_name(USERS_SOCKET)).await {
+        return Ok((stream, false));
+    }
     // Whatever is wrong with the status socket, the user must know about the permissions of the admin socket.
-    dial(&path.with_file_name(STATUS_SOCKET)).await.map_err(|_| ClientError::Permission(denied))
+    let stream = dial(&path.with_file_name(STATUS_SOCKET)).await;
+    stream.map(|stream| (stream, true)).map_err(|_| ClientError::Permission(denied))
 }
 
 /// Distinguishes a program that does not speak HTTP from a daemon that closed the connection.
@@ -302,8 +308,8 @@ mod tests {
         let denied = explain(&admin, io::ErrorKind::PermissionDenied.into());
         let ClientError::Permission(path) = denied else { panic!("{denied:?}") };
 
-        let stream = status_socket(&admin, path).await.expect("listening");
-        let mut client = Client::over(&admin, stream, true).await.expect("open");
+        let (stream, read_only) = socket_beside(&admin, path).await.expect("listening");
+        let mut client = Client::over(&admin, stream, read_only).await.expect("open");
         let refused = client.request(&Request::Leave, Duration::from_secs(1)).await;
 
         assert!(matches!(refused, Err(ClientError::ReadOnly { request: "leave", .. })), "{refused:?}");
@@ -340,7 +346,7 @@ mod tests {
     async fn a_closed_socket_of_another_name_or_without_a_brother_is_a_matter_of_rights() {
         let dir = tempfile::tempdir().expect("writable");
         for path in [dir.path().join("mine.sock"), dir.path().join(ADMIN_SOCKET)] {
-            let failed = status_socket(&path, path.clone()).await.map(drop);
+            let failed = socket_beside(&path, path.clone()).await.map(drop);
             let Err(error) = failed else { panic!("connected") };
             let refusal = Refusal::from(error);
             assert_eq!((refusal.code, refusal.exit), (ErrorCode::Permission, 77));

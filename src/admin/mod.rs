@@ -1,14 +1,15 @@
-//! The local API: HTTP/1 and JSON over two unix sockets, whose file modes control who may do what.
+//! The local API: HTTP/1 and JSON over three unix sockets.
 //!
-//! `admin.sock` (0660) accepts every request; `status.sock` (0666) accepts read-only ones. `POST /v1/requests` takes a
-//! [`Request`](crate::proto::request::Request) and returns a [`Response`]. A few GET
-//! routes offer the same to curl.
+//! `admin.sock` (0660) accepts every request, `users.sock` (0666) what the rights of the client's user allow, and
+//! `status.sock` (0666) only read-only requests, so that it can be forwarded to a browser. `POST /v1/requests` takes a
+//! [`Request`](crate::proto::request::Request) and returns a [`Response`]. A few GET routes offer the same to curl.
 
 mod api;
 mod caller;
 pub mod client;
 mod metrics;
 mod page;
+pub mod people;
 mod pieces;
 mod plain;
 pub mod server;
@@ -34,6 +35,8 @@ use crate::proto::request::{ErrorCode, Response};
 
 /// The file name of the socket that accepts every request.
 pub const ADMIN_SOCKET: &str = "admin.sock";
+/// The file name of the socket that accepts what the rights of a user allow.
+pub const USERS_SOCKET: &str = "users.sock";
 /// The file name of the socket that accepts only read-only requests.
 pub const STATUS_SOCKET: &str = "status.sock";
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
@@ -35,9 +35,9 @@ use crate::proto::request::{ErrorCode, EventKind, Refusal, Refused, Request, Res
 
 /// How many clients one socket serves at once. The next one waits in the kernel's queue.
 const CLIENTS_MAX: usize = 64;
-/// Bytes in the largest request on the status socket, and on the admin socket for all but an import.
+/// Bytes in the largest request that is no import.
 const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Bytes in the largest import, which only the admin socket accepts.
+/// Bytes in the largest import.
 const IMPORT_BYTES_MAX: usize = 64 << 20;
 /// Bytes in the largest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
@@ -46,12 +46,13 @@ const STREAM_INTERVAL: Duration = Duration::from_millis(250);
 /// How often an idle stream sends a comment, so that a disconnected client is noticed.
 const STREAM_KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// Serves both sockets until this future is dropped. No client can end it.
+/// Serves all sockets until this future is dropped. No client can end it.
 pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
     let api = |access| Api::new(Arc::clone(&handler), access, Arc::clone(&sockets.counts));
     let (full, read_only) = (api(Access::Full), api(Access::ReadOnly));
     let plain = Some((full.clone(), sockets.plain.unwrap_or_else(Handle::current)));
     let admin = UnixListener::from_std(sockets.admin).map(|listener| Door::Local(listener, plain));
+    let users = UnixListener::from_std(sockets.users).map(|listener| Door::Local(listener, None));
     let status = UnixListener::from_std(sockets.status).map(|listener| Door::Local(listener, None));
     let http = async {
         if let Some(listener) = sockets.http {
@@ -59,7 +60,8 @@ pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
             serve_socket(TcpListener::from_std(listener).map(Door::Network), router).await;
         }
     };
-    tokio::join!(serve_socket(admin, routes(full)), serve_socket(status, routes(read_only)), http);
+    let users = serve_socket(users, routes(api(Access::Rights)));
+    tokio::join!(serve_socket(admin, routes(full)), users, serve_socket(status, routes(read_only)), http);
 }
 
 /// A socket that accepts clients.
@@ -246,7 +248,9 @@ fn read_filter(filter: Result<Query<Filter>, QueryRejection>) -> Result<Filter, 
 
 /// `POST /v1/requests`: handles any request.
 async fn requests(State(api): State<Api>, caller: Caller, body: Body) -> HttpResponse {
-    match read_request(api.access, body).await {
+    let may_be_large = body.size_hint().upper().is_none_or(|bytes| bytes > REQUEST_BYTES_MAX as u64);
+    let limit = if may_be_large && api.may_import(&caller).await { IMPORT_BYTES_MAX } else { REQUEST_BYTES_MAX };
+    match read_request(body, limit).await {
         Ok(request) => answer(api.ask(request, &caller).await),
         Err(refusal) => {
             let mut response = answer(refusal);
@@ -258,8 +262,7 @@ async fn requests(State(api): State<Api>, caller: Caller, body: Body) -> HttpRes
 }
 
 /// Reads a request within limits of size and time.
-async fn read_request(access: Access, body: Body) -> Result<Request, Refusal> {
-    let limit = if access == Access::Full { IMPORT_BYTES_MAX } else { REQUEST_BYTES_MAX };
+async fn read_request(body: Body, limit: usize) -> Result<Request, Refusal> {
     let bytes = read_body(body, limit).await?;
     let request: Request = serde_json::from_slice(&bytes).map_err(|error| {
         let hint = "POST /v1/requests takes a document such as {\"request\":\"status\"}";

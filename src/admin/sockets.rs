@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use tokio::runtime::Handle;
 
-use super::{ADMIN_SOCKET, Counts, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET};
+use super::{ADMIN_SOCKET, Counts, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USERS_SOCKET};
 
 /// The group whose members may use the admin socket, if the system has it.
 const ADMIN_GROUP: &str = "collective";
@@ -37,10 +37,11 @@ pub enum BindError {
     },
 }
 
-/// The two sockets, bound and listening.
+/// The sockets, bound and listening.
 #[derive(Debug)]
 pub struct AdminSockets {
     pub(super) admin: StdListener,
+    pub(super) users: StdListener,
     pub(super) status: StdListener,
     /// For people and programs that watch over the member, if the configuration has an address for them.
     pub(super) http: Option<TcpStdListener>,
@@ -50,7 +51,7 @@ pub struct AdminSockets {
 }
 
 impl AdminSockets {
-    /// Creates both sockets with their modes, and their directory if it is missing.
+    /// Creates the sockets with their modes, and their directory if it is missing.
     ///
     /// Removes a socket that a daemon left behind, but not one on which a process listens.
     ///
@@ -60,12 +61,13 @@ impl AdminSockets {
         let error = |source| BindError::Io { path: runtime_dir.to_owned(), source };
         if !runtime_dir.is_dir() {
             std::fs::create_dir_all(runtime_dir).map_err(error)?;
-            // Everybody may enter, to reach the status socket. The admin socket has its own permissions.
+            // Everybody may enter, to reach the open sockets. The admin socket has its own permissions.
             std::fs::set_permissions(runtime_dir, PermissionsExt::from_mode(0o755)).map_err(error)?;
         }
         let admin = listen(&runtime_dir.join(ADMIN_SOCKET), 0o660)?;
+        let users = listen(&runtime_dir.join(USERS_SOCKET), 0o666)?;
         let status = listen(&runtime_dir.join(STATUS_SOCKET), 0o666)?;
-        Ok(Self { admin, status, http: None, counts: Arc::default(), plain: None })
+        Ok(Self { admin, users, status, http: None, counts: Arc::default(), plain: None })
     }
 
     /// Shows these counts among the metrics, and counts requests in them.

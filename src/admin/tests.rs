@@ -124,11 +124,11 @@ impl Server {
 #[test]
 fn sockets_have_their_modes_and_leave_no_other_file() {
     let server = Server::start();
-    for (socket, mode) in [(ADMIN_SOCKET, 0o660), (STATUS_SOCKET, 0o666)] {
+    for (socket, mode) in [(ADMIN_SOCKET, 0o660), (USERS_SOCKET, 0o666), (STATUS_SOCKET, 0o666)] {
         let found = std::fs::metadata(server.dir.path().join(socket)).expect("there");
         assert_eq!(found.permissions().mode() & 0o777, mode, "{socket}");
     }
-    assert_eq!(std::fs::read_dir(server.dir.path()).expect("readable").count(), 2);
+    assert_eq!(std::fs::read_dir(server.dir.path()).expect("readable").count(), 3);
 }
 
 #[test]

@@ -23,6 +23,7 @@ use super::offline::{DemoArgs, InitArgs, RecoverArgs};
 use super::options::{Global, duration};
 use super::rebalance::RebalanceArgs;
 use super::reserve::ReserveArgs;
+use super::rights::RightsArgs;
 use super::run::RunArgs;
 use super::watch::{EventsArgs, WaitArgs};
 use super::what_if::WhatIfArgs;
@@ -160,6 +161,8 @@ pub(super) enum Command {
         /// The member, or several as in `collective members`
         member: String,
     },
+    /// Show and change what users may do who are not administrators
+    Rights(RightsArgs),
     /// Read, set and clear attributes of nodes and groups
     Attrib(AttribArgs),
     /// List, define, remove and import nodes

@@ -465,6 +465,7 @@ fn json_lines(response: &Response) -> Result<String, Failure> {
         Response::Machines(found) if !found.nodes.is_empty() => lines(&found.nodes),
         Response::Ran(found) => lines(&found.results),
         Response::ConsoleLog(found) => lines(&found.lines),
+        Response::Rights(found) => lines(&found.rights),
         Response::Log(found) => lines(&found.entries),
         _ => lines(std::slice::from_ref(response)),
     }

@@ -29,6 +29,7 @@ mod rebalance;
 mod renaming;
 mod render;
 mod reserve;
+mod rights;
 mod run;
 mod shared;
 mod text;
@@ -252,6 +253,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Claim { node, assignments } => claim::claim(cx, &node, assignments),
         Command::MayDeploy { node } => claim::may_deploy(cx, &node),
         Command::Log(args) => log::log(cx, &args),
+        Command::Rights(args) => rights::rights(cx, args),
         Command::Jobs => log::jobs(cx),
         Command::Reserve(args) => reserve::reserve(cx, args),
         Command::Release { noderange, anyway } => reserve::release(cx, noderange, anyway),

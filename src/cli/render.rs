@@ -1,6 +1,7 @@
 //! Formats responses as text for users. Every text is tested, because scripts rely on some of them.
 
 pub(super) mod machines;
+mod rights;
 
 use std::collections::BTreeMap;
 
@@ -78,6 +79,7 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         Response::Forecast(found) => Text::of_lines(found.moves.iter().map(|moves| &moves.folded)),
         Response::Events(found) => events(found),
         Response::Actions(found) => actions(found, style),
+        Response::Rights(found) => rights::table(found, style),
         Response::Machines(found) => machines::tables(&found.summary, style),
         Response::Log(found) => {
             Text::of_lines(found.entries.iter().map(|entry| format!("{} {}: {}", entry.time, entry.node, entry.action)))
@@ -153,6 +155,7 @@ pub(super) fn names(response: &Response) -> Vec<String> {
             found.summary.reserved.iter().flat_map(|one| spelt(&one.folded).unwrap_or_default()).collect()
         }
         Response::Machines(found) => all(&found.nodes, |machine| machine.node.to_string()),
+        Response::Rights(found) => all(&found.rights, |granted| granted.to.to_string()),
         Response::Log(found) => all(&found.entries, |entry| entry.node.to_string()),
         Response::Ran(found) => all(&found.results, |result| result.node.to_string()),
         Response::Documents(found) => all(&found.documents, |one| one.document.to_string()),

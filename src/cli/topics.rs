@@ -80,7 +80,7 @@ const EXIT_CODES: &str = "\
  70  internal error: a bug, please report it
  75  try again: the member is joining or resyncing
  76  the versions do not work together
- 77  permission: this user may not use the socket or file
+ 77  permission: this user lacks a right, or may not use the socket or file
  78  the configuration is wrong
 104  authentication failed: the token or key is wrong
 105  no such member, node, group or attribute
@@ -164,5 +164,6 @@ pub(super) const FILES: &str = "\
   /etc/collective/actions.d        actions: commands that are run on nodes
   /var/lib/collective              the state: key, roster, log, documents; mode 0700
   /run/collective/admin.sock       the local API, all requests; root and the group `collective`
+  /run/collective/users.sock       the local API, what `collective rights` allows; everybody
   /run/collective/status.sock      the local API, only reading; everybody
 ";

@@ -6,6 +6,7 @@ mod joining;
 mod network;
 mod past;
 mod requests;
+mod rights;
 mod saves;
 mod turns;
 

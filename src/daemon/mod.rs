@@ -42,7 +42,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::actions::Stops;
-use crate::admin::{AdminSockets, Counts, ServerThread};
+use crate::admin::{ADMIN_SOCKET, AdminSockets, Counts, STATUS_SOCKET, ServerThread, USERS_SOCKET};
 use crate::config::{Config, HostName};
 use crate::net::Switch;
 pub use demo::demo;
@@ -215,7 +215,7 @@ fn stopped(stop: Option<oneshot::Receiver<()>>) -> anyhow::Result<impl Future<Ou
 }
 
 fn remove_sockets(runtime_dir: &std::path::Path) {
-    for name in [crate::admin::ADMIN_SOCKET, crate::admin::STATUS_SOCKET] {
+    for name in [ADMIN_SOCKET, USERS_SOCKET, STATUS_SOCKET] {
         let path: PathBuf = runtime_dir.join(name);
         if let Err(error) = fs_err::remove_file(&path) {
             tracing::debug!(%error, "a socket could not be removed");

@@ -4,6 +4,7 @@
 //! nodes of a group, and [`plan()`] turns a command into changes. All of them access the store only through [`Source`].
 //! Values are stored as they were typed, so a computed value is never outdated.
 
+mod changed;
 mod circle;
 pub mod derived;
 pub mod lineage;
@@ -19,8 +20,9 @@ use minicbor::{Decode, Encode};
 use super::name::{AttributeName, GroupName, NameError, NodeName};
 use super::schema;
 
+pub use changed::Changed;
 pub(crate) use circle::circle;
-pub use derived::{Shown, all_of, shown};
+pub use derived::{Shown, all_of, shown, values_of};
 pub use lineage::{Effective, Lineage, Origin, effective, effective_all, groups_of};
 pub(crate) use lineage::{list_text, listed};
 pub use nodes::Nodes;

@@ -105,6 +105,8 @@ pub struct Inventory {
     pub supposed: BTreeMap<AttributeName, AttributeName>,
     /// Nodes that may be groups: in most tables of xCAT, rows about both look the same.
     pub doubtful: BTreeSet<NodeName>,
+    /// The users of the other tool.
+    pub roles: Vec<UserRole>,
     /// Attributes to clear.
     pub cleared: BTreeMap<Owner, Vec<AttributeName>>,
     /// What was done once it is written, if that is no import.
@@ -113,6 +115,17 @@ pub struct Inventory {
     pub strict: bool,
     /// What it replaces in the store.
     pub replace: Replace,
+}
+
+/// A user of Confluent, or a group of users, with their role.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UserRole {
+    /// The name.
+    pub name: String,
+    /// Whether it is that of a group.
+    pub is_group: bool,
+    /// The role, in Confluent's word.
+    pub role: String,
 }
 
 /// An inventory that cannot be imported. Nothing was changed.
@@ -304,6 +317,11 @@ impl Inventory {
         self.nodes.extend(part.nodes);
         self.assignments.extend(part.assignments);
         self.cleared.extend(part.cleared);
+    }
+
+    /// Returns whether it undoes a change.
+    pub const fn is_undo(&self) -> bool {
+        self.message.is_some()
     }
 
     /// Removes the attributes of groups that exist, unless the inventory replaces them too. Returns these groups.

@@ -62,6 +62,11 @@ impl Expression {
         self.selection.words(&mut words);
         words
     }
+
+    /// Returns whether one of these names stands in a part that is excluded.
+    pub fn excludes_any(&self, names: &[String]) -> bool {
+        self.selection.excludes_any(names)
+    }
 }
 
 /// A whole expression, or the contents of parentheses.
@@ -72,6 +77,18 @@ struct Selection {
 }
 
 impl Selection {
+    fn excludes_any(&self, names: &[String]) -> bool {
+        self.steps.iter().any(|step| match (&step.atom, step.operator) {
+            (_, Operator::Exclude) => {
+                let mut words = Vec::new();
+                Self { steps: vec![step.clone()], page: None }.words(&mut words);
+                words.iter().any(|word| names.contains(word))
+            }
+            (Atom::Parentheses(inner), _) => inner.excludes_any(names),
+            _ => false,
+        })
+    }
+
     fn words(&self, words: &mut Vec<String>) {
         for step in &self.steps {
             match &step.atom {

@@ -18,7 +18,7 @@ use crate::proto::past_events::PastEvents;
 use crate::proto::protocols::epoch::EpochMessage;
 use crate::proto::protocols::lease::Stamp;
 use crate::proto::record::Record;
-use crate::proto::request::{ErrorCode, EventKind, LoggedEvent, Refusal, Response, StateChange};
+use crate::proto::request::{ErrorCode, EventKind, LoggedEvent, Person, Refusal, Response, StateChange};
 use crate::proto::roster::Roster;
 use crate::proto::time::{Instant, Now, time_text};
 
@@ -290,6 +290,11 @@ impl Context {
                 "make room on the disk that holds the state directory, look with `collective invites`, then try again";
             self.reply(request, Refusal::new(ErrorCode::Indeterminate, message, hint));
         }
+    }
+
+    /// Returns who sent a request, if they may only do what their rights allow.
+    pub(crate) fn limited(&self, id: RequestId) -> Option<&Person> {
+        self.requesters.get(&id)?.limited.as_deref()
     }
 
     pub(crate) fn reply(&mut self, id: RequestId, response: impl Into<Response>) {

@@ -21,6 +21,7 @@ mod machines;
 mod receipts;
 mod refusal;
 mod response;
+mod rights;
 mod shapes;
 mod table;
 
@@ -36,6 +37,7 @@ pub use receipts::{Log, LogEntry, LoggedEnd, LoggedManager, LoggedState, Receipt
 pub(crate) use receipts::{entries as receipt_entries, managers as receipt_managers, states as receipt_states};
 pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused};
 pub use response::Response;
+pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
 pub use shapes::*;
 pub use table::Needs;
 pub(crate) use table::ServedBy;
@@ -190,6 +192,39 @@ pub enum Request {
         /// The script; the hook is removed if omitted.
         #[serde(default)]
         script: Option<String>,
+    },
+    /// Lists the rights of users who are not administrators. Answered without quorum, marked as stale.
+    Rights {
+        /// Only those of a person, who has `user` and `groups`.
+        #[serde(default)]
+        person: Option<Person>,
+        /// Only those that include this right. For a person who lacks it, the answer is the refusal that they would get.
+        #[serde(default)]
+        right: Option<Right>,
+        /// The nodes for which the person needs it; any if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
+    },
+    /// Gives a group of the system's users, or one user, rights on all members. Needs quorum.
+    Grant {
+        /// `group:NAME` or `user:NAME`.
+        to: Grantee,
+        /// The rights.
+        rights: Vec<Right>,
+        /// The noderange for which they count; all nodes if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
+    },
+    /// Takes rights away. Needs quorum.
+    Revoke {
+        /// `group:NAME` or `user:NAME`.
+        from: Grantee,
+        /// The rights; all if empty.
+        #[serde(default)]
+        rights: Vec<Right>,
+        /// One of the noderanges for which they were granted; all if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
     },
     /// Lists the actions under way on a member. The output of the one result has a line for each.
     Running {

@@ -242,7 +242,9 @@ impl Visit<'_> {
                         self.print(manager, &text, output)?;
                         continue;
                     }
-                    Ok(Response::Error(Refused { error })) if error.code == ErrorCode::VersionMismatch => {
+                    Ok(Response::Error(Refused { error }))
+                        if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::Permission) =>
+                    {
                         return Ok(Next::Fail(error));
                     }
                     // It is about to open.
@@ -530,7 +532,7 @@ fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last
                 line
             })),
             Ok(_) => return Err(unexpected()),
-            Err(Failure::Refused(refusal)) => {
+            Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
                 cx.note(&format!("{member}: {}; what only it recorded is missing", refusal.message))?;
                 log.silent.push(member);
             }

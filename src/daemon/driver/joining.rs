@@ -17,6 +17,7 @@ use crate::proto::roster::Roster;
 impl Driver {
     /// Handles a request. `gencert` without `--rotate` leaves the key as it is.
     pub(super) fn on_asked(&mut self, asked: Asked) {
+        let Some(asked) = self.within_rights(asked) else { return };
         match asked.request {
             Request::Gencert { rotate: false } => {
                 let _ = asked.answer.send(self.keeps_its_key().into());

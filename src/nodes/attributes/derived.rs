@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::lineage::{Effective, Origin, all_typed};
+use super::lineage::{Effective, Lineage, Origin, all_typed};
 use super::{GROUPS, NODERANGE, Owner, Source};
 use crate::nodes::expression::{Expression, Failure, has_braces};
 use crate::nodes::name::NodeName;
@@ -50,6 +50,14 @@ pub fn all_of<'a>(source: &'a impl Source, node: &'a NodeName) -> BTreeMap<&'a s
         (*name, Shown { value, expression: is_derived.then_some(found.value), from: found.from.clone() })
     };
     typed.iter().map(show).collect()
+}
+
+/// Returns some values of a node as users read them, blank where it has none.
+pub fn values_of(lineage: &Lineage<'_, impl Source>, node: &NodeName, names: &[&str]) -> Vec<String> {
+    let raw = |name: &str| lineage.get(name).map(|found| found.value);
+    let texts = Texts::default();
+    let mut derivation = Derivation::new(node.as_str(), &raw, &texts);
+    names.iter().map(|name| derivation.attribute(name).ok().flatten().unwrap_or_default().into_owned()).collect()
 }
 
 /// Returns whether the values of an attribute may contain expressions.

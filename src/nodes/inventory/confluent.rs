@@ -6,7 +6,7 @@
 
 use super::intake::{Intake, Weight};
 use super::tree::{Place, Tree, Value};
-use super::{DumpKey, InventoryError, OUR_SECTION, refuse};
+use super::{DumpKey, InventoryError, OUR_SECTION, UserRole, refuse};
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::GroupName;
@@ -87,10 +87,15 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
             Ok(())
         })?;
     }
-    each(tree, "users", |_, _, _| {
-        intake.report(Weight::Note, "$.users", "users and their roles are not imported".to_owned());
-        Ok(())
-    })
+    for (section, is_group) in [("usergroups", true), ("users", false)] {
+        each(tree, section, |name, tree, _| {
+            // Confluent takes somebody without a role for an administrator. That is too much to be guessed.
+            let role = tree.get("role").and_then(|role| role.text()).map_or_else(|| "(none)".to_owned(), String::from);
+            intake.plan.roles.push(UserRole { name: name.to_owned(), is_group, role });
+            Ok(())
+        })?;
+    }
+    Ok(())
 }
 
 /// Calls `take` for each entry of a section, with its place.
@@ -210,7 +215,7 @@ mod tests {
             ]
         );
         let warnings = told(DUMP).join("\n");
-        for part in ["there are no powers", "hardwaremanagementuser\"]: left out", "users"] {
+        for part in ["there are no powers", "hardwaremanagementuser\"]: left out"] {
             assert!(warnings.contains(part), "{part} in {warnings}");
         }
         assert!(!warnings.contains("hush"));

@@ -7,6 +7,7 @@ pub(crate) mod lookups;
 pub(crate) mod plans;
 pub(crate) mod refusals;
 pub(crate) mod releases;
+pub(crate) mod rights;
 mod shared_actions;
 pub(crate) mod stored;
 mod voters;

@@ -40,6 +40,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) asked: Option<Asked>,
     pub(crate) wait: Wait,
     pub(crate) dry_run: bool,
+    /// Whether it brings back what was there before.
+    pub(crate) is_undo: bool,
 }
 
 impl Parts<'_> {
@@ -89,6 +91,8 @@ impl Parts<'_> {
             Request::RenameGroup { group, to } => self.plan_rename_group(group, to),
             Request::ShareAction { action, definition, dry_run: false } => self.plan_share(action, definition.as_ref()),
             Request::ShareHook { hook, script } => self.plan_share_hook(hook, script.as_ref()),
+            Request::Grant { to, rights, nodes } => self.plan_grant(to, rights, nodes.as_deref()),
+            Request::Revoke { from, rights, nodes } => self.plan_revoke(from, rights, nodes.as_deref()),
             Request::Drain { member, drain, now } => self.plan_drain(member, *drain, *now),
             Request::Voters { ideal, replace_after_ms } => Ok(self.plan_voters(*ideal, *replace_after_ms)),
             _ => Err(unserved()),

@@ -66,6 +66,10 @@ impl Core {
 
     /// Carries out an order that is allowed.
     fn obey(&mut self, order: Deferred) {
+        // The daemon has checked this, but before this member caught up.
+        if let Some(Err(refusal)) = self.cx.limited(order.id).map(|by| self.parts().check_rights(by, &order.request)) {
+            return self.cx.reply(order.id, refusal);
+        }
         if secrets::are_set_by(&order.request) && !self.data.has_key() {
             return self.await_key(order);
         }

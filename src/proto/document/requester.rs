@@ -4,10 +4,12 @@
 //! the first node or group that it writes. Members of every version store this attribute and show it to nobody.
 
 use std::fmt::Write;
+use std::sync::Arc;
 
 use super::Put;
 use super::key::Entity;
 use super::vet::{Op, Parsed};
+use crate::proto::request::Person;
 
 /// The attribute that contains the requester.
 pub const REQUESTER: &str = "!requester";
@@ -22,12 +24,14 @@ pub struct Requester {
     /// The number of the request in that run of the member: the same in all documents that the command changed. Members of the
     /// previous release do not keep it.
     pub request: Option<u64>,
+    /// The user and their groups, if they may only do what their rights allow. It is not stored.
+    pub limited: Option<Arc<Person>>,
 }
 
 impl Requester {
     /// Creates the put. `change` must differ for every change of a document, because existing values are not written.
     fn put(&self, entity: Entity, change: u64) -> Put {
-        let Self { user, command, request } = self;
+        let Self { user, command, request, .. } = self;
         let mut value = String::with_capacity(24 + user.len() + command.len());
         // Writing to a text cannot fail.
         let _ = match request {
@@ -49,6 +53,7 @@ impl Requester {
             user: parts.next()?.to_owned(),
             command: parts.next()?.to_owned(),
             request: Self::request_in(value),
+            limited: None,
         })
     }
 

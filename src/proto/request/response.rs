@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 use super::Request;
 use super::{
     Actions, Attributes, Balance, Conflicts, ConsoleLog, ConsoleText, Done, Events, Forecast, Groups, History, Invited,
-    Invites, Log, Machines, Managers, Members, Nodes, PastChanges, Ping, QuorumReport, Ran, Refusal, Refused, RunSoFar,
-    SavedDocuments, SecretKeys, Show, Status, UndoPlan, View,
+    Invites, Log, Machines, Managers, Members, Nodes, PastChanges, Ping, QuorumReport, Ran, Refusal, Refused, Rights,
+    RunSoFar, SavedDocuments, SecretKeys, Show, Status, UndoPlan, View,
 };
 
 /// The response of a member.
@@ -63,6 +63,8 @@ pub enum Response {
     Actions(Actions),
     /// The response to [`Request::Machines`] and [`Request::Changing`].
     Machines(Machines),
+    /// The response to [`Request::Rights`].
+    Rights(Rights),
     /// The response to [`Request::Log`].
     Log(Log),
     /// The response to [`Request::Run`] and [`Request::HandOver`].

@@ -36,7 +36,7 @@ pub(crate) enum ServedBy {
 /// Who may send a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asker {
-    /// Only administrators.
+    /// Administrators, and who has the right that `api/rights/needs.rs` names.
     Admin,
     /// Every user of the server, through the status socket.
     Anyone,
@@ -78,6 +78,10 @@ impl Request {
             Self::Drain { .. } => Row("drain", Seat, Order, Admin),
             Self::Voters { ideal: None, replace_after_ms: None } => Row("voters", Nothing, Parts, Admin),
             Self::Voters { .. } => Row("voters", Seat, Order, Admin),
+            // Rights.
+            Self::Rights { .. } => Row("rights", Nothing, Copy, Anyone),
+            Self::Grant { .. } => Row("grant", Seat, Order, Admin),
+            Self::Revoke { .. } => Row("revoke", Seat, Order, Admin),
             // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.
             Self::Attributes { stale, .. } => Row("attributes", Needs::quorum_unless(*stale), Copy, Anyone),
             Self::AttributesAt { stale, .. } => Row("attributes-at", Needs::quorum_unless(*stale), Copy, Admin),
@@ -156,6 +160,7 @@ impl Request {
                 | Self::Ping { .. }
                 | Self::Events { .. }
                 | Self::Invites
+                | Self::Rights { .. }
                 | Self::Actions
                 | Self::Managers { .. }
                 | Self::Machines { .. }

@@ -27,6 +27,7 @@ fn responses_read_back_as_what_they_are() {
         Response::Events(Events::default()),
         Response::Actions(Actions::default()),
         Response::Log(Log::default()),
+        Response::Rights(Rights::default()),
         Response::Forecast(Forecast::default()),
         Response::Ran(Ran::default()),
         Response::Done(Done::default()),
@@ -77,6 +78,9 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"actions"}
 {"request":"share-action","action":"where"}
 {"request":"share-hook","hook":"node-gained"}
+{"request":"rights"}
+{"request":"grant","to":"group:night","rights":["switch"]}
+{"request":"revoke","from":"group:night"}
 {"request":"voters"}
 {"request":"attributes","target":{"nodes":"n1"}}
 {"request":"set-attributes","target":{"group":"g"},"assignments":["custom.x=1"]}

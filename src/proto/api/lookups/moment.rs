@@ -17,6 +17,7 @@ use crate::proto::api::lookups::parts::{Answer, AnswerStream};
 use crate::proto::api::lookups::undo::Undo;
 use crate::proto::api::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
 use crate::proto::api::refusals::refuse_attribute;
+use crate::proto::api::rights;
 use crate::proto::context::unknown_member;
 use crate::proto::data::records::record_of;
 use crate::proto::document::{self, Actor, Entity, PRESENT, Past, ReadPast, Values, are_same_groups};
@@ -26,8 +27,8 @@ use crate::proto::ownership::candidates::ElectionSnapshot;
 use crate::proto::ownership::managers::KnownManagers;
 use crate::proto::request::{
     AttributeValue, Attributes, Conflict, Conflicts, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
-    ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, Response, RuledOut, SavedDocuments,
-    Standing, Target, UndoPlan, Votes,
+    ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, Response, Rights, RuledOut,
+    SavedDocuments, Standing, Target, UndoPlan, Votes,
 };
 use crate::proto::time::{WallTime, millis, time_text};
 
@@ -134,6 +135,10 @@ impl Moment {
             }
             Request::PlanBalance { nodes } => Response::Balance(self.balance(nodes.as_deref())?),
             Request::Machines { nodes, each } => Response::Machines(self.machines(nodes.as_deref(), *each)?),
+            Request::Rights { person, right, nodes } => {
+                let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
+                Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
+            }
             Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
             Request::ListNodes { nodes, .. } => Response::Nodes(named(self.nodes_or_all(nodes.as_deref())?)),
             Request::Expand { expression, .. } => Response::Nodes(named(nodes_of(&self.values, expression)?)),

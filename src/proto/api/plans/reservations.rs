@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
-use crate::proto::api::lookups::fold;
+use crate::proto::api::lookups::some_of;
 use crate::proto::api::plans::PlannedWrite;
 use crate::proto::data::machines::ReservationRecord;
 use crate::proto::parts::Parts;
@@ -97,9 +97,4 @@ impl Parts<'_> {
         }
         Ok(nodes)
     }
-}
-
-/// Names nodes in a note, or only counts them if that would take more than a line.
-fn some_of(nodes: &[NodeName]) -> String {
-    Some(fold(nodes)).filter(|folded| folded.len() <= 100).unwrap_or_else(|| format!("a set of {} nodes", nodes.len()))
 }

@@ -6,7 +6,7 @@
 
 use super::{Deferred, secrets};
 use crate::proto::core::Core;
-use crate::proto::request::{ErrorCode, Refusal, Request, Wait};
+use crate::proto::request::{ErrorCode, Needs, Refusal, Request, Wait};
 use crate::proto::time::Instant;
 
 /// An order that waits for comparisons of documents.
@@ -21,7 +21,10 @@ impl Core {
     /// Carries an order out, at once or when this member has caught up.
     pub(super) fn obey_in_order(&mut self, order: Deferred) {
         let after = self.data.comparisons.round;
-        if self.may_catch_up() && !self.data.has_caught_up(&self.cx, after) && self.depends_on_data(&order.request) {
+        // A right that was revoked must not count any more.
+        let depends_on_rights = self.cx.limited(order.id).is_some() && order.request.needs() == Needs::Seat;
+        let depends = || depends_on_rights || self.depends_on_data(&order.request);
+        if self.may_catch_up() && !self.data.has_caught_up(&self.cx, after) && depends() {
             self.catching_up.push(CatchingUp { order, after });
         } else {
             self.obey(order);
@@ -54,6 +57,8 @@ impl Core {
             | Request::Drain { .. }
             | Request::ShareAction { .. }
             | Request::ShareHook { .. }
+            | Request::Grant { .. }
+            | Request::Revoke { .. }
             | Request::Reserve { .. }
             | Request::Release { .. }
             | Request::Voters { .. } => true,

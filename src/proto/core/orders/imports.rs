@@ -18,7 +18,7 @@ use crate::proto::data::records::{put_record, record_ahead};
 use crate::proto::document::{Entity, PRESENT, Put};
 use crate::proto::election::{FencingToken, ManagerRecord};
 use crate::proto::event::RequestId;
-use crate::proto::request::{Done, ErrorCode, Refusal, Response, Wait};
+use crate::proto::request::{Done, ErrorCode, Refusal, Response, Right, Wait};
 use crate::proto::time::Instant;
 
 /// Maximum number of nodes that one turn processes. With twenty attributes each, that takes a few milliseconds.
@@ -106,7 +106,7 @@ pub(crate) struct Import {
     answer: Option<Box<Response>>,
     /// All groups of the inventory.
     groups: BTreeSet<GroupName>,
-    /// The writes so far; none for a dry run.
+    /// The writes so far. A dry run keeps them only to check rights.
     plan: PlannedWrite,
     /// What a dry run would change, one line each.
     changes: Vec<String>,
@@ -192,18 +192,28 @@ impl Core {
         let columns = columns.map(|column| format!("{} -> {}: {}", column.name, column.to, column.why));
         let guesses: Vec<_> =
             inventory.guesses.iter().cloned().chain(columns).map(|guess| format!("guessed: {guess}")).collect();
+        let is_undo = inventory.is_undo();
         let message = match inventory.message.take() {
             Some(message) if dry_run => format!("would undo: {message}"),
             Some(message) => message,
             None if dry_run => format!("would {import} {counts}"),
             None => format!("{counts} {imported}"),
         };
-        let plan = PlannedWrite {
+        let mut plan = PlannedWrite {
             message,
+            is_undo,
             notes: read_as.into_iter().chain(guesses).chain(inventory.warnings.iter().cloned()).collect(),
             dry_run,
             ..PlannedWrite::default()
         };
+        let roles = std::mem::take(&mut inventory.roles);
+        if self.cx.limited(id).is_none_or(|person| self.parts().has_right(person, &Right::All)) {
+            let (puts, notes) = self.parts().plan_roles(&roles);
+            plan.puts.extend(puts);
+            plan.notes.extend(notes);
+        } else if !roles.is_empty() {
+            plan.notes.push("users and their roles are left out: that needs the right `all`".to_owned());
+        }
         let changed = is_import.then(Changed::default);
         self.imports.push_back(Import {
             counts: all,
@@ -301,6 +311,8 @@ impl Core {
         }
         if import.plan.dry_run {
             import.changes.extend(puts.iter().filter_map(describe));
+            // Rights are checked for a dry run, too.
+            import.plan.puts.extend(puts.into_iter().filter(|_| self.cx.limited(import.id).is_some()));
             return Ok(());
         }
         let groups = part.groups.iter().cloned().map(Entity::Group);
@@ -375,6 +387,10 @@ impl Core {
         }
         plan.notes.extend(import.changed.map(|changed| changed.notes(plan.dry_run)).unwrap_or_default());
         if plan.dry_run {
+            let checked = self.cx.limited(id).map(|person| self.parts().check_writes(person, &plan.puts, plan.is_undo));
+            if let Some(Err(refusal)) = checked {
+                return self.cx.reply(id, refusal);
+            }
             let PlannedWrite { message, notes, dry_run, .. } = plan;
             self.cx.reply(id, Response::Done(Done { message, notes, changes, dry_run, ..Done::default() }));
             return;

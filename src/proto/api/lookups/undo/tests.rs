@@ -35,6 +35,7 @@ impl Member {
             user: "ann".to_owned(),
             command: command.to_owned(),
             request: Some(self.request),
+            limited: None,
         });
         let put = |line: &&str| {
             let [name, attribute, value] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };

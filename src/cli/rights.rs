@@ -1,0 +1,154 @@
+//! `rights`: what users may do who are not administrators.
+
+use std::os::unix::fs::MetadataExt;
+
+use clap::{Args, Subcommand};
+use nix::unistd::{Gid, Group, Uid};
+
+use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use super::options::Format;
+use super::render::Form;
+use super::shared::WRITE_TIMEOUT;
+use crate::admin::ADMIN_SOCKET;
+use crate::admin::people::Account;
+use crate::proto::request::{ErrorCode, GrantedRight, Grantee, Request, Response, Right, Rights};
+
+/// What `collective rights` is told.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+  look        ask for power, sensors, health and event logs; watch consoles; log and history
+  switch      power, setboot, identify, bmcreset, eventlog clear, typing on consoles, reserve
+  edit        attrib, undo, define, rename, remove, import, move; but no secrets
+  run:ACTION  one action with any arguments: run:shell, or an action of your own
+  secrets     read secrets, make backups; with edit: set them and the addresses of controllers
+  members     invite, delete, drain, roles and votes
+  programs    share actions and hooks; with edit: services
+  all         all of these, and changing rights
+
+Each includes look. The first four may be for some nodes only:
+
+  collective rights grant nightshift switch --nodes rack1,rack2
+
+Root and the group `collective` may do everything. Everybody may read nodes, attributes and status.")]
+pub(super) struct RightsArgs {
+    #[command(subcommand)]
+    action: Option<RightsAction>,
+}
+
+#[derive(Debug, Subcommand)]
+enum RightsAction {
+    /// List who has which rights
+    List,
+    /// Give a group of the system's users rights on all members
+    Grant {
+        /// The group, or user:NAME
+        #[arg(value_name = "GROUP")]
+        to: Grantee,
+        /// The rights; `collective help rights` lists them
+        #[arg(value_name = "RIGHT", required = true, value_delimiter = ',')]
+        rights: Vec<Right>,
+        /// Only for the nodes that this means at the time of each command
+        #[arg(long, value_name = "NODERANGE")]
+        nodes: Option<String>,
+    },
+    /// Take rights away
+    Revoke {
+        /// The group, or user:NAME
+        #[arg(value_name = "GROUP")]
+        from: Grantee,
+        /// The rights; default: all that it has
+        #[arg(value_name = "RIGHT", value_delimiter = ',')]
+        rights: Vec<Right>,
+        /// Only for this one of the noderanges for which they were granted
+        #[arg(long, value_name = "NODERANGE")]
+        nodes: Option<String>,
+    },
+    /// Show what you or another user may do, and why; the exit code is 77 if a right is missing
+    Check {
+        /// The user; default: you
+        #[arg(short, long)]
+        user: Option<String>,
+        /// The right that is needed
+        right: Option<Right>,
+        /// The nodes for which it is needed; default: any
+        noderange: Option<String>,
+    },
+}
+
+/// Lists, changes or checks rights.
+pub(super) fn rights(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, Failure> {
+    match args.action.unwrap_or(RightsAction::List) {
+        RightsAction::List => {
+            let found = ask(cx, &Request::Rights { person: None, right: None, nodes: None })?;
+            print(cx, found, "no rights are granted: only root and the group `collective` may do more than read")
+        }
+        RightsAction::Grant { to, rights, nodes } => {
+            let unknown = if_unknown(&to);
+            let code = cx.change(&Request::Grant { to, rights, nodes }, WRITE_TIMEOUT)?;
+            unknown.iter().try_for_each(|note| cx.note(note))?;
+            Ok(code)
+        }
+        RightsAction::Revoke { from, rights, nodes } => {
+            cx.change(&Request::Revoke { from, rights, nodes }, WRITE_TIMEOUT)
+        }
+        RightsAction::Check { user, right, noderange } => check(cx, user.as_deref(), right, noderange),
+    }
+}
+
+/// Returns a note if this server does not know a group or user. Another server may.
+fn if_unknown(grantee: &Grantee) -> Option<String> {
+    let is_user = |name: &str| matches!(Account::named(name), Ok(Some(_)));
+    let (Grantee::Group(name) | Grantee::User(name)) = grantee;
+    match grantee {
+        _ if name.parse::<u32>().is_ok() => None,
+        Grantee::User(_) => (!is_user(name)).then(|| format!("this server has no user {name}")),
+        Grantee::Group(_) if matches!(Group::from_name(name), Ok(Some(_))) => None,
+        Grantee::Group(_) if is_user(name) => Some(format!("this server has no group {name}; the user is user:{name}")),
+        Grantee::Group(_) => Some(format!("this server has no group {name}; to make it: groupadd {name}")),
+    }
+}
+
+/// Prints the rights of a user of this server, or fails as a command of theirs would.
+fn check(
+    cx: &mut Context<'_, '_>,
+    user: Option<&str>,
+    right: Option<Right>,
+    nodes: Option<String>,
+) -> Result<u8, Failure> {
+    let own = || Account::of_process(Uid::effective().as_raw(), Some(Gid::effective().as_raw())).map(Some);
+    let account = user.map_or_else(own, Account::named);
+    let account =
+        account.map_err(|error| refuse(ErrorCode::Failure, format!("users cannot be looked up: {error}"), ""))?;
+    let unknown = || format!("this server has no user {}", user.unwrap_or_default());
+    let Account { uid, gids, person } =
+        account.ok_or_else(|| refuse(ErrorCode::NotFound, unknown(), "getent passwd"))?;
+    let socket = std::fs::metadata(cx.socket().with_file_name(ADMIN_SOCKET));
+    let user = person.user.clone();
+    if uid == 0 || socket.is_ok_and(|socket| socket.uid() == uid || gids.contains(&socket.gid())) {
+        let nodes = ask(cx, &Request::Rights { person: None, right: None, nodes: None })?.nodes;
+        cx.note(&format!("{user} is an administrator of this server: root, or in the group of {ADMIN_SOCKET}"))?;
+        let all = GrantedRight { to: Grantee::User(user), right: Right::All, noderange: None, nodes, problem: None };
+        return print(cx, Rights { rights: vec![all], nodes, ..Rights::default() }, "");
+    }
+    let groups = format!("{user} is in the groups {}", person.groups.join(", "));
+    let found = ask(cx, &Request::Rights { person: Some(person), right, nodes })?;
+    cx.note(&groups)?;
+    print(cx, found, &format!("{user} has no rights, and may read nodes, attributes and status"))
+}
+
+fn ask(cx: &mut Context<'_, '_>, request: &Request) -> Result<Rights, Failure> {
+    let Response::Rights(found) = cx.ask(request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    Ok(found)
+}
+
+fn print(cx: &mut Context<'_, '_>, found: Rights, if_none: &str) -> Result<u8, Failure> {
+    if found.stale {
+        cx.note_stale(None, "rights may have changed since")?;
+    }
+    if found.rights.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
+        cx.note(if_none)?;
+    } else {
+        cx.print(&Response::Rights(found), Form::Plain)?;
+    }
+    Ok(0)
+}

@@ -1,0 +1,105 @@
+//! A store as it would be after some changes, without making them.
+
+use std::collections::BTreeMap;
+
+use super::{CollectedRow, Owner, PRESENT, Rows, Source, collected_rows};
+use crate::nodes::name::{GroupName, NodeName};
+
+/// New values by their attributes; none for one that is cleared.
+type Written<'a> = BTreeMap<&'a str, Option<&'a str>>;
+
+/// A store with changes laid over it.
+pub struct Changed<'a, S> {
+    source: &'a S,
+    nodes: BTreeMap<NodeName, Written<'a>>,
+    groups: BTreeMap<GroupName, Written<'a>>,
+}
+
+impl<'a, S: Source> Changed<'a, S> {
+    /// Lays changes over a store: each is an owner, an attribute, and its new value or none.
+    pub fn new(source: &'a S, changes: impl Iterator<Item = (Owner, &'a str, Option<&'a str>)>) -> Self {
+        let mut changed = Self { source, nodes: BTreeMap::new(), groups: BTreeMap::new() };
+        for (owner, attribute, value) in changes {
+            let written = match owner {
+                Owner::Node(node) => changed.nodes.entry(node).or_default(),
+                Owner::Group(group) => changed.groups.entry(group).or_default(),
+            };
+            written.insert(attribute, value);
+        }
+        changed
+    }
+}
+
+/// Returns the value of an attribute after the changes of its owner.
+fn value<'a>(written: Option<&Written<'a>>, attribute: &str, old: impl FnOnce() -> Option<&'a str>) -> Option<&'a str> {
+    match written {
+        Some(written) if written.get(PRESENT) == Some(&None) => None,
+        _ => written.and_then(|written| written.get(attribute).copied()).unwrap_or_else(old),
+    }
+}
+
+/// Returns all attributes of an owner after its changes.
+fn all<'a>(
+    written: Option<&'a Written<'a>>,
+    old: Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a>,
+) -> Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a> {
+    let Some(written) = written else { return old };
+    let new = written.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
+    let is_there = written.get(PRESENT) != Some(&None);
+    Box::new(old.filter(|(name, _)| !written.contains_key(name)).chain(new).filter(move |_| is_there))
+}
+
+/// Returns the names that exist after the changes, in their order.
+fn names<'a, N: Ord>(
+    written: &'a BTreeMap<N, Written<'a>>,
+    old: impl Iterator<Item = &'a N>,
+) -> Box<dyn Iterator<Item = &'a N> + 'a> {
+    let presence = |name: &N| written.get(name).and_then(|written| written.get(PRESENT));
+    let new = written.keys().filter(|name| presence(name).is_some_and(Option::is_some));
+    let mut names: Vec<_> = old.filter(|name| presence(name).is_none()).chain(new).collect();
+    names.sort();
+    Box::new(names.into_iter())
+}
+
+impl<S: Source> Source for Changed<'_, S> {
+    type Row<'a>
+        = CollectedRow<'a>
+    where
+        Self: 'a;
+
+    fn node_exists(&self, node: &NodeName) -> bool {
+        value(self.nodes.get(node), PRESENT, || self.source.node_exists(node).then_some("")).is_some()
+    }
+
+    fn group_exists(&self, group: &GroupName) -> bool {
+        value(self.groups.get(group), PRESENT, || self.source.group_exists(group).then_some("")).is_some()
+    }
+
+    fn node_attribute(&self, node: &NodeName, attribute: &str) -> Option<&str> {
+        value(self.nodes.get(node), attribute, || self.source.node_attribute(node, attribute))
+    }
+
+    fn group_attribute(&self, group: &GroupName, attribute: &str) -> Option<&str> {
+        value(self.groups.get(group), attribute, || self.source.group_attribute(group, attribute))
+    }
+
+    fn node_attributes<'a>(&'a self, node: &NodeName) -> Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a> {
+        all(self.nodes.get(node), self.source.node_attributes(node))
+    }
+
+    fn group_attributes<'a>(&'a self, group: &GroupName) -> Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a> {
+        all(self.groups.get(group), self.source.group_attributes(group))
+    }
+
+    fn nodes<'a>(&'a self) -> Box<dyn Iterator<Item = &'a NodeName> + 'a> {
+        names(&self.nodes, self.source.nodes())
+    }
+
+    fn groups<'a>(&'a self) -> Box<dyn Iterator<Item = &'a GroupName> + 'a> {
+        names(&self.groups, self.source.groups())
+    }
+
+    fn rows(&self) -> Rows<'_, CollectedRow<'_>> {
+        collected_rows(self)
+    }
+}

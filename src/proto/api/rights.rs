@@ -1,0 +1,220 @@
+//! Rights of users who are not administrators: how they are stored, which nodes they mean, and why they refuse.
+//!
+//! Each right of a group or user is a setting, `!right/group:ops/switch`, with a noderange on each line of its value.
+//! [`needs`] says what a request needs, [`writes`] what its changes need, and [`grants`] changes the rights.
+
+mod grants;
+mod needs;
+mod writes;
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+
+use crate::nodes::attributes::{self, EVERYTHING, Source};
+use crate::nodes::name::NodeName;
+use crate::nodes::noderange;
+use crate::proto::api::lookups::{nodes_of, some_of};
+use crate::proto::document::{Entity, Values};
+use crate::proto::request::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights};
+
+/// The beginning of the settings' names.
+const PREFIX: &str = "!right/";
+
+/// One right of a group or user, for one noderange.
+#[derive(Clone, Debug)]
+struct Grant<'a> {
+    to: Grantee,
+    right: Right,
+    /// None for all nodes.
+    noderange: Option<&'a str>,
+}
+
+/// Returns the name of the setting for a right. Only visible ASCII may stand in it.
+fn setting(to: &Grantee, right: &Right) -> String {
+    let mut name = PREFIX.to_owned();
+    for byte in to.to_string().bytes() {
+        match byte {
+            b'!'..=b'~' if !b"%/".contains(&byte) => name.push(char::from(byte)),
+            // Writing to a text cannot fail.
+            _ => drop(write!(name, "%{byte:02X}")),
+        }
+    }
+    format!("{name}/{right}")
+}
+
+/// Reads the name of a setting; none if it is no right, or one of a later release.
+fn read_setting(name: &str) -> Option<(Grantee, Right)> {
+    let (to, right) = name.strip_prefix(PREFIX)?.split_once('/')?;
+    let mut pieces = to.split('%');
+    let mut bytes = pieces.next()?.as_bytes().to_vec();
+    for piece in pieces {
+        let (digits, rest) = piece.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend(rest.bytes());
+    }
+    Some((String::from_utf8(bytes).ok()?.parse().ok()?, right.parse().ok()?))
+}
+
+/// Returns the settings of rights with their values. That of a revoked one is blank.
+fn stored(values: &Values) -> impl Iterator<Item = (Grantee, Right, &str)> {
+    let settings = values.entity(&Entity::Settings).into_iter().flatten();
+    settings.filter_map(|(name, value)| read_setting(name).map(|(to, right)| (to, right, value)))
+}
+
+/// Returns all rights that are granted, in the order of who has them.
+fn all_grants(values: &Values) -> Vec<Grant<'_>> {
+    let mut grants = Vec::new();
+    for (to, right, noderanges) in stored(values) {
+        for noderange in noderanges.lines().map(|line| Some(line).filter(|line| *line != EVERYTHING)) {
+            grants.push(Grant { to: to.clone(), right: right.clone(), noderange });
+        }
+    }
+    grants.sort_by(|a, b| (&a.to, &a.right).cmp(&(&b.to, &b.right)));
+    grants
+}
+
+/// Returns the nodes that the noderange of a right means.
+///
+/// Names that are gone do not matter, unless they are excluded: what was meant to stay out may be there under another name.
+fn covered(source: &impl Source, text: &str) -> Result<BTreeSet<NodeName>, String> {
+    let parsed = noderange::parse(text).map_err(|error| error.problem.to_string())?;
+    let found = noderange::expand_lenient(&parsed, &attributes::Nodes::new(source));
+    let found = found.map_err(|error| error.problem.to_string())?;
+    let is_doubtful = found.names.is_empty() || parsed.excludes_any(&found.unknown);
+    match found.unknown.first().filter(|_| is_doubtful) {
+        Some(_) => Err(format!("there is no {} any more", noderange::fold(found.unknown.iter().map(String::as_str)))),
+        None => Ok(found.names.iter().filter_map(|name| NodeName::new(name).ok()).collect()),
+    }
+}
+
+/// The rights of one person.
+struct Held<'a> {
+    person: &'a Person,
+    grants: Vec<Grant<'a>>,
+}
+
+impl<'a> Held<'a> {
+    fn by(person: &'a Person, values: &'a Values) -> Self {
+        Self { person, grants: all_grants(values).into_iter().filter(|grant| grant.to.means(person)).collect() }
+    }
+
+    /// Returns the grants that give a right.
+    fn giving(&self, right: &Right) -> impl Iterator<Item = &Grant<'a>> {
+        self.grants.iter().filter(|grant| grant.right.includes(right))
+    }
+
+    fn has_everywhere(&self, right: &Right) -> bool {
+        self.giving(right).any(|grant| grant.noderange.is_none())
+    }
+
+    /// Returns the nodes of a right that is not for all.
+    fn nodes(&self, source: &impl Source, right: &Right) -> BTreeSet<NodeName> {
+        self.giving(right).filter_map(|grant| covered(source, grant.noderange?).ok()).flatten().collect()
+    }
+
+    /// Checks a right for any node. `what` completes "may not ...".
+    fn check_somewhere(&self, right: &Right, what: &str) -> Result<(), Refusal> {
+        if self.giving(right).next().is_some() { Ok(()) } else { Err(self.refuse(right, what, None)) }
+    }
+
+    /// Checks a right for all nodes.
+    fn check_everywhere(&self, right: &Right, what: &str) -> Result<(), Refusal> {
+        if self.has_everywhere(right) { Ok(()) } else { Err(self.refuse(right, what, None)) }
+    }
+
+    /// Checks a right for the nodes of a noderange. Their names follow `what`.
+    fn check_range(&self, source: &impl Source, right: &Right, what: &str, range: &str) -> Result<(), Refusal> {
+        if self.has_everywhere(right) {
+            return Ok(());
+        }
+        self.check_nodes(source, right, what, &nodes_of(source, range)?)?;
+        self.check_somewhere(right, &format!("{what} any node"))
+    }
+
+    /// Checks a right for each of these nodes.
+    fn check_nodes<'n>(
+        &self,
+        source: &impl Source,
+        right: &Right,
+        what: &str,
+        nodes: impl IntoIterator<Item = &'n NodeName>,
+    ) -> Result<(), Refusal> {
+        if self.has_everywhere(right) {
+            return Ok(());
+        }
+        let allowed = self.nodes(source, right);
+        let others: Vec<_> = nodes.into_iter().filter(|node| !allowed.contains(*node)).cloned().collect();
+        if others.is_empty() {
+            return Ok(());
+        }
+        let problem = self.giving(right).find_map(|grant| covered(source, grant.noderange?).err());
+        Err(self.refuse(right, &format!("{what} {}", some_of(&others)), problem))
+    }
+
+    /// Creates the refusal that says which right is missing, and what the person has instead.
+    fn refuse(&self, right: &Right, what: &str, problem: Option<String>) -> Refusal {
+        let user = &self.person.user;
+        let ranges: BTreeSet<_> = self.giving(right).filter_map(|grant| grant.noderange).collect();
+        let others: BTreeSet<_> = self.grants.iter().map(|grant| &grant.right).collect();
+        let why = if !ranges.is_empty() {
+            let problem = problem.map(|problem| format!(", and {problem}")).unwrap_or_default();
+            format!("{user} has `{right}` only for {}{problem}", Vec::from_iter(ranges).join(" and "))
+        } else if others.is_empty() {
+            format!("that needs the right `{right}`, and {user} has none")
+        } else {
+            let others: Vec<_> = others.iter().map(|right| format!("`{right}`")).collect();
+            format!("that needs the right `{right}`, and {user} has {}", others.join(", "))
+        };
+        let hint = format!("use sudo, or ask an administrator for: collective rights grant user:{user} {right}");
+        Refusal::new(ErrorCode::Permission, format!("{user} may not {what}: {why}"), hint)
+    }
+}
+
+/// Lists the rights of all, or those of a person. If a right is named, it lists the grants that give it.
+///
+/// # Errors
+/// The refusal that the person would get without this right for these nodes.
+pub(crate) fn report(
+    values: &Values,
+    person: Option<&Person>,
+    right: Option<&Right>,
+    nodes: Option<&str>,
+) -> Result<Rights, Refusal> {
+    let mut grants = all_grants(values);
+    grants.retain(|grant| right.is_none_or(|right| grant.right.includes(right)));
+    if let Some(person) = person {
+        let held = Held::by(person, values);
+        match (right, nodes) {
+            (Some(right), Some(nodes)) => {
+                nodes_of(values, nodes)?;
+                held.check_range(values, right, "do that to", nodes)?;
+            }
+            (Some(right), None) => held.check_somewhere(right, "do that")?,
+            (None, _) => {}
+        }
+        grants.retain(|grant| grant.to.means(person));
+    }
+    let all = values.nodes().count();
+    let listed = |Grant { to, right, noderange }: Grant<'_>| {
+        let nodes = noderange.map_or(Ok(all), |text| covered(values, text).map(|nodes| nodes.len()));
+        let noderange = noderange.map(str::to_owned);
+        GrantedRight { to, right, noderange, nodes: nodes.clone().unwrap_or_default(), problem: nodes.err() }
+    };
+    Ok(Rights { rights: grants.into_iter().map(listed).collect(), nodes: all, ..Rights::default() })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_name_of_a_group_fits_into_a_setting() {
+        for name in ["ops", "domain users", "AD\\ops/50%", "K\u{f6}ln"] {
+            let (to, right) = (Grantee::Group(name.to_owned()), Right::Run("fans".to_owned()));
+            let setting = setting(&to, &right);
+            assert!(setting.bytes().all(|byte| byte.is_ascii_graphic()), "{setting}");
+            assert_eq!(read_setting(&setting), Some((to, right)));
+        }
+        assert_eq!(read_setting("!right/group:ops/fly"), None);
+    }
+}

@@ -1,0 +1,145 @@
+//! Granting and revoking rights, by a command or from the roles in a dump of Confluent.
+
+use std::collections::BTreeSet;
+
+use super::{covered, setting, stored};
+use crate::nodes::attributes::EVERYTHING;
+use crate::nodes::count::count;
+use crate::nodes::inventory::UserRole;
+use crate::nodes::name::ATTRIBUTE_NAME_BYTES_MAX;
+use crate::proto::api::lookups::nodes_of;
+use crate::proto::api::plans::PlannedWrite;
+use crate::proto::document::{Entity, Put};
+use crate::proto::parts::Parts;
+use crate::proto::request::{ErrorCode, Grantee, Refusal, Right};
+
+/// How many bytes the noderanges of one right may have together.
+const NODERANGES_BYTES_MAX: usize = 16 << 10;
+
+impl Parts<'_> {
+    /// Computes what adds rights. Noderanges that were granted before stay.
+    pub(crate) fn plan_grant(
+        &self,
+        to: &Grantee,
+        rights: &[Right],
+        nodes: Option<&str>,
+    ) -> Result<PlannedWrite, Refusal> {
+        let wrong = |message: String| Err(Refusal::new(ErrorCode::Usage, message, "collective help rights"));
+        let range = nodes.map_or(EVERYTHING, str::trim);
+        if rights.is_empty() {
+            return wrong("no right is named".to_owned());
+        }
+        if range.is_empty() || range.contains(char::is_control) {
+            return wrong("the nodes of a right are one noderange".to_owned());
+        }
+        let mut place = "all nodes".to_owned();
+        if range != EVERYTHING {
+            if let Some(right) = rights.iter().find(|right| !right.takes_nodes()) {
+                return wrong(format!("`{right}` cannot be limited to some nodes; grant it without --nodes"));
+            }
+            // Nodes that are yet to come may be named, but a mistyped word is no such plan.
+            let values = self.data.documents.values();
+            let found = covered(values, range).map(|nodes| nodes.len());
+            let found = found.or_else(|_| nodes_of(values, range).map(|nodes| nodes.len()))?;
+            place = format!("{range} ({} now)", count(found, "node"));
+        }
+        let mut plan = PlannedWrite::default();
+        for right in BTreeSet::from_iter(rights) {
+            let (name, mut ranges) = (setting(to, right), self.noderanges(to, right));
+            if range != EVERYTHING && ranges == [EVERYTHING] {
+                let message = format!("{to} has `{right}` for all nodes already, and this would not limit it");
+                return Err(Refusal::new(
+                    ErrorCode::Exists,
+                    message,
+                    format!("first: collective rights revoke {to} {right}"),
+                ));
+            }
+            ranges.retain(|old| *old != range && range != EVERYTHING);
+            ranges.push(range);
+            let value = ranges.join("\n");
+            if name.len() > ATTRIBUTE_NAME_BYTES_MAX || value.len() > NODERANGES_BYTES_MAX {
+                return wrong("the name is too long, or the noderanges are; put the nodes into a group".to_owned());
+            }
+            if matches!(right, Right::Members | Right::Programs) {
+                plan.notes.push(format!("who has `{right}` can take all other rights, too"));
+            }
+            plan.puts.push(Put::setting(name, Some(value)));
+        }
+        if let Err(refusal) = self.refuse_earlier("rights") {
+            plan.notes.push(format!("{}: they do not count there", refusal.message));
+        }
+        Ok(PlannedWrite { message: format!("{to} has {} for {place}", listed(rights)), ..plan })
+    }
+
+    /// Computes what takes rights away: all if none is named, and for all nodes if none are named.
+    pub(crate) fn plan_revoke(
+        &self,
+        from: &Grantee,
+        rights: &[Right],
+        nodes: Option<&str>,
+    ) -> Result<PlannedWrite, Refusal> {
+        let held = stored(self.data.documents.values()).filter(|(to, _, value)| to == from && !value.is_empty());
+        let held: BTreeSet<_> = held.map(|(_, right, _)| right).collect();
+        let nodes = nodes.map(str::trim);
+        let (mut puts, mut revoked) = (Vec::new(), Vec::new());
+        for right in held.iter().filter(|right| rights.is_empty() || rights.contains(right)) {
+            let (gone, kept): (Vec<_>, Vec<_>) =
+                self.noderanges(from, right).into_iter().partition(|range| nodes.is_none_or(|nodes| nodes == *range));
+            if !gone.is_empty() {
+                // A blank value stays, so that importing a dump again does not bring the right back.
+                puts.push(Put::setting(setting(from, right), Some(kept.join("\n"))));
+                revoked.push(right.clone());
+            }
+        }
+        let place = nodes.map(|nodes| format!(" for {nodes}")).unwrap_or_default();
+        let missing = rights.iter().find(|right| !revoked.contains(right));
+        if revoked.is_empty() || missing.is_some() {
+            let right = missing.map_or_else(|| "no right".to_owned(), |right| format!("no `{right}`"));
+            let message = format!("{from} was granted {right}{place}; nothing was revoked");
+            return Err(Refusal::new(ErrorCode::NotFound, message, "name it as it is listed: collective rights"));
+        }
+        let others = held.iter().filter(|right| !revoked.contains(right));
+        let including = others.filter(|other| revoked.iter().any(|right| other.includes(right)));
+        let notes = including.map(|other| format!("{from} keeps `{other}`, which includes it")).collect();
+        let message = format!("{from} no longer has {}{place}", listed(&revoked));
+        Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
+    }
+
+    /// Returns what gives Confluent's users and groups the rights of their roles, and a note on each. Those that have or had
+    /// rights here are left as they are.
+    pub(crate) fn plan_roles(&self, roles: &[UserRole]) -> (Vec<Put>, Vec<String>) {
+        let known: BTreeSet<_> = stored(self.data.documents.values()).map(|(to, ..)| to).collect();
+        let (mut puts, mut notes) = (Vec::new(), Vec::new());
+        for UserRole { name, is_group, role } in roles {
+            let typed = format!("{}:{name}", if *is_group { "group" } else { "user" });
+            let rights = match role.as_str() {
+                "Administrator" => &[Right::All][..],
+                "Operator" => &[Right::Switch, Right::Edit],
+                "Monitor" => &[Right::Look],
+                _ => &[],
+            };
+            match typed.parse::<Grantee>() {
+                Ok(to) if known.contains(&to) => {}
+                Ok(to) => match self.plan_grant(&to, rights, None) {
+                    Ok(plan) => {
+                        puts.extend(plan.puts);
+                        notes.push(format!("{to} gets {}, for the role {role}", listed(rights)));
+                    }
+                    Err(_) => notes.push(format!("{to} gets no right for the role {role}")),
+                },
+                Err(_) => notes.push(format!("{typed} gets no right: no system has such a name")),
+            }
+        }
+        (puts, notes)
+    }
+
+    /// Returns the noderanges for which a right is granted, with what is being saved.
+    fn noderanges(&self, to: &Grantee, right: &Right) -> Vec<&str> {
+        let value = self.data.documents.ahead().get(&Entity::Settings, &setting(to, right));
+        value.unwrap_or_default().lines().collect()
+    }
+}
+
+fn listed(rights: &[Right]) -> String {
+    BTreeSet::from_iter(rights).iter().map(|right| format!("`{right}`")).collect::<Vec<_>>().join(", ")
+}

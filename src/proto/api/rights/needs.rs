@@ -1,0 +1,146 @@
+//! Which right each request needs. What its changes need besides is in `writes.rs`.
+
+use super::Held;
+use crate::nodes::attributes;
+use crate::nodes::schema;
+use crate::proto::document::Values;
+use crate::proto::parts::Parts;
+use crate::proto::request::{CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, Target};
+
+impl Right {
+    /// Returns the right that covers an action with these arguments. Who has [`Right::Run`] for it needs no other.
+    ///
+    /// Only the names of shipped actions say what an action does: a manager may have another definition than this member.
+    pub fn of_action(action: &str, arguments: &[String]) -> Self {
+        let words: Vec<_> = arguments.iter().map(String::as_str).collect();
+        match (action, &words[..]) {
+            ("alive" | "certificate" | "health" | "inventory" | "sensors" | CONSOLE_ACTION | LIST_ACTIONS, _)
+            | ("eventlog" | "power" | "setboot", [] | [""])
+            | ("power", ["status" | "stat" | "state"]) => Self::Look,
+            ("bmcreset" | "eventlog" | "identify" | "power" | "setboot", _) => Self::Switch,
+            _ => Self::Run(action.to_owned()),
+        }
+    }
+}
+
+impl Parts<'_> {
+    /// Checks that a person who is no administrator may send a request.
+    ///
+    /// # Errors
+    /// A refusal that names the missing right, or what is wrong with the noderange.
+    pub fn check_rights(&self, person: &Person, request: &Request) -> Result<(), Refusal> {
+        let values = self.data.documents.values();
+        Held::by(person, values).check_request(values, request)
+    }
+
+    /// Returns whether a person has a right for all nodes.
+    pub fn has_right(&self, person: &Person, right: &Right) -> bool {
+        Held::by(person, self.data.documents.values()).has_everywhere(right)
+    }
+}
+
+impl Held<'_> {
+    pub(super) fn check_request(&self, values: &Values, request: &Request) -> Result<(), Refusal> {
+        use Right::{All, Edit, Look, Members, Programs, Secrets, Switch};
+
+        let on = |right: Right, what: &str, nodes: &str| self.check_range(values, &right, what, nodes);
+        let everywhere = |right: Right, what: &str| self.check_everywhere(&right, what);
+        let somewhere = |right: Right, what: &str| self.check_somewhere(&right, what);
+        match request {
+            Request::At { question, .. } => self.check_request(values, question),
+            _ if request.is_read_only() => Ok(()),
+            // Looking.
+            Request::Ping { .. }
+            | Request::Actions
+            | Request::Changing { .. }
+            | Request::RunSoFar { .. }
+            | Request::Voters { ideal: None, replace_after_ms: None } => somewhere(Look, "ask that"),
+            Request::Running { .. } => everywhere(Look, "see the actions on all nodes"),
+            Request::Log { nodes: Some(nodes), .. } => on(Look, "read the log of", nodes),
+            Request::Log { nodes: None, .. } => everywhere(Look, "read the log of all nodes").map_err(|refusal| {
+                let range = self.giving(&Look).find_map(|grant| grant.noderange);
+                let hint = range.map_or(refusal.hint, |range| format!("name the nodes: collective log '{range}'"));
+                Refusal { hint, ..refusal }
+            }),
+            Request::History { target, .. } | Request::AttributesAt { target, .. } => match target {
+                Target::Nodes(nodes) => on(Look, "read the history of", nodes),
+                Target::Group(group) => on(Look, "read the history of", &format!("@{group}")),
+            },
+            Request::ConsoleLog { node, .. } => self.check_nodes(values, &Look, "read the console of", [node]),
+            Request::Console(ask) if ask.watch && !ask.take && ask.typed.is_empty() => {
+                self.check_nodes(values, &Look, "watch the console of", [&ask.node])
+            }
+            // Machines.
+            Request::Console(ask) => {
+                self.check_nodes(values, &Look, "watch the console of", [&ask.node])?;
+                let hint = format!("only watch it: collective console {} --watch", ask.node);
+                let may_type = self.check_nodes(values, &Switch, "type on the console of", [&ask.node]);
+                let may_run = || self.check_nodes(values, &Right::Run(CONSOLE_ACTION.to_owned()), "", [&ask.node]);
+                may_type.or_else(|refusal| may_run().map_err(|_| Refusal { hint, ..refusal }))
+            }
+            Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
+                somewhere(Look, "list actions")
+            }
+            Request::Run { nodes, action, arguments, .. } => {
+                let right = Right::of_action(action, arguments);
+                // The arguments of other actions may be long, or secret.
+                let word = arguments.first().filter(|word| right == Switch && word.len() < 20);
+                let what = format!("run `{action}{}` on", word.map(|word| format!(" {word}")).unwrap_or_default());
+                on(right, &what, nodes).or_else(|refusal| on(Right::Run(action.clone()), "", nodes).or(Err(refusal)))
+            }
+            Request::Reserve { nodes, .. } => on(Switch, "reserve", nodes),
+            Request::Release { nodes, .. } => on(Switch, "release", nodes),
+            // Nodes and groups.
+            Request::SetAttributes { target, assignments, .. } => {
+                match target {
+                    Target::Nodes(nodes) => on(Edit, "change", nodes)?,
+                    Target::Group(_) => somewhere(Edit, "change groups")?,
+                }
+                self.check_secrets(assignments.iter().any(|text| attributes::sets_secret(text)))
+            }
+            Request::DefineNodes { assignments, .. } | Request::DefineGroups { assignments, .. } => {
+                somewhere(Edit, "define nodes and groups")?;
+                self.check_secrets(assignments.iter().any(|text| attributes::sets_secret(text)))
+            }
+            Request::RemoveNodes { nodes, .. } => on(Edit, "remove", nodes),
+            Request::RenameNode { node, .. } => on(Edit, "rename", node.as_str()),
+            Request::Move { nodes, .. } => on(Edit, "move", nodes),
+            Request::HandOver { nodes, .. } => self.check_nodes(values, &Edit, "move", nodes),
+            Request::RemoveGroups { .. } | Request::RenameGroup { .. } => everywhere(Edit, "remove or rename groups"),
+            Request::PlanUndo { .. } | Request::Undo { .. } => somewhere(Edit, "undo changes"),
+            Request::Import(_) => somewhere(Edit, "import nodes"),
+            Request::ImportParsed { inventory, .. } => {
+                somewhere(Edit, "import nodes")?;
+                let mut names = inventory.assignments.values().flatten().map(|(name, _)| name.as_str());
+                self.check_secrets(!inventory.is_undo() && names.any(schema::is_sealed))
+            }
+            // What is never included in another right.
+            Request::Reveal { .. } => everywhere(Secrets, "read secrets"),
+            Request::SecretKeys | Request::Documents { .. } | Request::PastChanges { .. } => {
+                everywhere(Secrets, "copy the database")
+            }
+            Request::ShareAction { .. } | Request::ShareHook { .. } => everywhere(Programs, "change actions and hooks"),
+            Request::Invite { .. }
+            | Request::Invites
+            | Request::RevokeInvite { .. }
+            | Request::Join { .. }
+            | Request::Init { .. }
+            | Request::Gencert { .. }
+            | Request::Leave
+            | Request::Delete { .. }
+            | Request::SetRole { .. }
+            | Request::RenameMember { .. }
+            | Request::SetAddresses { .. }
+            | Request::Drain { .. }
+            | Request::Voters { .. }
+            | Request::Configuration => everywhere(Members, "administer members"),
+            Request::Grant { .. } | Request::Revoke { .. } => everywhere(All, "change rights"),
+            _ => everywhere(All, &format!("send `{}`", request.kind())),
+        }
+    }
+
+    /// Checks a request that may name a secret. Even one that changes nothing would tell that the secret was guessed.
+    fn check_secrets(&self, names_secret: bool) -> Result<(), Refusal> {
+        if names_secret { self.check_everywhere(&Right::Secrets, "set secrets") } else { Ok(()) }
+    }
+}

@@ -1,0 +1,196 @@
+//! Which rights the changes of a request need. They are judged by what is stored before and after them, so it does not
+//! matter whether they come from a command, a file or an undo.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use super::{Held, PREFIX};
+use crate::nodes::attributes::{self, Changed, EVERYTHING, Lineage, NODERANGE, Origin, Owner, Source};
+use crate::nodes::expression::Expression;
+use crate::nodes::name::NodeName;
+use crate::nodes::schema::{self, CONTROLLER, SERVICE};
+use crate::proto::api::lookups::{nodes_of, owner_of, some_of};
+use crate::proto::api::{hooks, shared_actions};
+use crate::proto::document::{PRESENT, Put, RENAMED_FROM};
+use crate::proto::parts::Parts;
+use crate::proto::request::{ErrorCode, Person, Refusal, Right};
+
+/// The password of a node's controller.
+const PASSWORD: &str = "secret.hardwaremanagementpassword";
+/// The attributes that decide who gets that password, and which machine is switched.
+const DESTINATION: [&str; 5] = [
+    CONTROLLER,
+    "hardwaremanagement.port",
+    "hardwaremanagement.method",
+    "hardwaremanagement.deviceid",
+    "pubkeys.tls_hardwaremanager",
+];
+
+impl Parts<'_> {
+    /// Checks that a person who is no administrator may write these puts. `is_undo` says that what they define existed before.
+    pub(crate) fn check_writes(&self, person: &Person, puts: &[Put], is_undo: bool) -> Result<(), Refusal> {
+        let held = Held::by(person, self.data.documents.values());
+        held.check_puts(&self.data.documents.ahead(), puts, is_undo)
+    }
+}
+
+/// What the puts of a request do to nodes and groups.
+struct Edit<'a, S> {
+    before: &'a S,
+    after: Changed<'a, S>,
+    /// The attributes that get another value.
+    written: BTreeMap<Owner, Vec<&'a str>>,
+    /// The former names of nodes and groups that are renamed.
+    former: BTreeMap<Owner, &'a str>,
+    is_undo: bool,
+}
+
+impl<'a, S: Source> Edit<'a, S> {
+    fn new(before: &'a S, puts: &'a [Put], is_undo: bool) -> Self {
+        let owned =
+            || puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
+        let (mut written, mut former) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        for (owner, attribute, value) in owned() {
+            if attribute == RENAMED_FROM && !owner.exists(before) {
+                former.extend(value.map(|name| (owner, name)));
+            } else if (attribute == PRESENT || !schema::is_internal(attribute)) && owner.own(before, attribute) != value
+            {
+                written.entry(owner).or_default().push(attribute);
+            }
+        }
+        Self { before, after: Changed::new(before, owned()), written, former, is_undo }
+    }
+
+    /// Returns the name that a node had before; none if it is new.
+    fn was(&self, node: &NodeName) -> Option<NodeName> {
+        let former = || self.former.get(&Owner::Node(node.clone())).and_then(|name| NodeName::new(name).ok());
+        if self.before.node_exists(node) { Some(node.clone()) } else { former() }
+    }
+
+    /// Returns whether the values of a node or group are the user's: it neither goes, nor comes back, nor is renamed.
+    fn chooses_values(&self, owner: &Owner) -> bool {
+        owner.exists(&self.after) && (owner.exists(self.before) || !(self.is_undo || self.former.contains_key(owner)))
+    }
+
+    /// Returns the nodes that may have other values afterwards.
+    fn affected(&self) -> Vec<&NodeName> {
+        let node = |owner| if let &Owner::Node(ref node) = owner { Some(node) } else { None };
+        let nodes: Option<Vec<_>> = self.written.keys().map(node).collect();
+        nodes.unwrap_or_else(|| self.after.nodes().collect())
+    }
+}
+
+impl Held<'_> {
+    pub(super) fn check_puts(&self, before: &impl Source, puts: &[Put], is_undo: bool) -> Result<(), Refusal> {
+        if self.has_everywhere(&Right::All) {
+            return Ok(());
+        }
+        for put in puts.iter().filter(|put| owner_of(&put.entity).is_none()) {
+            let right = match &*put.attribute {
+                name if name.starts_with(PREFIX) => Right::All,
+                name if name.starts_with(hooks::PREFIX) || name.starts_with(shared_actions::PREFIX) => Right::Programs,
+                _ => Right::Members,
+            };
+            self.check_everywhere(&right, "change the settings of the collective")?;
+        }
+        let edit = Edit::new(before, puts, is_undo);
+        if edit.written.is_empty() {
+            return Ok(());
+        }
+        self.check_places(&edit)?;
+        for (owner, attributes) in edit.written.iter().filter(|(owner, _)| edit.chooses_values(owner)) {
+            if let Some(name) = attributes.iter().find(|name| schema::is_sealed(name)) {
+                self.check_everywhere(&Right::Secrets, &format!("change {name} of {owner}"))?;
+            }
+            if let Some(name) = attributes.iter().find(|name| name.starts_with(SERVICE)) {
+                self.check_everywhere(&Right::Programs, &format!("change {name} of {owner}"))?;
+            }
+        }
+        self.check_destinations(&edit)?;
+        self.check_no_gain(&edit)
+    }
+
+    /// Checks that all changed nodes are the person's, before and after. A group counts as its nodes.
+    fn check_places(&self, edit: &Edit<'_, impl Source>) -> Result<(), Refusal> {
+        if self.has_everywhere(&Right::Edit) {
+            return Ok(());
+        }
+        let mut nodes = BTreeSet::new();
+        for (owner, attributes) in &edit.written {
+            match owner {
+                Owner::Node(node) => drop(nodes.insert(node.clone())),
+                Owner::Group(group) => {
+                    let is_of_values = !attributes.iter().any(|name| [PRESENT, NODERANGE].contains(name));
+                    let within = nodes_of(edit.before, &format!("@{group}")).unwrap_or_default();
+                    // Nobody knows whose nodes such a group will have.
+                    if !is_of_values || within.is_empty() || group.as_str() == EVERYTHING {
+                        return self.check_everywhere(&Right::Edit, &format!("make this change to the group {group}"));
+                    }
+                    nodes.extend(within);
+                }
+            }
+        }
+        let old = nodes.iter().filter(|node| edit.before.node_exists(node));
+        self.check_nodes(edit.before, &Right::Edit, "change", old)?;
+        let new = nodes.iter().filter(|node| edit.after.node_exists(node));
+        self.check_nodes(&edit.after, &Right::Edit, "have nodes elsewhere, as this would leave", new)
+    }
+
+    /// Checks that no password goes anywhere else than before. Whoever answered there would learn it, or be switched.
+    fn check_destinations(&self, edit: &Edit<'_, impl Source>) -> Result<(), Refusal> {
+        if self.has_everywhere(&Right::Secrets) {
+            return Ok(());
+        }
+        let (mut taken, mut redirected) = (None, Vec::new());
+        for node in edit.affected() {
+            let Some(now) = destination(&edit.after, node) else { continue };
+            let is_allowed = if edit.was(node).is_some_and(|old| destination(edit.before, &old).as_ref() == Some(&now))
+            {
+                true
+            } else if edit.before.node_exists(node) {
+                false
+            } else {
+                let all = || BTreeSet::from_iter(edit.before.nodes().filter_map(|it| destination(edit.before, it)));
+                edit.is_undo || (follows_name(&edit.after, node, &now) && !taken.get_or_insert_with(all).contains(&now))
+            };
+            redirected.extend((!is_allowed).then(|| node.clone()));
+        }
+        if redirected.is_empty() {
+            return Ok(());
+        }
+        let what = format!("change where the controller's password of {} is sent", some_of(&redirected));
+        self.check_everywhere(&Right::Secrets, &what)
+    }
+
+    /// Checks that the person brings no node under a right that is for some nodes only.
+    fn check_no_gain(&self, edit: &Edit<'_, impl Source>) -> Result<(), Refusal> {
+        let limited = self.grants.iter().map(|grant| &grant.right).filter(|right| !self.has_everywhere(right));
+        for right in limited.collect::<BTreeSet<_>>() {
+            let (before, after) = (self.nodes(edit.before, right), self.nodes(&edit.after, right));
+            let is_gained = |node: &NodeName| edit.was(node).is_some_and(|old| !before.contains(&old));
+            let gained: Vec<_> = after.into_iter().filter(is_gained).collect();
+            if !gained.is_empty() {
+                let (user, nodes) = (&self.person.user, some_of(&gained));
+                let message = format!("{user} may not make this change: it would give {user} `{right}` for {nodes}");
+                return Err(Refusal::new(ErrorCode::Permission, message, "use sudo, or ask somebody else to make it"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the values of [`DESTINATION`] for a node; none unless it has a controller and a password.
+fn destination(source: &impl Source, node: &NodeName) -> Option<Vec<String>> {
+    let lineage = Lineage::new(source, node);
+    lineage.get(PASSWORD)?.filled()?;
+    Some(attributes::values_of(&lineage, node, &DESTINATION)).filter(|values| !values[0].is_empty())
+}
+
+/// Returns whether groups compute the destination of a node from its name alone, which cannot lead into another domain.
+fn follows_name(source: &impl Source, node: &NodeName, destination: &[String]) -> bool {
+    let lineage = Lineage::new(source, node);
+    let has_input = |text| matches!(Expression::parse(text), Ok(Some(parsed)) if !parsed.attributes().is_empty());
+    let mut values = DESTINATION.iter().filter_map(|name| lineage.get(name));
+    values.all(|found| found.from != Origin::Own && !has_input(found.value))
+        && (!node.as_str().contains('.') || destination[0].parse::<IpAddr>().is_ok())
+}

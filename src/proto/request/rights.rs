@@ -1,0 +1,217 @@
+//! Rights: what users of the servers may do who are not administrators, and the JSON format that lists them.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::nodes::name::NodeName;
+use crate::nodes::schema;
+
+/// Something that a user may be allowed. In JSON it is its word.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Right {
+    /// To ask machines, watch their consoles, and read the log. Every other right includes it for its nodes.
+    Look,
+    /// To change machines through their controllers, type on their consoles, and reserve them.
+    Switch,
+    /// To change nodes, groups and attributes.
+    Edit,
+    /// To run one action, with any arguments.
+    Run(String),
+    /// To read secrets; with [`Self::Edit`] also to set them, and to say where they are sent.
+    Secrets,
+    /// To change who is a member, and who votes.
+    Members,
+    /// To give all members actions, hooks and services.
+    Programs,
+    /// Everything, also to grant and revoke rights.
+    All,
+}
+
+impl Right {
+    /// The rights that are one word.
+    const WORDS: [(&'static str, Self); 7] = [
+        ("look", Self::Look),
+        ("switch", Self::Switch),
+        ("edit", Self::Edit),
+        ("secrets", Self::Secrets),
+        ("members", Self::Members),
+        ("programs", Self::Programs),
+        ("all", Self::All),
+    ];
+
+    /// Returns whether it can be given for some nodes only.
+    pub const fn takes_nodes(&self) -> bool {
+        matches!(self, Self::Look | Self::Switch | Self::Edit | Self::Run(_))
+    }
+
+    /// Returns whether who has this right has the other one, too.
+    pub fn includes(&self, other: &Self) -> bool {
+        self == other || *self == Self::All || *other == Self::Look
+    }
+}
+
+impl fmt::Display for Right {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Run(action) => write!(f, "run:{action}"),
+            _ => Self::WORDS.iter().filter(|(_, right)| right == self).try_for_each(|(word, _)| f.write_str(word)),
+        }
+    }
+}
+
+impl FromStr for Right {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if let Some(action) = text.strip_prefix("run:").filter(|action| NodeName::new(action).is_ok()) {
+            return Ok(Self::Run(action.to_owned()));
+        }
+        let found = Self::WORDS.into_iter().find(|(word, _)| word.eq_ignore_ascii_case(text));
+        found.map(|(_, right)| right).ok_or_else(|| {
+            let words = Self::WORDS.map(|(word, _)| word);
+            match schema::nearest(text, words) {
+                Some(word) => format!("there is no such right; did you mean {word}?"),
+                None => format!("there is no such right, but these: {}, run:ACTION", words.join(", ")),
+            }
+        })
+    }
+}
+
+/// Who is given a right. In JSON it is `group:NAME` or `user:NAME`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub enum Grantee {
+    /// A group of the system's users.
+    Group(String),
+    /// One user.
+    User(String),
+}
+
+impl Grantee {
+    /// Returns whether a person is meant.
+    pub fn means(&self, person: &Person) -> bool {
+        match self {
+            Self::Group(group) => person.groups.contains(group),
+            Self::User(user) => person.user == *user,
+        }
+    }
+}
+
+impl fmt::Display for Grantee {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Group(name) => write!(f, "group:{name}"),
+            Self::User(name) => write!(f, "user:{name}"),
+        }
+    }
+}
+
+impl FromStr for Grantee {
+    type Err = String;
+
+    /// A bare name is that of a group, and so is `%NAME`, as in sudoers.
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (kind, name): (fn(String) -> Self, _) = match text.strip_prefix("user:") {
+            Some(user) => (Self::User, user),
+            None => (Self::Group, text.strip_prefix("group:").or_else(|| text.strip_prefix('%')).unwrap_or(text)),
+        };
+        if name.is_empty() || name.trim() != name || name.contains(|it: char| it.is_control() || ":,".contains(it)) {
+            return Err("write the name of one group, or user:NAME".to_owned());
+        }
+        Ok(kind(name.to_owned()))
+    }
+}
+
+/// Lets serde read and write a type as its text.
+macro_rules! as_text {
+    ($type:ty) => {
+        impl TryFrom<String> for $type {
+            type Error = String;
+
+            fn try_from(text: String) -> Result<Self, String> {
+                text.parse()
+            }
+        }
+
+        impl From<$type> for String {
+            fn from(value: $type) -> Self {
+                value.to_string()
+            }
+        }
+    };
+}
+
+as_text!(Right);
+as_text!(Grantee);
+
+/// A user of a server, as its system knows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    /// The name of the user.
+    pub user: String,
+    /// The names of the user's groups.
+    #[serde(default)]
+    pub groups: Vec<String>,
+}
+
+/// The word `collective.rights/1`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RightsSchema {
+    /// `collective.rights/1`
+    #[default]
+    #[serde(rename = "collective.rights/1")]
+    V1,
+}
+
+/// The rights that were granted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rights {
+    /// `collective.rights/1`.
+    pub schema: RightsSchema,
+    /// Whether this member has no quorum, so that rights may have changed without its knowledge.
+    pub stale: bool,
+    /// How many nodes there are.
+    pub nodes: usize,
+    /// One entry for each right of each group and user, and for each of its noderanges.
+    pub rights: Vec<GrantedRight>,
+}
+
+/// One right of a group or user.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GrantedRight {
+    /// Who has it.
+    pub to: Grantee,
+    /// The right.
+    pub right: Right,
+    /// The nodes, as they were typed; none if it is for all.
+    pub noderange: Option<String>,
+    /// How many nodes these are now.
+    pub nodes: usize,
+    /// Why the noderange means no node any more.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rights_and_grantees_read_back_as_they_are_written() {
+        for word in ["look", "switch", "edit", "run:shell", "secrets", "members", "programs", "all"] {
+            assert_eq!(word.parse::<Right>().map(String::from).as_deref(), Ok(word));
+        }
+        assert_eq!("swich".parse::<Right>(), Err("there is no such right; did you mean switch?".to_owned()));
+        assert!("run:".parse::<Right>().is_err() && "run:a/b".parse::<Right>().is_err());
+        for (typed, meant) in [("ops", "group:ops"), ("%domain users", "group:domain users"), ("user:ann", "user:ann")]
+        {
+            assert_eq!(typed.parse::<Grantee>().map(String::from).as_deref(), Ok(meant));
+        }
+        for wrong in ["", "user:", "usr:ann", "a,b", "a\nb", " a"] {
+            assert!(wrong.parse::<Grantee>().is_err(), "{wrong:?}");
+        }
+    }
+}

@@ -1,0 +1,315 @@
+//! Rights of users who are not administrators: by command, on the socket, and through other members.
+
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+
+use nix::unistd::{Uid, User};
+
+use crate::actions::script;
+use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, assemble, clean, run, wait_until};
+
+/// Notes each call. As a console it greets, and repeats what is typed.
+const BMC: &str = r#"cd "$(dirname "$0")/.."
+echo "$COLLECTIVE_NODE" $* >>calls
+[ "$1" = console ] && { echo "login:"; exec cat; }
+echo on"#;
+
+/// Five people, each in one group. The system knows no names for these IDs, so they stand for themselves.
+const PEOPLE: [(u32, &str); 5] = [
+    (61_001, "look"),
+    (61_002, "switch --nodes rack1"),
+    (61_003, "edit --nodes rack1"),
+    (61_004, "run:shell,secrets"),
+    (61_005, ""),
+];
+
+/// Commands, and for each of [`PEOPLE`] whether it is allowed.
+const COMMANDS: [(&str, &str); 26] = [
+    ("attrib n1 bmc", "+++++"),
+    ("rights", "+++++"),
+    ("power n1,n3 status", "+--+-"),
+    ("power n1", "++++-"),
+    ("sensors n2", "++++-"),
+    ("power rack1 off", "-+---"),
+    ("power n1,n3 on", "-----"),
+    ("run n1 power cycle", "-+---"),
+    ("eventlog n1 clear", "-+---"),
+    ("shell n1 true", "---+-"),
+    ("reserve n1 --for 1s why", "-+---"),
+    ("console n1 --watch --timeout 1s", "++++-"),
+    ("console n1 --take --timeout 1s", "-+---"),
+    ("console n3 --log", "+--+-"),
+    ("log", "+--+-"),
+    ("log n1", "++++-"),
+    ("@mgt2 action list", "++++-"),
+    ("@mgt2 invites", "-----"),
+    ("attrib n1 info.note=x", "--+--"),
+    ("attrib n3 info.note=x", "-----"),
+    ("attrib n1 bmcpass=hush-new", "-----"),
+    ("attrib n1 bmcpass --reveal", "---+-"),
+    ("invite mgt9", "-----"),
+    ("drain mgt2", "-----"),
+    ("action remove fans", "-----"),
+    ("rights grant 61005 all", "-----"),
+];
+
+fn start(name: &str) -> Site {
+    let site = Plan::new(name).wan().start();
+    std::fs::create_dir(site.home().join("bin")).expect("our own directory");
+    script(&site.home().join("bin/bmc"), BMC);
+    script(&site.home().join("bin/ssh"), "true");
+    site
+}
+
+fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Defines two racks of two nodes, whose groups have the addresses and passwords of the controllers.
+fn define_racks(site: &Site) {
+    for (rack, nodes) in [(1, "n[1-2]"), (2, "n[3-4]")] {
+        site.ok(&words(&format!("group define rack{rack} bmc=10.0.{rack}.{{n1}} bmcpass=hush-{rack}")));
+        site.ok(&words(&format!("node define {nodes} groups=rack{rack}")));
+    }
+}
+
+/// Lets other users reach the sockets of a member, and returns a client that they may run.
+fn open_up(site: &Site) -> PathBuf {
+    std::fs::set_permissions(site.home(), Permissions::from_mode(0o755)).expect("our own directory");
+    std::fs::set_permissions(site.home().join("run"), Permissions::from_mode(0o755)).expect("our own directory");
+    let program = site.home().join("run/collective");
+    let linked = std::fs::hard_link(COLLECTIVE, &program);
+    linked.or_else(|_| std::fs::copy(COLLECTIVE, &program).map(drop)).expect("our own directory");
+    program
+}
+
+#[test]
+fn five_people_may_what_their_rights_say_on_every_member() {
+    if !Uid::effective().is_root() {
+        return println!("skipped: only root can run commands as other users");
+    }
+    let sites = ["mgt1", "mgt2", "mgt3"].map(start);
+    assemble(&sites);
+    define_racks(&sites[0]);
+    for (id, rights) in PEOPLE.iter().filter(|(_, rights)| !rights.is_empty()) {
+        sites[0].ok(&words(&format!("rights grant {id} {rights}")));
+    }
+    let programs = sites.each_ref().map(open_up);
+    sites.iter().for_each(|site| drop(site.ok(&["wait", "--converged", "--managed"])));
+    let ask = |id: u32, member: usize, line: &str| {
+        let mut command = clean(&programs[member].to_string_lossy());
+        // Only root may speak for others.
+        run(command.uid(id).gid(id).env("SUDO_USER", "root").arg("-s").arg(sites[member].socket()).args(words(line)))
+    };
+
+    for (number, (line, allowed)) in COMMANDS.iter().enumerate() {
+        for (place, ((id, _), sign)) in PEOPLE.iter().zip(allowed.chars()).enumerate() {
+            let output = ask(*id, (number + place) % 3, line);
+            assert_eq!(output.code, if sign == '+' { 0 } else { 77 }, "{id}: {line}: {output:?}");
+        }
+    }
+
+    let calls = sites.each_ref().map(|site| std::fs::read_to_string(site.home().join("calls")).unwrap_or_default());
+    let mut switched: Vec<_> =
+        calls.iter().flat_map(|calls| calls.lines()).filter(|call| call.contains("power o")).collect();
+    switched.sort_unstable();
+    assert_eq!(switched, ["n1 power off", "n2 power off"]);
+    let refused = ask(61_002, 1, "power n[1-4] off").refused(77);
+    assert!(
+        refused.contains("61002 may not run `power off` on n[3:4]: 61002 has `switch` only for rack1"),
+        "{refused}"
+    );
+    assert!(sites[2].ok(&["log", "n2"]).contains("61002@mgt"));
+    assert!(ask(61_002, 0, "rights check switch n1").good().contains("group:61002"));
+
+    // What is revoked on one member is refused on another at once.
+    sites[0].ok(&words("rights revoke 61002"));
+    ask(61_002, 2, "power n1 off").refused(77);
+}
+
+/// One member, and the user of the tests with only the rights that they grant.
+struct Limited(Site);
+
+impl Limited {
+    fn with(grants: &[&str]) -> Self {
+        let site = start("mgt1");
+        define_racks(&site);
+        let limited = Self(site);
+        grants.iter().for_each(|grant| drop(limited.0.ok(&words(&format!("rights grant {} {grant}", me())))));
+        limited
+    }
+
+    fn run(&self, line: &str) -> Output {
+        run(clean(COLLECTIVE).arg("-s").arg(self.0.home().join("run/users.sock")).args(words(line)))
+    }
+
+    /// Runs commands. Each is refused with these words and changes nothing, or is allowed if there are none.
+    #[track_caller]
+    fn tries(&self, cases: &[(&str, &str)]) {
+        let stored = || self.0.ok(&words("node export --format confluent"));
+        for (line, refusal) in cases {
+            let (before, output) = (stored(), self.run(line));
+            if refusal.is_empty() {
+                assert_eq!(output.code, 0, "{line}: {output:?}");
+            } else {
+                assert!(output.code == 77 && output.stderr.contains(refusal), "{line}: {output:?}");
+                assert_eq!(stored(), before, "{line}");
+            }
+        }
+    }
+
+    /// Returns the command that imports a text.
+    fn import(&self, name: &str, text: &str) -> String {
+        let file = self.0.home().join(name);
+        std::fs::write(&file, text).expect("our own directory");
+        format!("node import {}", file.display())
+    }
+}
+
+fn me() -> String {
+    let user = User::from_uid(Uid::effective()).ok().flatten();
+    format!("user:{}", user.map_or_else(|| Uid::effective().to_string(), |user| user.name))
+}
+
+#[test]
+fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
+    let site = Limited::with(&["edit --nodes rack1"]);
+    site.0.ok(&words("attrib rack2 info.note=theirs"));
+    let theirs = site.0.json(&words("attrib rack2 info.note=again"))["change"].as_str().expect("a label").to_owned();
+    let both = site.import("both.csv", "node,info.note\nn1,a\nn3,b\n");
+    site.tries(&[
+        ("attrib rack1 info.note=mine", ""),
+        ("attrib undo n1", ""),
+        ("attrib --group rack1 location.room=hall", ""),
+        ("node define n5 groups=rack1", ""),
+        ("node rename n5 n6", ""),
+        ("move n6 --to mgt1", ""),
+        (&site.import("own.csv", "node,info.note\nn1,a\n"), ""),
+        ("node remove n6", ""),
+        ("attrib undo n6", ""),
+        ("attrib everything info.note=x", "may not change n[3:4]"),
+        ("attrib n3 groups=rack1", "may not change n3"),
+        ("attrib --group rack1 nodes,=n3", "may not change n3"),
+        ("attrib --group rack2 info.note=x", "may not change n[3:4]"),
+        ("attrib --group everything info.note=x", "the group everything"),
+        ("attrib n1 groups=", "would leave n1"),
+        ("node define n7", "would leave n7"),
+        ("group define rack3", "the group rack3"),
+        ("group remove rack2", "may not remove or rename groups"),
+        ("node remove n3", "may not remove n3"),
+        ("node rename n3 n9", "may not rename n3"),
+        (&both, "may not change n3"),
+        (&format!("{both} --dry-run"), "may not change n3"),
+        (&format!("attrib undo --change {theirs}"), "may not change n[3:4]"),
+        // Its controller would be that of a machine in the other rack.
+        ("attrib n1 groups=rack2,rack1", "where the controller's password of n1 is sent"),
+        ("node define m3 groups=rack2,rack1", "where the controller's password of m3 is sent"),
+    ]);
+}
+
+#[test]
+fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
+    let site = Limited::with(&["edit", "switch --nodes rack1,web[1-9]"]);
+    site.0.ok(&words("node define odd bmc={custom.where} custom.where=10.0.9.1 bmcpass=hush-odd"));
+    site.0.ok(&words("node define db1"));
+    let sent = "password of";
+    site.tries(&[
+        ("node define bare bmc=192.0.2.1", ""),
+        ("group define rack3 location.rack=r3", ""),
+        ("group rename rack2 row2", ""),
+        ("attrib n1 bmcpass=hush-1 --dry-run", "may not set secrets"),
+        ("attrib --group rack1 -c bmcpass", "secret.hardwaremanagementpassword of group rack1"),
+        ("attrib n1 bmcpass --reveal", "may not read secrets"),
+        (&site.import("secret.csv", "node,bmcpass\nn1,guess\n"), "may not set secrets"),
+        ("attrib n1 bmc=192.0.2.1", sent),
+        ("attrib n1 hardwaremanagement.port=8443", sent),
+        ("attrib --group rack1 bmc=192.0.2.1", sent),
+        ("attrib odd custom.where=192.0.2.1", sent),
+        ("attrib bare groups=row2", sent),
+        ("node define n8 groups=row2 bmc=192.0.2.1", sent),
+        ("attrib n1 collective.service.address=192.0.2.1/24", "the right `programs`"),
+        ("attrib n3 groups=row2,rack1", "`switch` for n3"),
+        ("node rename db1 web1", "`switch` for web1"),
+        ("rights grant night all", "the right `all`"),
+    ]);
+    site.0.ok(&words(&format!("rights grant {} secrets", me())));
+    site.tries(&[("attrib n1 bmc=192.0.2.1 bmcpass=hush-new", "")]);
+}
+
+#[test]
+fn a_right_does_not_grow_when_what_it_excludes_is_renamed() {
+    let site = Limited::with(&["switch --nodes everything,-rack2"]);
+    site.0.ok(&["wait", "--managed"]);
+    site.tries(&[("power n1 off", ""), ("power n3 off", "only for everything,-rack2")]);
+    site.0.ok(&words("group rename rack2 row2"));
+    site.tries(&[("power n3 off", "there is no rack2 any more")]);
+    assert!(site.0.ok(&["rights"]).contains("0: there is no rack2 any more"));
+}
+
+#[test]
+fn rights_count_on_their_own_socket_only_and_show_no_scripts() {
+    let site = Limited::with(&["switch"]);
+    let file = site.0.home().join("fans.toml");
+    std::fs::write(&file, "command = [\"echo\", \"the token\"]\nchanges = false\n").expect("our own directory");
+    site.0.ok(&["action", "add", &file.to_string_lossy()]);
+    wait_until("the action is there", PATIENCE, || site.0.run(&words("action show fans")).stdout.contains("the token"));
+    assert!(!site.run("action show fans").good().contains("the token"));
+    site.tries(&[("run n1 fans", "the right `run:fans`")]);
+    // People forward the status socket to their browsers.
+    run(clean(COLLECTIVE).arg("-s").arg(site.0.status_socket()).args(words("power n1 off"))).refused(77);
+}
+
+#[test]
+fn granting_and_revoking_say_what_holds_afterwards() {
+    let site = start("mgt1");
+    define_racks(&site);
+    let said = |line: &str| site.ok(&words(line));
+    assert_eq!(
+        said("rights grant night switch,edit --nodes rack1"),
+        "group:night has `switch`, `edit` for rack1 (2 nodes now)\n"
+    );
+    said("rights grant night switch --nodes n3");
+    let rows = || {
+        said("rights --no-header")
+            .lines()
+            .map(|row| row.split_whitespace().collect::<Vec<_>>().join(" "))
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(rows(), ["group:night switch,edit rack1 2", "group:night switch n3 1"]);
+    site.refuses(&words("rights grant night switch --nodes rakc1"), 105);
+    site.refuses(&words("rights grant night secrets --nodes rack1"), 64);
+    site.refuses(&words("rights revoke night switch --nodes n1"), 105);
+    site.refuses(&words("rights revoke night look"), 105);
+    said("rights revoke night switch --nodes rack1");
+    assert_eq!(rows(), ["group:night switch n3 1", "group:night edit rack1 2"]);
+    said("rights grant night switch");
+    site.refuses(&words("rights grant night switch --nodes n1"), 108);
+    said("rights revoke night");
+    assert!(rows().is_empty());
+}
+
+#[test]
+fn the_roles_in_a_dump_of_confluent_become_rights_once() {
+    let site = Limited::with(&["edit"]);
+    let import = site.import(
+        "main.json",
+        r#"{"nodegroups": {}, "nodes": {"n9": {"groups": []}}, "usergroups": {"helpdesk": {"role": "Monitor"}},
+            "users": {"ann": {"role": "Administrator"}, "bo": {"role": "Operator"}, "cy": {"role": "Stub"}, "di": {}}}"#,
+    );
+    let granted = || {
+        let rights = site.0.json(&["rights"])["rights"].as_array().cloned().unwrap_or_default();
+        let others = rights.into_iter().filter(|granted| granted["to"] != me().as_str());
+        others.map(|granted| format!("{} {}", granted["to"], granted["right"]).replace('"', "")).collect::<Vec<_>>()
+    };
+    assert!(site.run(&import).stderr.contains("users and their roles are left out"));
+    assert!(site.0.run(&words(&format!("{import} --dry-run"))).stderr.contains("user:ann gets `all`"));
+    assert!(granted().is_empty());
+
+    assert!(site.0.run(&words(&import)).stderr.contains("user:cy gets no right for the role Stub"));
+    assert_eq!(granted(), ["group:helpdesk look", "user:ann all", "user:bo switch", "user:bo edit"]);
+    site.0.ok(&words("rights revoke user:ann"));
+    site.0.ok(&words(&import));
+    assert_eq!(granted(), ["group:helpdesk look", "user:bo switch", "user:bo edit"]);
+}
