@@ -1,9 +1,10 @@
 //! `rights`: what users may do who are not administrators.
 
+use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 
 use clap::{Args, Subcommand};
-use nix::unistd::{Gid, Group, Uid};
+use nix::unistd::{Gid, Group, Uid, User};
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::options::Format;
@@ -80,19 +81,62 @@ pub(super) fn rights(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, F
     match args.action.unwrap_or(RightsAction::List) {
         RightsAction::List => {
             let found = ask(cx, &Request::Rights { person: None, right: None, nodes: None })?;
+            let grantees: BTreeSet<_> = found.rights.iter().map(|granted| &granted.to).collect();
+            if !cx.asks_other_member() {
+                grantees.into_iter().filter_map(if_unknown).try_for_each(|note| cx.note(&note))?;
+            }
             print(cx, found, "no rights are granted: only root and the group `collective` may do more than read")
         }
         RightsAction::Grant { to, rights, nodes } => {
-            let unknown = if_unknown(&to);
+            let to = by_name(to);
+            let unknown: Vec<_> = if_unknown(&to).into_iter().chain(unknown_actions(cx, &rights)).collect();
             let code = cx.change(&Request::Grant { to, rights, nodes }, WRITE_TIMEOUT)?;
             unknown.iter().try_for_each(|note| cx.note(note))?;
             Ok(code)
         }
         RightsAction::Revoke { from, rights, nodes } => {
-            cx.change(&Request::Revoke { from, rights, nodes }, WRITE_TIMEOUT)
+            cx.change(&Request::Revoke { from: by_name(from), rights, nodes }, WRITE_TIMEOUT)
         }
         RightsAction::Check { user, right, noderange } => check(cx, user.as_deref(), right, noderange),
     }
+}
+
+/// Fails as a request would for a missing right. That comes before a question to the user, and before a dry run.
+pub(super) fn may(cx: &mut Context<'_, '_>, request: Request) -> Result<(), Failure> {
+    match cx.ask(&Request::May { question: Box::new(request) }, ANSWER_TIMEOUT) {
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Err(refusal.into()),
+        // Whatever else is wrong, the request itself will tell.
+        _ => Ok(()),
+    }
+}
+
+/// Replaces an ID by its name. The daemon knows users and groups by their IDs only if they have none.
+fn by_name(grantee: Grantee) -> Grantee {
+    let named = match &grantee {
+        Grantee::Group(id) => {
+            id.parse().ok().and_then(|id| Some(Grantee::Group(Group::from_gid(Gid::from_raw(id)).ok()??.name)))
+        }
+        Grantee::User(id) => {
+            id.parse().ok().and_then(|id| Some(Grantee::User(User::from_uid(Uid::from_raw(id)).ok()??.name)))
+        }
+    };
+    named.unwrap_or(grantee)
+}
+
+/// Returns a note for each action among rights that this member does not have. Another one may.
+fn unknown_actions(cx: &mut Context<'_, '_>, rights: &[Right]) -> Vec<String> {
+    let mut named: Vec<_> =
+        rights.iter().filter_map(|it| if let Right::Run(action) = it { Some(action) } else { None }).collect();
+    if !named.is_empty()
+        && let Some(Response::Actions(found)) = cx.ask_besides(&Request::Actions, ANSWER_TIMEOUT)
+    {
+        named.retain(|action| !found.actions.iter().any(|known| known.action == **action));
+        return named
+            .iter()
+            .map(|action| format!("this member has no action {action}: collective action list"))
+            .collect();
+    }
+    Vec::new()
 }
 
 /// Returns a note if this server does not know a group or user. Another server may.

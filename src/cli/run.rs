@@ -22,6 +22,7 @@ use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::machines::nodes_of;
 use super::options::{Format, Global, duration};
 use super::render::{self, Form};
+use super::rights;
 use super::shared::{SIGNALED, interrupted};
 use super::text::shown;
 use crate::nodes::name::NodeName;
@@ -142,6 +143,11 @@ impl Order {
         Self { nodes: nodes.to_owned(), action: action.to_owned(), arguments }
     }
 
+    /// Fails if the user lacks the right for it.
+    fn check_rights(&self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+        rights::may(cx, Request::run(&self.nodes, &self.action, self.arguments.clone()))
+    }
+
     /// Returns the action with its arguments.
     fn words(&self) -> String {
         [std::slice::from_ref(&self.action), &self.arguments].concat().join(" ")
@@ -175,6 +181,7 @@ impl Run {
     /// Asks the user if the order changes several machines, or is for too many. Returns none after a dry run.
     pub(super) fn allow(cx: &mut Context<'_, '_>, manner: Manner, order: &Order) -> Result<Option<Self>, Failure> {
         if manner.dry_run {
+            order.check_rights(cx)?;
             let (nodes, known) = (nodes_of(cx, &order.nodes)?, known_actions(cx));
             let preview = Preview::of(cx, order, nodes, &known, manner.anyway)?;
             cx.print_document(&preview, &preview.text(&manner.words_for(order)))?;

@@ -108,7 +108,10 @@ pub(super) fn ask_members(
         match cx.ask(&Request::At { member: member.clone(), question: Box::new(question.clone()) }, MEMBER_TIMEOUT) {
             Ok(answer) => answers.push(answer),
             // Who may not ask one member may ask none.
-            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => break,
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => {
+                cx.note(&format!("no member was asked: {}", refusal.message))?;
+                break;
+            }
             Err(Failure::Refused(_)) => cx.note(&format!("{member} did not answer; {missing}"))?,
             Err(failure) => return Err(failure),
         }

@@ -205,6 +205,11 @@ pub enum Request {
         #[serde(default)]
         nodes: Option<String>,
     },
+    /// Returns the refusal that a request would get for a missing right, without doing anything. Answered without quorum.
+    May {
+        /// The request.
+        question: Box<Request>,
+    },
     /// Gives a group of the system's users, or one user, rights on all members. Needs quorum.
     Grant {
         /// `group:NAME` or `user:NAME`.

@@ -26,7 +26,7 @@ const PEOPLE: [(u32, &str); 5] = [
 ];
 
 /// Commands, and for each of [`PEOPLE`] whether it is allowed.
-const COMMANDS: [(&str, &str); 26] = [
+const COMMANDS: [(&str, &str); 27] = [
     ("attrib n1 bmc", "+++++"),
     ("rights", "+++++"),
     ("power n1,n3 status", "+--+-"),
@@ -34,6 +34,7 @@ const COMMANDS: [(&str, &str); 26] = [
     ("sensors n2", "++++-"),
     ("power rack1 off", "-+---"),
     ("power n1,n3 on", "-----"),
+    ("power --dry-run rack1 off", "-+---"),
     ("run n1 power cycle", "-+---"),
     ("eventlog n1 clear", "-+---"),
     ("shell n1 true", "---+-"),
@@ -194,8 +195,8 @@ fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
         ("attrib --group rack1 nodes,=n3", "may not change n3"),
         ("attrib --group rack2 info.note=x", "may not change n[3:4]"),
         ("attrib --group everything info.note=x", "the group everything"),
-        ("attrib n1 groups=", "would leave n1"),
-        ("node define n7", "would leave n7"),
+        ("attrib n1 groups=", "would not cover n1"),
+        ("node define n7", "would not cover n7"),
         ("group define rack3", "the group rack3"),
         ("group remove rack2", "may not remove or rename groups"),
         ("node remove n3", "may not remove n3"),
@@ -219,6 +220,10 @@ fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
         ("node define bare bmc=192.0.2.1", ""),
         ("group define rack3 location.rack=r3", ""),
         ("group rename rack2 row2", ""),
+        ("node remove odd", ""),
+        ("attrib undo odd", ""),
+        ("attrib n1 collective.monitor.health=1h", ""),
+        ("attrib n1 collective.monitor.fans=1h", "the right `run:fans`"),
         ("attrib n1 bmcpass=hush-1 --dry-run", "may not set secrets"),
         ("attrib --group rack1 -c bmcpass", "secret.hardwaremanagementpassword of group rack1"),
         ("attrib n1 bmcpass --reveal", "may not read secrets"),
@@ -234,6 +239,8 @@ fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
         ("node rename db1 web1", "`switch` for web1"),
         ("rights grant night all", "the right `all`"),
     ]);
+    site.0.ok(&words("attrib --group everything bmcpass=hush-all"));
+    site.tries(&[("node remove bare", ""), ("attrib undo bare", "")]);
     site.0.ok(&words(&format!("rights grant {} secrets", me())));
     site.tries(&[("attrib n1 bmc=192.0.2.1 bmcpass=hush-new", "")]);
 }
@@ -243,7 +250,7 @@ fn a_right_does_not_grow_when_what_it_excludes_is_renamed() {
     let site = Limited::with(&["switch --nodes everything,-rack2"]);
     site.0.ok(&["wait", "--managed"]);
     site.tries(&[("power n1 off", ""), ("power n3 off", "only for everything,-rack2")]);
-    site.0.ok(&words("group rename rack2 row2"));
+    assert!(site.0.run(&words("group rename rack2 row2")).stderr.contains("names rack2"));
     site.tries(&[("power n3 off", "there is no rack2 any more")]);
     assert!(site.0.ok(&["rights"]).contains("0: there is no rack2 any more"));
 }
@@ -255,7 +262,8 @@ fn rights_count_on_their_own_socket_only_and_show_no_scripts() {
     std::fs::write(&file, "command = [\"echo\", \"the token\"]\nchanges = false\n").expect("our own directory");
     site.0.ok(&["action", "add", &file.to_string_lossy()]);
     wait_until("the action is there", PATIENCE, || site.0.run(&words("action show fans")).stdout.contains("the token"));
-    assert!(!site.run("action show fans").good().contains("the token"));
+    site.run("action show fans").refused(77);
+    assert!(!site.run("action list -o json").good().contains("the token"));
     site.tries(&[("run n1 fans", "the right `run:fans`")]);
     // People forward the status socket to their browsers.
     run(clean(COLLECTIVE).arg("-s").arg(site.0.status_socket()).args(words("power n1 off"))).refused(77);

@@ -45,6 +45,7 @@ fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> 
     if order.changes(&known) == Some(false) {
         return Ok(None);
     }
+    order.check_rights(cx)?;
     let preview = Preview::of(cx, order, nodes, &known, manner.anyway)?;
     let text = preview.text(&manner.words_for(order));
     if preview.nodes.is_empty() {

@@ -63,7 +63,11 @@ impl Parts<'_> {
             }
             other => (self.plan_at_once(other), false),
         };
-        self.with_secrets(PlannedWrite { dry_run, ..planned? })
+        let mut plan = PlannedWrite { dry_run, ..planned? };
+        if matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::RemoveGroups { .. }) {
+            plan.notes.extend(self.notes_on_rights(&plan.puts));
+        }
+        self.with_secrets(plan)
     }
 
     /// Seals the secrets of a plan. A dry run keeps only those that would change.

@@ -13,7 +13,7 @@ use std::fmt::Write as _;
 use crate::nodes::attributes::{self, EVERYTHING, Source};
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
-use crate::proto::api::lookups::{nodes_of, some_of};
+use crate::proto::api::lookups::{fold, nodes_of, some_of};
 use crate::proto::document::{Entity, Values};
 use crate::proto::request::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights};
 
@@ -127,7 +127,14 @@ impl<'a> Held<'a> {
         if self.has_everywhere(right) {
             return Ok(());
         }
-        self.check_nodes(source, right, what, &nodes_of(source, range)?)?;
+        // A node that was removed may have been covered, but nobody can tell any more.
+        let nodes = nodes_of(source, range).map_err(|refusal| match refusal.code {
+            ErrorCode::NotFound if *right == Right::Look => {
+                Refusal { hint: format!("{}; what was removed needs `look` for all nodes", refusal.hint), ..refusal }
+            }
+            _ => refusal,
+        })?;
+        self.check_nodes(source, right, what, &nodes)?;
         self.check_somewhere(right, &format!("{what} any node"))
     }
 
@@ -148,7 +155,10 @@ impl<'a> Held<'a> {
             return Ok(());
         }
         let problem = self.giving(right).find_map(|grant| covered(source, grant.noderange?).err());
-        Err(self.refuse(right, &format!("{what} {}", some_of(&others)), problem))
+        let refusal = self.refuse(right, &format!("{what} {}", some_of(&others)), problem);
+        let range = Some(fold(&others)).filter(|range| range.len() <= 100).unwrap_or_else(|| "NODERANGE".to_owned());
+        let nodes = if right.takes_nodes() { format!(" --nodes '{range}'") } else { String::new() };
+        Err(Refusal { hint: refusal.hint + &nodes, ..refusal })
     }
 
     /// Creates the refusal that says which right is missing, and what the person has instead.
@@ -158,7 +168,12 @@ impl<'a> Held<'a> {
         let others: BTreeSet<_> = self.grants.iter().map(|grant| &grant.right).collect();
         let why = if !ranges.is_empty() {
             let problem = problem.map(|problem| format!(", and {problem}")).unwrap_or_default();
-            format!("{user} has `{right}` only for {}{problem}", Vec::from_iter(ranges).join(" and "))
+            let ranges = Vec::from_iter(ranges).join(" and ");
+            if *right == Right::Look {
+                format!("the rights of {user} are only for {ranges}{problem}")
+            } else {
+                format!("{user} has `{right}` only for {ranges}{problem}")
+            }
         } else if others.is_empty() {
             format!("that needs the right `{right}`, and {user} has none")
         } else {

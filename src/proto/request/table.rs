@@ -80,6 +80,7 @@ impl Request {
             Self::Voters { .. } => Row("voters", Seat, Order, Admin),
             // Rights.
             Self::Rights { .. } => Row("rights", Nothing, Copy, Anyone),
+            Self::May { .. } => Row("may", Nothing, Parts, Admin),
             Self::Grant { .. } => Row("grant", Seat, Order, Admin),
             Self::Revoke { .. } => Row("revoke", Seat, Order, Admin),
             // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.

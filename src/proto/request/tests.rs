@@ -79,6 +79,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"share-action","action":"where"}
 {"request":"share-hook","hook":"node-gained"}
 {"request":"rights"}
+{"request":"may","question":{"request":"leave"}}
 {"request":"grant","to":"group:night","rights":["switch"]}
 {"request":"revoke","from":"group:night"}
 {"request":"voters"}

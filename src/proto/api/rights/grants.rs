@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use super::{covered, setting, stored};
+use super::{Grant, all_grants, covered, setting, stored};
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::count::count;
 use crate::nodes::inventory::UserRole;
 use crate::nodes::name::ATTRIBUTE_NAME_BYTES_MAX;
+use crate::nodes::noderange;
 use crate::proto::api::lookups::nodes_of;
 use crate::proto::api::plans::PlannedWrite;
-use crate::proto::document::{Entity, Put};
+use crate::proto::document::{Entity, PRESENT, Put};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Grantee, Refusal, Right};
 
@@ -95,7 +96,8 @@ impl Parts<'_> {
         let missing = rights.iter().find(|right| !revoked.contains(right));
         if revoked.is_empty() || missing.is_some() {
             let right = missing.map_or_else(|| "no right".to_owned(), |right| format!("no `{right}`"));
-            let message = format!("{from} was granted {right}{place}; nothing was revoked");
+            let all = if held.contains(&Right::All) { ", but `all`, which includes it" } else { "" };
+            let message = format!("{from} was granted {right}{place}{all}; nothing was revoked");
             return Err(Refusal::new(ErrorCode::NotFound, message, "name it as it is listed: collective rights"));
         }
         let others = held.iter().filter(|right| !revoked.contains(right));
@@ -119,7 +121,9 @@ impl Parts<'_> {
                 _ => &[],
             };
             match typed.parse::<Grantee>() {
-                Ok(to) if known.contains(&to) => {}
+                Ok(to) if known.contains(&to) => {
+                    notes.push(format!("{to} has or had rights here, and is left as it is"))
+                }
                 Ok(to) => match self.plan_grant(&to, rights, None) {
                     Ok(plan) => {
                         puts.extend(plan.puts);
@@ -130,7 +134,26 @@ impl Parts<'_> {
                 Err(_) => notes.push(format!("{typed} gets no right: no system has such a name")),
             }
         }
+        if !puts.is_empty() {
+            notes.push("an undo leaves these rights; to take them away: collective rights revoke WHO".to_owned());
+        }
         (puts, notes)
+    }
+
+    /// Returns a note for each right whose noderange has the name of a node or group that these puts take away.
+    pub(crate) fn notes_on_rights(&self, puts: &[Put]) -> Vec<String> {
+        let is_end = |put: &&Put| &*put.attribute == PRESENT && put.value.is_none();
+        let gone: BTreeSet<_> = puts.iter().filter(is_end).map(|put| put.entity.name()).collect();
+        let note = |grant: Grant<'_>| {
+            let words = noderange::parse(grant.noderange?).ok()?.words();
+            let name = words.into_iter().find(|word| gone.contains(word.as_str()))?;
+            Some(format!(
+                "a right of {} names {name}, and will mean whatever gets that name: collective rights",
+                grant.to
+            ))
+        };
+        let notes: BTreeSet<_> = all_grants(self.data.documents.values()).into_iter().filter_map(note).collect();
+        notes.into_iter().collect()
     }
 
     /// Returns the noderanges for which a right is granted, with what is being saved.

@@ -47,14 +47,14 @@ impl Held<'_> {
         let everywhere = |right: Right, what: &str| self.check_everywhere(&right, what);
         let somewhere = |right: Right, what: &str| self.check_somewhere(&right, what);
         match request {
-            Request::At { question, .. } => self.check_request(values, question),
+            Request::At { question, .. } | Request::May { question } => self.check_request(values, question),
             _ if request.is_read_only() => Ok(()),
             // Looking.
-            Request::Ping { .. }
-            | Request::Actions
-            | Request::Changing { .. }
-            | Request::RunSoFar { .. }
-            | Request::Voters { ideal: None, replace_after_ms: None } => somewhere(Look, "ask that"),
+            Request::Actions => somewhere(Look, "use actions"),
+            Request::Ping { .. } | Request::Voters { ideal: None, replace_after_ms: None } => {
+                somewhere(Look, "ask members")
+            }
+            Request::Changing { .. } | Request::RunSoFar { .. } => somewhere(Look, "see actions under way"),
             Request::Running { .. } => everywhere(Look, "see the actions on all nodes"),
             Request::Log { nodes: Some(nodes), .. } => on(Look, "read the log of", nodes),
             Request::Log { nodes: None, .. } => everywhere(Look, "read the log of all nodes").map_err(|refusal| {

@@ -8,7 +8,7 @@ use super::{Held, PREFIX};
 use crate::nodes::attributes::{self, Changed, EVERYTHING, Lineage, NODERANGE, Origin, Owner, Source};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::NodeName;
-use crate::nodes::schema::{self, CONTROLLER, SERVICE};
+use crate::nodes::schema::{self, CONTROLLER, MONITOR, SERVICE};
 use crate::proto::api::lookups::{nodes_of, owner_of, some_of};
 use crate::proto::api::{hooks, shared_actions};
 use crate::proto::document::{PRESENT, Put, RENAMED_FROM};
@@ -106,6 +106,7 @@ impl Held<'_> {
                 self.check_everywhere(&Right::Programs, &format!("change {name} of {owner}"))?;
             }
         }
+        self.check_monitors(&edit)?;
         self.check_destinations(&edit)?;
         self.check_no_gain(&edit)
     }
@@ -133,7 +134,25 @@ impl Held<'_> {
         let old = nodes.iter().filter(|node| edit.before.node_exists(node));
         self.check_nodes(edit.before, &Right::Edit, "change", old)?;
         let new = nodes.iter().filter(|node| edit.after.node_exists(node));
-        self.check_nodes(&edit.after, &Right::Edit, "have nodes elsewhere, as this would leave", new)
+        self.check_nodes(&edit.after, &Right::Edit, "make this change, after which the right would not cover", new)
+    }
+
+    /// Checks that the person may run the actions that they make monitors. Everybody reads what these find.
+    fn check_monitors(&self, edit: &Edit<'_, impl Source>) -> Result<(), Refusal> {
+        let mut watched = BTreeMap::<_, Vec<_>>::new();
+        for (owner, attributes) in edit.written.iter().filter(|(owner, _)| edit.chooses_values(owner)) {
+            let actions = attributes.iter().filter_map(|name| name.strip_prefix(MONITOR));
+            for action in actions.filter(|action| Right::of_action(action, &[]) != Right::Look) {
+                let right = Right::Run(action.to_owned());
+                match owner {
+                    Owner::Node(node) => watched.entry(right).or_default().push(node),
+                    Owner::Group(_) => self.check_everywhere(&right, &format!("change this monitor of {owner}"))?,
+                }
+            }
+        }
+        watched
+            .into_iter()
+            .try_for_each(|(right, nodes)| self.check_nodes(&edit.after, &right, "change this monitor of", nodes))
     }
 
     /// Checks that no password goes anywhere else than before. Whoever answered there would learn it, or be switched.
@@ -142,7 +161,7 @@ impl Held<'_> {
             return Ok(());
         }
         let (mut taken, mut redirected) = (None, Vec::new());
-        for node in edit.affected() {
+        for node in edit.affected().into_iter().filter(|node| edit.after.node_exists(node)) {
             let Some(now) = destination(&edit.after, node) else { continue };
             let is_allowed = if edit.was(node).is_some_and(|old| destination(edit.before, &old).as_ref() == Some(&now))
             {
