@@ -105,7 +105,7 @@ fn way_to_set(node: &NodeName, attribute: &AttributeName) -> String {
     if schema::is_known(attribute.as_str()) {
         return format!(": collective attrib {node} {attribute}=VALUE");
     }
-    let nearest = schema::nearest_attribute(attribute.as_str());
+    let nearest = schema::meant_attribute(attribute.as_str());
     format!(
         ", but there is no such attribute{}",
         nearest.map(|name| format!("; did you mean {name}?")).unwrap_or_default()

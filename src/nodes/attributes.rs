@@ -289,7 +289,7 @@ pub fn check_name(typed: &str) -> Result<AttributeName, AttributeError> {
     }
     let checked = AttributeName::new(name).map_err(|error| AttributeError::of(name, error.into()))?;
     if !matches!(name, NODERANGE | NODES) && !schema::is_known(name) {
-        return Err(AttributeError::of(name, Problem::NoSuchAttribute { nearest: schema::nearest_attribute(name) }));
+        return Err(AttributeError::of(name, Problem::NoSuchAttribute { nearest: schema::meant_attribute(name) }));
     }
     Ok(checked)
 }

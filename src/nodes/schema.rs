@@ -280,6 +280,17 @@ pub fn nearest_attribute(name: &str) -> Option<String> {
     near.or_else(|| by_last_word(name)).map(str::to_owned)
 }
 
+/// Returns the attribute that somebody meant who wrote a name where only attributes stand. A short name may be mistyped, too:
+/// `rakc` is `location.rack`.
+pub fn meant_attribute(name: &str) -> Option<String> {
+    let last_words = DEFINITIONS.iter().filter_map(|definition| definition.name.rsplit('.').next());
+    let words = last_words.chain(ALIASES.map(|(alias, _)| alias)).filter(|word| resolve(word) != *word);
+    // Any word of two letters is near to `u`.
+    let short =
+        || nearest(name, words).filter(|word| word.len() > 2 && name.len() > 2).map(|word| resolve(word).to_owned());
+    nearest_attribute(name).or_else(short)
+}
+
 /// Returns the name that differs from `name` in letter case only, or else the one with the fewest edits from it, if these are
 /// at most a third of its letters.
 ///
@@ -571,6 +582,10 @@ mod tests {
         assert_eq!(nearest_attribute("net.eth0.swich").as_deref(), Some("net.eth0.switch"));
         assert_eq!(nearest_attribute("rack").as_deref(), Some("location.rack"));
         assert_eq!(nearest_attribute("entirely.other"), None);
+        for (typed, meant) in [("rakc", "location.rack"), ("Serial", "id.serial"), ("bcm", CONTROLLER)] {
+            assert_eq!(meant_attribute(typed).as_deref(), Some(meant));
+        }
+        assert_eq!((meant_attribute("owner"), meant_attribute("ou")), (None, None));
         assert_eq!(nearest("rack9", ["rack1", "rack10", "storage"]), Some("rack1"));
         assert_eq!(nearest("MGT2", ["mgt1", "mgt2"]), Some("mgt2"), "letter case is no difference");
         assert_eq!(nearest("rakc1", ["rock3", "rack1"]), Some("rack1"), "two letters were swapped");

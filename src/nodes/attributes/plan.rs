@@ -426,7 +426,7 @@ impl<'a, S: Source> Draft<'a, S> {
             let Assignment::Clear { pattern } = assignment else { continue };
             let is_set = || targets.iter().any(|target| target.own(self.source, pattern).is_some());
             if !pattern.contains('*') && pattern != NODES && !schema::is_known(pattern) && !is_set() {
-                let nearest = schema::nearest_attribute(pattern);
+                let nearest = schema::meant_attribute(pattern);
                 return Err(AttributeError::of(pattern, Problem::NoSuchAttribute { nearest }));
             }
         }

@@ -208,7 +208,7 @@ fn meaning(name: &str) -> Result<Term, String> {
     if schema::is_known(full) {
         return Ok(Term::Attribute(full.to_owned()));
     }
-    let nearest = schema::nearest_attribute(name).map_or_else(String::new, |near| format!("; did you mean {near}?"));
+    let nearest = schema::meant_attribute(name).map_or_else(String::new, |near| format!("; did you mean {near}?"));
     Err(format!("there is no attribute {name}{nearest}"))
 }
 

@@ -75,7 +75,7 @@ impl Comparison {
         let is_known = if is_wild { schema::is_pattern_known(attribute) } else { schema::is_known(attribute) };
         if !is_known {
             let own = || format!("; an attribute of your own is written custom.{name}");
-            let advice = schema::nearest_attribute(name).map_or_else(own, |near| format!("; did you mean {near}?"));
+            let advice = schema::meant_attribute(name).map_or_else(own, |near| format!("; did you mean {near}?"));
             return Err((false, format!("there is no attribute {name}{advice}")));
         }
         let wanted = if sign.ends_with('~') {
