@@ -8,7 +8,7 @@ use super::model;
 use super::{Answer, BmcError, Patience, lines, usage};
 
 /// The words for devices. The first one of each is printed; the others are those of Confluent and ipmitool.
-const DEVICES: [(&str, Device); 12] = [
+const DEVICES: [(&str, Device); 14] = [
     ("default", Device::Default),
     ("network", Device::Network),
     ("hd", Device::Disk),
@@ -21,6 +21,8 @@ const DEVICES: [(&str, Device); 12] = [
     ("pxe", Device::Network),
     ("disk", Device::Disk),
     ("cdrom", Device::Cd),
+    ("bios", Device::Setup),
+    ("none", Device::Default),
 ];
 
 /// One thing to ask of a controller.
@@ -51,7 +53,7 @@ impl Task {
             ["power"] | ["power", "status" | "stat" | "state"] => Self::Status,
             ["power", "on"] => Self::Switch(Power::On),
             ["power", "off"] => Self::Switch(Power::Off),
-            ["power", "shutdown" | "softoff"] => Self::Switch(Power::ShutDown),
+            ["power", "shutdown" | "soft" | "softoff"] => Self::Switch(Power::ShutDown),
             ["power", "reset"] => Self::Switch(Power::Reset),
             ["power", "diag"] => Self::Switch(Power::Diagnose),
             ["power", "boot"] => Self::Boot,
@@ -211,7 +213,10 @@ mod tests {
             ("bootdev pxe", "bootdev network"),
             ("bootdev net uefi persistent", "bootdev network persistent uefi"),
             ("bootdev disk", "bootdev hd"),
+            ("bootdev bios", "bootdev setup"),
+            ("bootdev none", "bootdev default"),
             ("power softoff", "power shutdown"),
+            ("power soft", "power shutdown"),
         ] {
             assert_eq!(parsed(theirs), Ok(parsed(ours).expect(ours)));
         }

@@ -167,10 +167,14 @@ pub(super) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
 /// Has an order carried out. Where the action refuses its words, nothing was started, and it gets the usual ones.
 fn ask_in_any_words(cx: &mut Context<'_, '_>, run: &mut Run, order: &Order) -> Result<Ran, Failure> {
     let mut ran = run.ask(cx, order)?;
-    let usual = order.arguments.iter().filter_map(|word| match word.as_str() {
+    let usual = order.arguments.iter().enumerate().filter_map(|(at, word)| match word.as_str() {
         "net" | "pxe" => Some("network"),
         "disk" => Some("hd"),
-        "softoff" => Some("shutdown"),
+        "cdrom" => Some("cd"),
+        "none" => Some("default"),
+        // After a device it is the mode.
+        "bios" if at == 0 => Some("setup"),
+        "soft" | "softoff" => Some("shutdown"),
         // An action that takes no word for it has no choice.
         "uefi" => None,
         other => Some(other),

@@ -312,6 +312,13 @@ impl Run {
                 Some(meant) if error.code == ErrorCode::Usage => {
                     format!("options of collective stand before the action: {meant}")
                 }
+                // Who typed `power` has never heard of `run`.
+                _ if error.code == ErrorCode::Usage
+                    && cx.command != "run"
+                    && error.hint.starts_with("collective run ") =>
+                {
+                    format!("collective help {}", self.order.action)
+                }
                 _ => error.hint.clone(),
             });
             // One example is enough for thousands of nodes.
