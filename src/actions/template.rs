@@ -5,9 +5,13 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use super::ActionError;
+use crate::nodes::inventory::is_unusable;
 use crate::nodes::name::{AttributeName, NodeName};
 use crate::nodes::schema;
 use crate::nodes::schema::CONTROLLER;
+
+/// The attributes from which `{address}` is taken: the first one that has a value.
+const ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];
 
 /// A text with placeholders.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +21,8 @@ pub(super) struct Template(Vec<Part>);
 enum Part {
     Text(String),
     Node,
+    /// Where the node is reached on the network.
+    Address,
     /// A positional argument, counted from 0.
     Argument(usize),
     Attribute(AttributeName),
@@ -94,7 +100,7 @@ impl Template {
         let parts = self.0.iter().map(|part| match part {
             Part::Text(text) => text.as_str(),
             Part::Argument(number) => arguments.get(*number).map_or("", String::as_str),
-            Part::Node | Part::Attribute(_) => "*",
+            Part::Node | Part::Address | Part::Attribute(_) => "*",
         });
         parts.collect()
     }
@@ -106,6 +112,7 @@ impl Template {
             match part {
                 Part::Text(plain) => text.push_str(plain),
                 Part::Node => text.push_str(values.node.as_str()),
+                Part::Address => text.push_str(&address(values)),
                 Part::Argument(number) => {
                     let argument = values.arguments.get(*number).ok_or_else(|| ActionError::Arguments {
                         action: values.action.to_owned(),
@@ -134,6 +141,17 @@ impl Template {
     }
 }
 
+/// Returns the address of a node, or its name if it has none.
+fn address(values: &Values<'_>) -> String {
+    // A host name may stand there, too. Anything else might mean more to a program than a host.
+    let usable = |value: String| match schema::address::read(&value) {
+        Some(address) => (!is_unusable(&value)).then(|| address.to_string()),
+        None => NodeName::new(&value).is_ok().then_some(value),
+    };
+    let mut addresses = ADDRESSES.into_iter().filter_map(values.attributes);
+    addresses.find_map(usable).unwrap_or_else(|| values.node.to_string())
+}
+
 /// Returns an address without its prefix length, and any other value unchanged.
 fn without_prefix(value: &str) -> &str {
     match value.split_once('/') {
@@ -145,6 +163,9 @@ fn without_prefix(value: &str) -> &str {
 fn parse_placeholder(name: &str) -> Result<Part, String> {
     if name == "node" {
         return Ok(Part::Node);
+    }
+    if name == "address" {
+        return Ok(Part::Address);
     }
     if let Ok(number) = name.parse::<u8>() {
         return Ok(Part::Argument(number.into()));
@@ -216,6 +237,24 @@ mod tests {
             for template in ["{bmc}", "{hardwaremanagement.manager}"] {
                 assert_eq!(Template::parse(template).expect("a template").fill(&values).as_deref(), Ok(address));
             }
+        }
+    }
+
+    #[test]
+    fn a_node_is_reached_by_its_address_or_else_by_its_name() {
+        let (node, defaults) = (NodeName::new("n1").expect("a name"), BTreeMap::new());
+        for (own, address) in [
+            (["10.0.0.1/24", "fd00::1"], "10.0.0.1"),
+            (["", "fd00::1/64"], "fd00::1"),
+            (["n1-eth.example.org", ""], "n1-eth.example.org"),
+            (["", ""], "n1"),
+            (["0.0.0.0", ""], "n1"),
+            (["-oa", "a$(b)"], "n1"),
+        ] {
+            let attributes = |name: &str| Some(own[ADDRESSES.iter().position(|it| *it == name)?].to_owned());
+            let values =
+                Values { action: "alive", node: &node, arguments: &[], attributes: &attributes, defaults: &defaults };
+            assert_eq!(Template::parse("{address}").expect("a template").fill(&values).as_deref(), Ok(address));
         }
     }
 
