@@ -85,7 +85,7 @@ impl<'a, S: Source> Lineage<'a, S> {
 
 /// Returns whether nodes inherit an attribute. They do not inherit the list of groups, because it determines the order
 /// of inheritance.
-pub(super) fn is_inherited(attribute: &str) -> bool {
+pub(crate) fn is_inherited(attribute: &str) -> bool {
     attribute != GROUPS && attribute != NODERANGE && !schema::is_internal(attribute)
 }
 

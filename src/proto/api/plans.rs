@@ -3,6 +3,7 @@
 mod advice;
 mod membership;
 pub(crate) mod names;
+mod overridden;
 pub(crate) mod rename;
 mod reservations;
 pub(crate) mod targets;
@@ -11,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use advice::notes_on_change;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
+use overridden::notes_on_overrides;
 
 use crate::nodes::attributes::{self, Assignment, Owner, Source};
 use crate::nodes::count::count;
@@ -136,7 +138,9 @@ impl Parts<'_> {
             Target::Group(group) => format!("group {group}"),
             Target::Nodes(_) => count(owners.len(), "node"),
         };
+        let overrides = notes_on_overrides(&ahead, &owners, &parsed, &changes);
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
+        plan.notes.extend(overrides);
         plan.notes.extend(notes_on_change(&ahead, target, &owners, &parsed));
         let unchanged = places_as_asked(&owners, &parsed, &plan.puts);
         Ok(PlannedWrite { unchanged, asked: Some(Asked::new(Wish::Set(owners, parsed))), ..plan })
@@ -155,7 +159,9 @@ impl Parts<'_> {
         let changes =
             attributes::plan_define(&ahead, &owners, &assignments).map_err(|error| refuse_attribute(&error))?;
         let what = count(owners.len(), if nodes { "node" } else { "group" });
+        let overrides = notes_on_overrides(&ahead, &owners, &assignments, &changes);
         let mut plan = self.plan_of(changes, format!("{what} defined"))?;
+        plan.notes.extend(overrides);
         plan.notes.extend(note_on_dashes(names, &spelt));
         plan.notes.extend(note_on_case(&ahead, &owners));
         plan.asked = Some(Asked::new(Wish::Define(owners, assignments)));
