@@ -4,6 +4,7 @@ mod corrections;
 mod progress;
 mod prune;
 mod shown;
+pub(super) mod summary;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -26,9 +27,8 @@ use crate::proto::request::{Done, ErrorCode, Import, ImportFormat, Request, Resp
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of an inventory in bytes: what the daemon accepts, minus the quoting.
 const IMPORT_BYTES_MAX: u64 = 47 << 20;
-/// How many warnings, and how many changes of a dry run, a terminal shows without -v.
+/// How many warnings a terminal shows without -v.
 const WARNINGS_MAX: usize = 3;
-const CHANGES_MAX: usize = 5;
 /// The file of a Confluent dump that contains the nodes.
 const DUMP_FILES: [&str; 3] = ["main.json", "main.yaml", "main.yml"];
 /// The file beside it that contains the key of its secrets.
@@ -191,7 +191,6 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
         let is_told =
             |note: &String| note.starts_with("read as ") || note.starts_with("guessed: ") || told.contains(note);
         done.notes.retain(|note| !is_told(note));
-        cut(cx, &mut done.changes, CHANGES_MAX);
     }
     note_undo(&mut done);
     let removed = prune::remove(cx, &gone, args.dry_run);
@@ -203,6 +202,7 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
             false => format!("{}; {}", done.message, removed.message),
         };
     }
+    summary::shorten(cx, &mut done.changes);
     // What was imported is told, also if the removal failed.
     cx.print_change(&Response::Done(done))?;
     removed.map(|_| 0)
@@ -258,7 +258,11 @@ fn confirm(cx: &mut Context<'_, '_>, args: &ImportArgs, question: &str) -> Resul
 }
 
 /// Adds the command that takes a change back. The daemon names it only for changes of several nodes.
-fn note_undo(done: &mut Done) {
+pub(super) fn note_undo(done: &mut Done) {
+    // The daemon lists only the first values that were replaced.
+    if let (Some(change), Some(at)) = (&done.change, done.notes.iter().position(|note| note.starts_with("  and "))) {
+        done.notes.insert(at + 1, format!("  all earlier values: collective attrib undo --change {change} --dry-run"));
+    }
     if let Some(change) = done.change.as_ref().filter(|_| !done.notes.iter().any(|note| note.starts_with("to undo it")))
     {
         done.notes.push(format!("to undo it: collective attrib undo --change {change}"));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::nodes::attributes::{EVERYTHING, Owner, Source, effective};
-use crate::nodes::count::count;
+use crate::nodes::count::{count, tally};
 use crate::nodes::inventory::{self, Replace};
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::nodes::schema::{self, MANAGER};
@@ -37,6 +37,8 @@ struct Changed {
     /// The first values that replace others: `n10 id.serial NEWBOARD -> J3001`.
     listed: Vec<String>,
     replaced: usize,
+    /// How many of those that are not listed each attribute has.
+    unlisted: BTreeMap<String, usize>,
     added: usize,
 }
 
@@ -67,6 +69,8 @@ impl Changed {
             };
             if self.listed.len() < CHANGED_LISTED_MAX {
                 self.listed.push(format!("{name} {} {} -> {}", put.attribute, shown(old), shown(new)));
+            } else {
+                *self.unlisted.entry(put.attribute.to_string()).or_default() += 1;
             }
         }
     }
@@ -84,9 +88,9 @@ impl Changed {
             listed => {
                 notes.push(format!("{} values {changed}:", self.replaced));
                 notes.extend(listed.iter().map(|line| format!("  {line}")));
-                notes.extend(
-                    (self.replaced > listed.len()).then(|| format!("  and {} more", self.replaced - listed.len())),
-                );
+                if !self.unlisted.is_empty() {
+                    notes.push(format!("  and {} more: {}", self.replaced - listed.len(), tally(self.unlisted)));
+                }
             }
         }
         notes
@@ -110,7 +114,7 @@ pub(crate) struct Import {
     plan: PlannedWrite,
     /// What a dry run would change, one line each.
     changes: Vec<String>,
-    /// What it does to nodes and groups that exist; none if it restores them.
+    /// What it does to nodes and groups that exist; none if it undoes a change.
     changed: Option<Changed>,
     /// Unknown managers and unreadable candidates, with the nodes and groups that have each.
     unknown_managers: BTreeMap<(AttributeName, String), Vec<String>>,
@@ -192,6 +196,9 @@ impl Core {
         let columns = columns.map(|column| format!("{} -> {}: {}", column.name, column.to, column.why));
         let guesses: Vec<_> =
             inventory.guesses.iter().cloned().chain(columns).map(|guess| format!("guessed: {guess}")).collect();
+        // An undo has its own words.
+        let changed =
+            (is_import || inventory.replace != Replace::Nothing && inventory.message.is_none()).then(Changed::default);
         let message = match inventory.message.take() {
             Some(message) if dry_run => format!("would undo: {message}"),
             Some(message) => message,
@@ -204,7 +211,6 @@ impl Core {
             dry_run,
             ..PlannedWrite::default()
         };
-        let changed = is_import.then(Changed::default);
         self.imports.push_back(Import {
             counts: all,
             plan,

@@ -1,0 +1,77 @@
+//! What a dry run would change, in a few lines: thousands would push the warnings off the terminal.
+
+use std::collections::BTreeMap;
+
+use crate::cli::context::Context;
+use crate::cli::format::fold_for_people;
+use crate::cli::options::Format;
+use crate::cli::render::shortened;
+use crate::nodes::count::{count, tally};
+
+/// How many changes a terminal shows one by one.
+const LISTED_MAX: usize = 6;
+
+/// Replaces many changes by their summary, if they go to a terminal and `-v` was not given.
+pub(in crate::cli) fn shorten(cx: &Context<'_, '_>, changes: &mut Vec<String>) {
+    let is_text = matches!(cx.format, Format::Table | Format::Wide);
+    if is_text && cx.io.stdout_is_terminal && !cx.verbose && changes.len() > LISTED_MAX {
+        let all = format!("-v shows all {} lines", changes.len());
+        *changes = summary(changes).into_iter().chain([all]).collect();
+    }
+}
+
+/// Sums up lines such as `node n1: created` and `node n1: id.serial=J3`: what is created, changed and removed, and which values.
+pub(in crate::cli) fn summary(changes: &[String]) -> Vec<String> {
+    let (mut fates, mut values) = (BTreeMap::new(), BTreeMap::<&str, usize>::new());
+    for (owner, what) in changes.iter().filter_map(|line| line.split_once(": ")) {
+        let Some(owner) = owner.split_once(' ') else { continue };
+        if matches!(what, "created" | "removed" | "set") {
+            fates.insert(owner, what);
+        } else {
+            fates.entry(owner).or_insert("changed");
+            *values.entry(what.split(['=', ' ']).next().unwrap_or(what)).or_default() += 1;
+        }
+    }
+    let mut names: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+    fates.into_iter().for_each(|((kind, name), fate)| names.entry((fate, kind)).or_default().push(name));
+    let line = |((fate, kind), names): (_, Vec<&str>)| {
+        format!("{} would be {fate}: {}", count(names.len(), kind), shortened(&fold_for_people(names)))
+    };
+    let all: usize = values.values().sum();
+    names
+        .into_iter()
+        .map(line)
+        .chain((all > 0).then(|| format!("{}: {}", count(all, "value"), tally(values))))
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changes_are_summed_up_by_what_happens_to_whom() {
+        let changes = [
+            "group r1: created",
+            "node n1: id.serial=a: created",
+            "node n2: created",
+            "node n2: id.serial=b",
+            "node n3: groups=r1",
+            "node n3: created",
+            "node n4: info.note cleared",
+            "node n5: removed",
+            "action fans: set",
+        ];
+        assert_eq!(
+            summary(&changes.map(str::to_owned)),
+            [
+                "2 nodes would be changed: n1,n4",
+                "1 group would be created: r1",
+                "2 nodes would be created: n[2-3]",
+                "1 node would be removed: n5",
+                "1 action would be set: fans",
+                "4 values: id.serial (2), groups (1), info.note (1)",
+            ]
+        );
+    }
+}
