@@ -191,6 +191,14 @@ pub enum Request {
         #[serde(default)]
         script: Option<String>,
     },
+    /// Writes the settings of a backup that users made, such as shared actions and hooks. Others stay. Needs quorum.
+    RestoreSettings {
+        /// The values by their names, as the backup has them.
+        settings: std::collections::BTreeMap<String, String>,
+        /// Whether to only report what would change.
+        #[serde(default)]
+        dry_run: bool,
+    },
     /// Lists the actions under way on a member. The output of the one result has a line for each.
     Running {
         /// The member.

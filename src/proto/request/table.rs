@@ -91,6 +91,7 @@ impl Request {
             Self::SecretKeys => Row("secret-keys", Quorum, Parts, Admin),
             Self::PastChanges { .. } => Row("past-changes", Nothing, Copy, Admin),
             Self::Documents { stale } => Row("documents", Needs::quorum_unless(*stale), Copy, Admin),
+            Self::RestoreSettings { .. } => Row("restore-settings", Seat, Order, Admin),
             // Nodes and groups.
             Self::ListNodes { stale, .. } => Row("list-nodes", Needs::quorum_unless(*stale), Copy, Anyone),
             Self::Expand { stale, .. } => Row("expand", Needs::quorum_unless(*stale), Copy, Anyone),

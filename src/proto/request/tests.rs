@@ -77,6 +77,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"actions"}
 {"request":"share-action","action":"where"}
 {"request":"share-hook","hook":"node-gained"}
+{"request":"restore-settings","settings":{}}
 {"request":"voters"}
 {"request":"attributes","target":{"nodes":"n1"}}
 {"request":"set-attributes","target":{"group":"g"},"assignments":["custom.x=1"]}

@@ -54,6 +54,7 @@ impl Core {
             | Request::Drain { .. }
             | Request::ShareAction { .. }
             | Request::ShareHook { .. }
+            | Request::RestoreSettings { .. }
             | Request::Reserve { .. }
             | Request::Release { .. }
             | Request::Voters { .. } => true,
