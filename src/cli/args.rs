@@ -176,7 +176,7 @@ pub(super) enum Command {
     },
     /// Save the whole database in one file, while everything runs
     Backup(BackupArgs),
-    /// Restore nodes and groups from a backup
+    /// Restore nodes, groups, shared actions and hooks from a backup
     Restore(RestoreArgs),
     /// Show which member manages which node
     Managers {

@@ -45,8 +45,11 @@ const KEYS: &str = "secrets.json";
 const README: &str = "\
 A backup of a collective: all nodes, groups and settings, with their history.
 
-    collective restore FILE             gives all nodes and groups back what they had, to a new collective, too
+    collective restore FILE             brings back all nodes and groups, and settings such as shared actions and
+                                        hooks, in a new collective, too
     collective restore FILE NODERANGE   gives some nodes back what they had
+
+Another collective can read the secrets only if this file has a secrets.json. The files in /etc/collective are not in it.
 
 The history stays in this file: each file in documents/ is a document of Automerge 3. It has 64 maps, and in them a key
 for each attribute: the name of the node, a zero byte, and the name of the attribute. `!present` says that the node

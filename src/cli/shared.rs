@@ -43,6 +43,11 @@ pub(super) fn ask_above(cx: &mut Context<'_, '_>, max: Option<usize>, nodes: &st
     Err(refuse(ErrorCode::NeedsForce, message, "name fewer nodes, or raise -m; nothing was changed"))
 }
 
+/// Returns whether somebody would see a question and can answer it.
+pub(super) const fn is_attended(cx: &Context<'_, '_>) -> bool {
+    cx.io.stdin_is_terminal && cx.io.is_watched
+}
+
 /// Sends a change. If it is refused because it affects very many nodes, it needs `yes` or a confirmation.
 pub(super) fn change_many(
     cx: &mut Context<'_, '_>,

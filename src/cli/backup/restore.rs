@@ -1,37 +1,53 @@
-//! `restore`: sets nodes and groups back to their state in a backup.
+//! `restore`: sets nodes, groups and settings back to their state in a backup.
 //!
-//! This is one import that replaces what was set since the backup, so it is made as a whole or not at all.
+//! Nodes and groups are one import that replaces what was set since the backup, so it is made as a whole or not at all.
+//! Settings, such as shared actions and hooks, follow as a change of their own.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::UNIX_EPOCH;
 
 use clap::Args;
 
 use super::{BACKUP_BYTES_MAX, Backup, LONG_TIMEOUT};
-use crate::cli::context::{Context, Failure, refuse};
+use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use crate::cli::export::confluent;
 use crate::cli::export::formats::{Group, Node, NodeValue, Site};
+use crate::cli::import::note_undo;
+use crate::cli::import::summary::{shorten, summary};
+use crate::cli::shared::{MANY_TIMEOUT, is_attended};
+use crate::cli::text::Text;
 use crate::nodes::attributes::{self, GROUPS};
 use crate::nodes::inventory::{FileFormat, Reading, Replace};
 use crate::nodes::noderange::{self, NoderangeError};
 use crate::nodes::schema;
 use crate::nodes::secrets::Keyring;
 use crate::proto::document::{Entity, Values};
-use crate::proto::request::{ErrorCode, Import, ImportFormat, Request};
+use crate::proto::request::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status};
+use crate::proto::time::{WallTime, millis};
+
+/// How many bytes of settings one request has at most, as JSON. The daemon takes a megabyte.
+const SETTINGS_BYTES_MAX: usize = 1_000_000;
+/// What somebody must bring back in other ways after all servers were lost.
+const NOT_IN_A_BACKUP: &str =
+    "not restored: members, and their files in /etc/collective, such as hooks.d and actions.d";
 
 /// What `collective restore` is told.
 #[derive(Debug, Args)]
 pub(in crate::cli) struct RestoreArgs {
     /// The file that `collective backup` wrote
     file: PathBuf,
-    /// Only these nodes, as they were called then; all nodes and groups when left out
+    /// Only these nodes, as they were called then; all nodes, groups and settings when left out
     noderange: Option<String>,
     /// Only say what would change
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask before newer values are set back
+    #[arg(short, long)]
+    yes: bool,
 }
 
-/// Restores nodes and groups.
+/// Restores nodes and groups, and with all of them the settings.
 pub(in crate::cli) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8, Failure> {
     let path = args.file.display();
     let backup = Backup::read(&cx.read_bytes(&args.file, BACKUP_BYTES_MAX)?).map_err(|what| {
@@ -40,11 +56,107 @@ pub(in crate::cli) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> R
     })?;
     let stale = if backup.about.stale { ", without quorum" } else { "" };
     cx.note(&format!("{path}: of {}, saved at {}{stale}", backup.about.member, backup.about.time))?;
-    let answer = cx.ask(&backup.restore(args.noderange.as_deref(), args.dry_run)?, LONG_TIMEOUT)?;
-    cx.print_change(&answer)
+    let noderange = args.noderange.as_deref();
+    let Response::Status(here) = cx.ask(&Request::Status, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    if is_attended(cx) && !args.yes && !args.dry_run {
+        ask_first(cx, &backup, noderange, &here)?;
+    }
+    let (mut done, settings) = send(cx, &backup, noderange, args.dry_run)?;
+    if noderange.is_none() {
+        let now = WallTime(UNIX_EPOCH.elapsed().map_or(0, millis));
+        done.notes.extend(backup.values.left_out_of_restore(now));
+        done.notes.extend((here.collective != backup.about.collective).then(|| NOT_IN_A_BACKUP.to_owned()));
+    }
+    note_undo(&mut done);
+    shorten(cx, &mut done.changes);
+    // What was restored is told, also if the settings failed.
+    cx.print_change(&Response::Done(done))?;
+    settings.map(|()| 0)
+}
+
+/// Shows what a restore would set back, and asks. A new collective has nothing to lose, and one node was named on purpose.
+fn ask_first(cx: &mut Context<'_, '_>, backup: &Backup, noderange: Option<&str>, here: &Status) -> Result<(), Failure> {
+    let (would, settings) = send(cx, backup, noderange, true)?;
+    settings?;
+    let touched: BTreeSet<_> = would.changes.iter().filter_map(|line| Some(line.split_once(": ")?.0)).collect();
+    // The group `everything` is always there.
+    let has_data = here.data.nodes > 0 || here.data.groups > 1;
+    let replaces_settings = would.notes.iter().any(|note| note.starts_with("would be replaced"));
+    if !replaces_settings && (!has_data || touched.len() <= usize::from(noderange.is_some())) {
+        return Ok(());
+    }
+    let text = Text::of_lines(would.notes.iter().chain(&summary(&would.changes)));
+    if cx.confirm(&format!("{text}Set this back to {}?", backup.about.time))? {
+        return Ok(());
+    }
+    Err(refuse(ErrorCode::NeedsForce, "nothing was restored", "--dry-run -v shows each value; -y skips the question"))
+}
+
+/// Has nodes and groups restored, and then the settings. Returns what was done, and why some settings were not.
+fn send(
+    cx: &mut Context<'_, '_>,
+    backup: &Backup,
+    noderange: Option<&str>,
+    dry_run: bool,
+) -> Result<(Done, Result<(), Failure>), Failure> {
+    let settings = if noderange.is_none() { backup.settings(dry_run) } else { Vec::new() };
+    let is_empty = backup.values.nodes().next().is_none() && backup.values.groups().next().is_none();
+    let mut done = if is_empty && !settings.is_empty() {
+        Done { message: "nothing changed".to_owned(), dry_run, ..Done::default() }
+    } else {
+        let request = backup.restore(noderange, dry_run)?;
+        let Response::Done(done) = cx.ask(&request, LONG_TIMEOUT)? else { return Err(unexpected()) };
+        done
+    };
+    for request in settings {
+        match cx.ask(&request, MANY_TIMEOUT) {
+            Ok(Response::Done(more)) => add(&mut done, more),
+            Ok(_) => return Err(unexpected()),
+            Err(Failure::Refused(refusal)) if refusal.message.contains("unknown variant") => {
+                let message =
+                    "settings such as shared actions and hooks are not restored: the daemon is of an older release";
+                let hint = "upgrade and restart it, then restore again";
+                return Ok((done, Err(refuse(ErrorCode::VersionMismatch, message, hint))));
+            }
+            Err(Failure::Refused(refusal)) => {
+                let message = format!("settings such as shared actions and hooks may be missing: {}", refusal.message);
+                let hint = format!("{}; then restore again", refusal.hint);
+                return Ok((done, Err(Refusal { message, hint, ..refusal }.into())));
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok((done, Ok(())))
+}
+
+/// Adds the answer about settings to that about nodes and groups.
+fn add(done: &mut Done, more: Done) {
+    done.changes.extend(more.changes);
+    done.notes.extend(more.notes);
+    if !more.message.starts_with("nothing ") {
+        let is_all = done.message.starts_with("nothing ");
+        done.message = if is_all { more.message } else { format!("{}; {}", done.message, more.message) };
+    }
 }
 
 impl Backup {
+    /// Returns the requests that restore the settings; each is small enough for the daemon.
+    fn settings(&self, dry_run: bool) -> Vec<Request> {
+        let (mut parts, mut bytes) = (Vec::<BTreeMap<_, _>>::new(), 0);
+        for (name, value) in self.values.settings_to_restore() {
+            let length = serde_json::json!({ name: value }).to_string().len();
+            bytes += length;
+            match parts.last_mut().filter(|_| bytes <= SETTINGS_BYTES_MAX) {
+                Some(part) => drop(part.insert(name.to_owned(), value.to_owned())),
+                None => {
+                    parts.push(BTreeMap::from([(name.to_owned(), value.to_owned())]));
+                    bytes = length;
+                }
+            }
+        }
+        parts.into_iter().map(|settings| Request::RestoreSettings { settings, dry_run }).collect()
+    }
+
     /// Returns the request that restores some nodes, or all nodes and groups if no noderange is given.
     ///
     /// # Errors

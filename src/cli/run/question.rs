@@ -5,7 +5,7 @@ use super::{Manner, Order, known_actions};
 use crate::cli::context::{Context, Failure, refuse};
 use crate::cli::data;
 use crate::cli::machines::nodes_of;
-use crate::cli::shared::ask_above;
+use crate::cli::shared::{ask_above, is_attended};
 use crate::nodes::count::count;
 use crate::proto::request::{ErrorCode, NODES_UNASKED_MAX};
 
@@ -21,11 +21,6 @@ pub(super) fn ask_first(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner
     }
     data::note_expansion(cx, &order.nodes, "means")?;
     Ok(None)
-}
-
-/// Returns whether somebody would see a question and can answer it.
-const fn is_attended(cx: &Context<'_, '_>) -> bool {
-    cx.io.stdin_is_terminal && cx.io.is_watched
 }
 
 /// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.

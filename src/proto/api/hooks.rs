@@ -16,7 +16,7 @@ use crate::proto::roster::Member;
 use crate::proto::time::Instant;
 
 /// The beginning of the settings' names. The hook's name follows.
-const PREFIX: &str = "!hook/";
+pub(super) const PREFIX: &str = "!hook/";
 /// How long a member waits to learn whether one before it is there. In a large collective, most seldom hear each other.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 

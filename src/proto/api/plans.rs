@@ -6,6 +6,7 @@ pub(crate) mod names;
 mod overridden;
 pub(crate) mod rename;
 mod reservations;
+mod restore;
 pub(crate) mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,6 +61,9 @@ impl Parts<'_> {
             }
             Request::Move { nodes, to, dry_run } => {
                 (self.plan_move(nodes, to, RequestOptions::new(true, *dry_run)), *dry_run)
+            }
+            Request::RestoreSettings { settings, dry_run } => {
+                (self.plan_restore_settings(settings, *dry_run), *dry_run)
             }
             other => (self.plan_at_once(other), false),
         };
@@ -341,6 +345,9 @@ fn parse_all(assignments: &[String]) -> Result<Vec<Assignment>, Refusal> {
 /// Describes in one line what a put changes; none for internal attributes.
 pub(crate) fn describe(put: &Put) -> Option<String> {
     let Put { entity, attribute, value } = put;
+    if let Some(setting) = restore::called(attribute).filter(|_| *entity == Entity::Settings) {
+        return Some(format!("{setting}: {}", if value.is_some() { "set" } else { "removed" }));
+    }
     match (&**attribute, value) {
         (PRESENT, Some(_)) => Some(format!("{entity}: created")),
         (PRESENT, None) => Some(format!("{entity}: removed")),

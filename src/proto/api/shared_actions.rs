@@ -9,7 +9,7 @@ use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal};
 
 /// The beginning of the settings' names. The action's name follows.
-const PREFIX: &str = "action.";
+pub(super) const PREFIX: &str = "action.";
 
 impl Parts<'_> {
     /// Returns the text of each shared definition, by the name of its action.
