@@ -410,6 +410,9 @@ pub(super) enum GroupAction {
         /// Only show what would change
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask, even if the groups have nodes or values
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 

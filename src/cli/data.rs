@@ -3,18 +3,22 @@
 use clap::{Args, Subcommand};
 
 use super::attributes::in_full;
-use super::context::{ANSWER_TIMEOUT, Context, Failure, member, unexpected};
+use super::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
 use super::render::Form;
-use super::shared::{MANY_TIMEOUT, WRITE_TIMEOUT, ask_above, change_many};
+use super::shared::{MANY_TIMEOUT, WRITE_TIMEOUT, ask_above, change_many, is_attended};
+use super::text::Text;
+use crate::nodes::attributes::NODES;
 use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
-use crate::proto::request::{ErrorCode, Nodes, Request, Response};
+use crate::proto::request::{ErrorCode, GroupSummary, Nodes, Request, Response, Target};
 
 /// From how many nodes on it takes longer to define them.
 const MANY_NODES: usize = 1_000;
 /// The maximum length of a folded noderange in a note.
 const SHOWN_MAX: usize = 60;
+/// How many groups a question describes.
+const GROUPS_SHOWN_MAX: usize = 10;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum RangeAction {
@@ -115,8 +119,42 @@ pub(super) fn define_groups(
 }
 
 /// Removes groups.
-pub(super) fn remove_groups(cx: &mut Context<'_, '_>, groups: String, dry_run: bool) -> Result<u8, Failure> {
+pub(super) fn remove_groups(cx: &mut Context<'_, '_>, groups: String, dry_run: bool, yes: bool) -> Result<u8, Failure> {
+    if is_attended(cx) && !yes && !dry_run {
+        // What cannot be removed is refused before anybody is asked.
+        cx.ask(&Request::RemoveGroups { groups: groups.clone(), dry_run: true }, WRITE_TIMEOUT)?;
+        let losses = losses(cx, &groups)?;
+        if !losses.is_empty() && !cx.confirm(&format!("{}The nodes stay. Remove {groups}?", Text::of_lines(losses)))? {
+            return Err(refuse(ErrorCode::NeedsForce, "nothing was removed", "--yes skips the question"));
+        }
+    }
     cx.change(&Request::RemoveGroups { groups, dry_run }, WRITE_TIMEOUT)
+}
+
+/// Returns what goes with groups: for each that is not empty, the number of its nodes and its values.
+fn losses(cx: &mut Context<'_, '_>, groups: &str) -> Result<Vec<String>, Failure> {
+    let names = noderange::parse(groups).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default();
+    let Response::Groups(mut found) = cx.ask(&Request::ListGroups { stale: false }, ANSWER_TIMEOUT)? else {
+        return Err(unexpected());
+    };
+    found.groups.retain(|found| names.iter().any(|name| name == found.group.as_str()));
+    let mut lines = Vec::new();
+    for GroupSummary { group, nodes } in found.groups.iter().take(GROUPS_SHOWN_MAX) {
+        let target = Target::Group(group.clone());
+        let request = Request::Attributes { target, names: Vec::new(), blame: false, stale: false };
+        let Response::Attributes(own) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+        let values = own.nodes.iter().flat_map(|own| &own.attributes).filter(|(name, _)| name.as_str() != NODES);
+        let values: Vec<_> =
+            values.filter_map(|(name, one)| Some(format!("  {name}={}", one.value.as_ref()?))).collect();
+        if *nodes > 0 || !values.is_empty() {
+            let and = if values.is_empty() { "no values" } else { "these values:" };
+            lines.push(format!("the group {group} has {}, and {and}", count(*nodes, "node")));
+            lines.extend(values);
+        }
+    }
+    let more = found.groups.len().saturating_sub(GROUPS_SHOWN_MAX);
+    lines.extend((more > 0).then(|| format!("and {}", count(more, "more group"))));
+    Ok(lines)
 }
 
 /// Prints the managers of nodes.

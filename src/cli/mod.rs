@@ -226,7 +226,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
             GroupAction::List { stale } => data::list_groups(cx, stale),
             GroupAction::Define { groups, assignments } => data::define_groups(cx, groups, assignments),
             GroupAction::Rename { group, to } => renaming::rename_group(cx, &group, &to),
-            GroupAction::Remove { groups, dry_run } => data::remove_groups(cx, groups, dry_run),
+            GroupAction::Remove { groups, dry_run, yes } => data::remove_groups(cx, groups, dry_run, yes),
         },
         Command::Backup(args) => backup::backup(cx, &args),
         Command::Restore(args) => backup::restore(cx, &args),

@@ -28,6 +28,7 @@ mod readings;
 mod rebalance;
 mod receipts;
 mod recovery;
+mod restoring;
 mod rolling;
 mod secrets;
 mod service;

@@ -45,7 +45,7 @@ fn with_sudo(site: &Site, person: &str, words: &[&str]) -> Option<Output> {
 }
 
 /// Runs a command line at a terminal on which this is typed. Returns its exit code and the screen.
-fn at_terminal(site: &Site, line: &str, typed: &str) -> (Option<i32>, String) {
+pub(crate) fn at_terminal(site: &Site, line: &str, typed: &str) -> (Option<i32>, String) {
     answer(begin_at_terminal(site, line), typed)
 }
 

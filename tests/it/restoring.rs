@@ -1,0 +1,85 @@
+//! What a restore brings back beside nodes and groups, and the questions before much is lost at once.
+
+use crate::actions::script;
+use crate::site::Site;
+use crate::switching::at_terminal;
+
+fn share_fans(site: &Site, word: &str) {
+    let file = site.home().join("fans.toml");
+    std::fs::write(&file, format!("command = [\"/bin/echo\", \"{word}\"]\n")).expect("our own directory");
+    site.ok(&["action", "add", &file.to_string_lossy()]);
+}
+
+#[test]
+fn new_servers_get_actions_hooks_and_secrets_back_and_hear_what_they_do_not() {
+    let [old, new] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    share_fans(&old, "full");
+    // Together they are more than one request may have.
+    for number in 0..20 {
+        let hook = old.home().join(format!("page{number}"));
+        script(&hook, &format!("# {}", "x".repeat(60_000)));
+        old.ok(&["hooks", "add", "--batch", &hook.to_string_lossy()]);
+    }
+    let file = old.in_clear("all.tar").display().to_string();
+    old.ok(&["backup", &file]);
+    assert!(new.ok(&["restore", &file, "--dry-run"]).contains("action fans: set\n"), "a backup without nodes");
+    new.refuses(&["action", "show", "fans"], 105);
+
+    old.ok(&["node", "define", "n[1-2]", "bmcpass=hush-fire"]);
+    old.ok(&["voters", "--ideal", "3"]);
+    old.ok(&["reserve", "n2", "--for", "2h", "water"]);
+    old.ok(&["backup", "--secrets", &file]);
+    new.ok(&["restore", &file, "n1"]);
+    new.refuses(&["action", "show", "fans"], 105);
+    let restored = new.run(&["restore", &file]);
+    assert!(
+        restored.stdout.starts_with("2 nodes and 0 groups restored; ") && restored.stdout.contains("1 action"),
+        "{restored:?}"
+    );
+    for left in ["collective voters --ideal 3", "not restored: the reservation of n2", "/etc/collective"] {
+        assert!(restored.stderr.contains(left), "{left}: {restored:?}");
+    }
+    new.ok(&["wait", "--managed"]);
+    assert_eq!(new.ok(&["run", "n1", "fans"]), "n1: full\n");
+    assert_eq!(new.ok(&["hooks", "list"]), old.ok(&["hooks", "list"]));
+    assert!(new.ok(&["attrib", "n2", "bmcpass", "--reveal"]).contains("hush-fire"));
+    assert!(new.ok(&["restore", &file]).starts_with("nothing changed"));
+}
+
+#[test]
+fn a_terminal_is_asked_before_a_restore_sets_values_back_and_a_script_is_not() {
+    let [site, new] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    site.ok(&["node", "define", "n[1-2]", "id.serial=OLD"]);
+    share_fans(&site, "full");
+    let file = site.home().join("all.tar").display().to_string();
+    site.ok(&["backup", &file]);
+    assert_eq!(at_terminal(&new, &format!("restore {file}"), "n\n").0, Some(0), "it has nothing to lose");
+
+    site.ok(&["attrib", "n2", "id.serial=NEW"]);
+    share_fans(&site, "half");
+    let (code, screen) = at_terminal(&site, &format!("restore {file}"), "n\n");
+    assert!(screen.contains("n2 id.serial NEW -> OLD") && screen.contains("undone: action fans"), "{screen}");
+    assert_eq!((code, site.attribute("n2", "id.serial").as_deref()), (Some(107), Some("NEW")));
+    assert!(site.ok(&["action", "show", "fans"]).contains("half"));
+    for (options, typed) in [("", "y\n"), ("-y", "n\n"), ("n2", "n\n"), ("</dev/null", "n\n")] {
+        site.ok(&["attrib", "n2", "id.serial=NEW"]);
+        let (code, screen) = at_terminal(&site, &format!("restore {file} {options}"), typed);
+        assert!(code == Some(0) && screen.contains("to undo it"), "{options}: {screen}");
+        assert_eq!(site.attribute("n2", "id.serial").as_deref(), Some("OLD"));
+    }
+    assert!(site.ok(&["action", "show", "fans"]).contains("full"));
+}
+
+#[test]
+fn a_terminal_is_asked_before_a_group_is_removed_with_its_values() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "n[1-2]"]);
+    site.ok(&["group", "define", "g[1-3]", "nodes=n1,n2", "collective.managercandidates=mgt1"]);
+    site.ok(&["group", "define", "empty"]);
+    let (code, screen) = at_terminal(&site, "group remove g1", "n\n");
+    assert!(code == Some(107) && screen.contains("2 nodes") && screen.contains("candidates=mgt1"), "{screen}");
+    for (line, typed) in [("g1", "y\n"), ("g2 -y", "n\n"), ("g3 </dev/null", "n\n"), ("empty", "n\n")] {
+        let (code, screen) = at_terminal(&site, &format!("group remove {line}"), typed);
+        assert!(code == Some(0) && screen.contains("1 group removed"), "{line}: {screen}");
+    }
+}
