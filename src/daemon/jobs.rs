@@ -252,6 +252,7 @@ impl Jobs for Commands {
             problems: found.problems().iter().map(ToString::to_string).collect(),
             hooks_dir: Some(self.hooks_dir.clone()),
             shared_hooks: self.hooks.scripts(),
+            sources: Some(Box::new(actions::sources(&self.hooks_dir, &self.actions_dir))),
             ..request::Actions::default()
         }
     }

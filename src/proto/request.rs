@@ -22,6 +22,7 @@ mod receipts;
 mod refusal;
 mod response;
 mod shapes;
+mod sources;
 mod table;
 
 pub use attributes::*;
@@ -37,6 +38,7 @@ pub(crate) use receipts::{entries as receipt_entries, managers as receipt_manage
 pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused};
 pub use response::Response;
 pub use shapes::*;
+pub use sources::{OwnFile, Sources};
 pub use table::Needs;
 pub(crate) use table::ServedBy;
 

@@ -395,7 +395,7 @@ impl Parts<'_> {
         let names = noderange::fold(others.iter().copied()).replace(':', "-");
         let message = format!("{names} {has} other hooks or action files than most members");
         let hint =
-            format!("Compare: collective @{} action list; or share actions: collective action add FILE", others[0]);
+            "See which: collective hooks compare; to give all the same: collective hooks add, collective action add";
         Some(finding("other-files", INFO, message, hint))
     }
 
