@@ -28,6 +28,11 @@ pub(super) fn all() -> impl Iterator<Item = &'static Action> {
     ALL.iter()
 }
 
+/// Returns the name and the definition of each.
+pub(super) fn texts() -> impl Iterator<Item = (&'static str, &'static str)> {
+    SHIPPED.into_iter()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

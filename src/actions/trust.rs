@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 const WRITABLE_BY_OTHERS: u32 = 0o022;
 const STICKY: u32 = 0o1000;
-const EXECUTABLE: u32 = 0o111;
+pub(super) const EXECUTABLE: u32 = 0o111;
 /// How many bytes of a script's first line the kernel reads.
 const FIRST_LINE_BYTES_MAX: u64 = 256;
 
@@ -41,6 +41,13 @@ pub(super) fn program(name: &str) -> Result<String, Distrust> {
     executable(&path)?;
     // The path is used as it was found, because a program may behave differently under another name.
     path.into_os_string().into_string().map_err(|_| "has a path that is not text".to_owned())
+}
+
+/// Returns what is missing if a file is neither a program nor says which one reads it.
+pub(super) fn lacks_interpreter(path: &Path) -> Option<Distrust> {
+    let line = first_line(path);
+    let is_lacking = File::open(path).is_ok() && !line.starts_with(b"#!") && !line.starts_with(b"\x7fELF");
+    is_lacking.then(|| "its first line is no #! line, such as #!/bin/sh".to_owned())
 }
 
 fn first_line(path: &Path) -> Vec<u8> {

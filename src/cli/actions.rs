@@ -6,7 +6,7 @@ use clap::Subcommand;
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::render::Form;
-use crate::proto::request::{ActionSummary, ErrorCode, Request, Response};
+use crate::proto::request::{ErrorCode, Request, Response};
 
 /// How long a change may take.
 const WRITE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
@@ -18,7 +18,7 @@ const BYTES_MAX: u64 = 64 << 10;
 pub(super) enum ActionAction {
     /// List the actions of this member
     List,
-    /// Show the definition of an action that all members share
+    /// Show the definition of an action: shipped, shared, or a file of this member
     Show {
         /// The action
         action: String,
@@ -43,23 +43,7 @@ pub(super) enum ActionAction {
 pub(super) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, Failure> {
     match action {
         ActionAction::List => cx.ask_and_print(&Request::Actions, Form::Plain),
-        ActionAction::Show { action } => {
-            let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-            let found = found.actions.into_iter().find(|known| known.action == action);
-            match found {
-                Some(ActionSummary { shared: Some(text), .. }) => cx.print_text(&text)?,
-                Some(_) => {
-                    let message =
-                        format!("{action} is shipped, or a file of this member takes the place of the shared one");
-                    return Err(refuse(ErrorCode::NotFound, message, "collective action list"));
-                }
-                None => {
-                    let message = format!("there is no action {action}");
-                    return Err(refuse(ErrorCode::NotFound, message, "collective action list"));
-                }
-            }
-            Ok(0)
-        }
+        ActionAction::Show { action } => show(cx, &action),
         ActionAction::Add { file } => {
             let request = share(&file, false)?;
             if let (Request::ShareAction { action, .. }, Response::Actions(known)) =
@@ -75,6 +59,35 @@ pub(super) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
             cx.change(&Request::ShareAction { action, definition: None, dry_run: false }, WRITE_TIMEOUT)
         }
     }
+}
+
+/// Prints the definition that counts on a member: its own file, or else the shared one, or else the shipped one.
+fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
+    let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let (mut sources, file) = (found.sources.unwrap_or_default(), format!("{action}.toml"));
+    let known = found.actions.into_iter().find(|known| known.action == action);
+    let missing = |message: String| refuse(ErrorCode::NotFound, message, "collective action list");
+    let text = if sources.actions.iter().any(|own| own.file == file) {
+        let path = sources.actions_dir.join(file);
+        // A file may have a password in it, so only those see it who may read it.
+        if cx.asks_other_member() {
+            let hint = format!("on that member: cat {}", path.display());
+            return Err(refuse(ErrorCode::NotFound, format!("{action} is a file of that member"), hint));
+        }
+        cx.note(&format!("{action} is the file {} of this member", path.display()))?;
+        read_definition(&path)?
+    } else if let Some(text) = known.ok_or_else(|| missing(format!("there is no action {action}")))?.shared {
+        text
+    } else {
+        let older = || missing(format!("{action} is not shared, and an older release shows no other definitions"));
+        let text = sources.shipped.remove(action).ok_or_else(older)?;
+        cx.note(&format!(
+            "{action} is shipped; to change it, save this as {file}, then: collective action add {file}"
+        ))?;
+        text
+    };
+    cx.print_text(&text)?;
+    Ok(0)
 }
 
 /// Returns the request that shares the action of a file.

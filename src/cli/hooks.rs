@@ -1,6 +1,7 @@
 //! `hooks`: the hooks of this machine, and those that all members share.
 
-use std::collections::BTreeMap;
+mod compare;
+
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use super::format::table;
 use super::local::load;
 use super::shared::WRITE_TIMEOUT;
 use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
-use crate::proto::request::{ErrorCode, Request, Response};
+use crate::proto::request::{Actions, ErrorCode, OwnFile, Request, Response};
 
 /// What to do with hooks.
 #[derive(Debug, Subcommand)]
@@ -25,6 +26,8 @@ pub(super) enum HooksAction {
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
     },
+    /// Show which hooks and action files are not the same on all members; the exit code is 0 if all are
+    Compare,
     /// Show the script of a hook that all members share
     Show {
         /// The hook, as the list names it
@@ -65,11 +68,12 @@ struct Hook {
     /// Whether all members have it.
     shared: bool,
     /// Why it cannot run.
-    problem: Option<&'static str>,
+    problem: Option<String>,
 }
 
 impl Hook {
-    fn new(hook: String, shared: bool, problem: Option<&'static str>) -> Self {
+    fn new(hook: String, shared: bool, problem: Option<&str>) -> Self {
+        let problem = problem.map(str::to_owned);
         let dir = hook.split_once('/').map(|(dir, _)| dir);
         Self { batches: dir == Some(BATCH_DIR), service: dir == Some(SERVICE_DIR), hook, shared, problem }
     }
@@ -80,7 +84,7 @@ impl Hook {
             Self { service: true, .. } => "for a service",
             _ => "for each event",
         };
-        let state = self.problem.unwrap_or(if self.shared { "ok, shared" } else { "ok" });
+        let state = self.problem.as_deref().unwrap_or(if self.shared { "ok, shared" } else { "ok" });
         vec![self.hook.clone(), state.to_owned(), starts.to_owned()]
     }
 }
@@ -88,6 +92,7 @@ impl Hook {
 pub(super) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, Failure> {
     match action {
         HooksAction::List { config } => list(cx, config),
+        HooksAction::Compare => compare::compare(cx),
         HooksAction::Show { hook } => {
             let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
             let missing = || refuse(ErrorCode::NotFound, format!("no hook {hook} is shared"), "collective hooks list");
@@ -109,16 +114,29 @@ pub(super) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8,
 }
 
 fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure> {
-    // The daemon may have been told another directory than the configuration says.
-    let (running, shared) = match cx.ask(&Request::Actions, ANSWER_TIMEOUT) {
-        Ok(Response::Actions(found)) if config.is_none() => (found.hooks_dir, found.shared_hooks),
-        _ => (None, BTreeMap::new()),
+    let running = match config.is_none().then(|| cx.ask(&Request::Actions, ANSWER_TIMEOUT)) {
+        Some(Ok(Response::Actions(found))) => found,
+        Some(Err(failure)) if cx.asks_other_member() => return Err(failure),
+        Some(Err(Failure::Refused(refusal))) => {
+            cx.note(&format!("these are only the files here, without shared hooks: {}", refusal.message))?;
+            Actions::default()
+        }
+        _ => Actions::default(),
     };
-    let directory = match running {
+    let Actions { hooks_dir, shared_hooks: shared, sources, .. } = running;
+    if sources.is_none() && cx.asks_other_member() {
+        let message = "that member runs an older release, which does not tell others its hooks";
+        return Err(refuse(ErrorCode::VersionMismatch, message, "on that member: collective hooks list"));
+    }
+    // The daemon may have been told another directory than the configuration says.
+    let directory = match hooks_dir {
         Some(directory) => directory,
         None => load(cx, config)?.0.hooks_dir,
     };
-    let mut hooks = match list_hooks(&directory) {
+    let of_file = |own: OwnFile| Hook::new(own.file, false, own.problem.as_deref());
+    let own =
+        sources.map_or_else(|| list_hooks(&directory), |found| Ok(found.hooks.into_iter().map(of_file).collect()));
+    let mut hooks = match own {
         Ok(hooks) => hooks,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             if shared.is_empty() {
@@ -140,6 +158,7 @@ fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure
     Ok(0)
 }
 
+/// Lists the hooks of this machine, where no daemon does.
 fn list_hooks(directory: &Path) -> io::Result<Vec<Hook>> {
     let mut hooks = list_hooks_in(directory, "")?;
     for name in [BATCH_DIR, SERVICE_DIR].into_iter().filter(|name| directory.join(name).is_dir()) {

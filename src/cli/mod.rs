@@ -46,9 +46,10 @@ use std::iter::successors;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 
-use self::args::{Cli, Command, GroupAction, InvitesAction, NodeAction};
+use self::args::{Cli, Command, ConfigAction, GroupAction, InvitesAction, NodeAction};
 use self::attributes::args::AttribAction;
-use self::context::Context;
+use self::context::{Context, refuse};
+use self::hooks::HooksAction;
 use self::options::Format;
 use self::text::EscapingWriter;
 use crate::config::Environment;
@@ -103,6 +104,10 @@ pub fn run(
         cx.typed = typed;
         if let Some(other) = other {
             cx.turn_to(&other)?;
+            if is_about_this_machine(&cli.command) {
+                let message = format!("`{}` cannot be sent to another member; nothing was done", cx.command);
+                return Err(refuse(ErrorCode::Usage, message, format!("run it on {other}, without @{other}")));
+            }
         }
         command(&mut cx, cli.command)
     });
@@ -118,6 +123,17 @@ pub fn run(
             report(&Refusal::new(ErrorCode::Failure, format!("cannot write the output: {error}"), ""), false, io)
         }
     }
+}
+
+/// Returns whether a command works on this machine itself, so that its answer would pass for that of another member.
+const fn is_about_this_machine(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Init(_)
+            | Command::Recover(_)
+            | Command::Config { action: ConfigAction::Check { .. } }
+            | Command::Hooks { action: HooksAction::List { config: Some(_) } | HooksAction::Compare }
+    )
 }
 
 /// Prints the usage of `nodegroupattrib`, on request or because the group is missing.
