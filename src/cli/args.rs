@@ -288,7 +288,7 @@ pub(super) enum Command {
     Demo(DemoArgs),
     /// Explain a command or a topic
     Help {
-        /// A command, or: actions, attributes, exit-codes, noderange, expressions, environment, files
+        /// A command, or: all, actions, attributes, exit-codes, noderange, expressions, environment, files
         #[arg(value_name = "COMMAND|TOPIC")]
         words: Vec<String>,
     },

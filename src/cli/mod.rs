@@ -25,6 +25,7 @@ mod members;
 mod monitor;
 mod offline;
 mod options;
+mod overview;
 mod rebalance;
 mod renaming;
 mod render;
@@ -86,7 +87,7 @@ pub fn run(
         Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
     };
     // Confluent's commands accept the beginning of an option, too.
-    let parser = Cli::command().infer_long_args(confluents.is_some());
+    let parser = Cli::command().infer_long_args(confluents.is_some()).override_help(overview::FIRST_SCREEN);
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
     let (cli, words) = match parsed {
         Ok(parsed) => parsed,
@@ -323,6 +324,7 @@ fn usage(error: &clap::Error, json: bool, io: &mut Io<'_>) -> u8 {
     let usage = error.get(ContextKind::Usage).map(|usage| usage.to_string());
     let usage = usage.as_deref().and_then(|usage| usage.trim().strip_prefix("Usage: "));
     let usage = usage.map(|usage| match usage.split_once(" [OPTIONS] <COMMAND>") {
+        Some(("collective", _)) => "collective help all lists the commands".to_owned(),
         Some((command, _)) => format!("{command} --help lists the commands"),
         None => format!("usage: {usage}"),
     });

@@ -5,6 +5,7 @@ use clap::CommandFactory;
 use super::args::Cli;
 use super::context::{Context, Failure, refuse};
 use super::format::table;
+use super::overview;
 use crate::nodes::schema;
 use crate::proto::request::ErrorCode;
 
@@ -15,6 +16,8 @@ pub(super) fn help(cx: &mut Context<'_, '_>, words: &[String]) -> Result<u8, Fai
         _ => "",
     };
     let text = match topic {
+        _ if words.is_empty() => overview::FIRST_SCREEN.to_owned(),
+        "all" => overview::all(),
         "exit-codes" => EXIT_CODES.to_owned(),
         "actions" => ACTIONS.to_owned(),
         "attributes" => attributes(),
@@ -35,7 +38,7 @@ fn command_help(words: &[String]) -> Result<String, Failure> {
     let mut found = &mut command;
     for word in words {
         found = found.find_subcommand_mut(word).ok_or_else(|| {
-            let hint = "collective --help; topics: actions, attributes, exit-codes, noderange, expressions, environment, files";
+            let hint = "collective help all; topics: actions, attributes, exit-codes, noderange, expressions, environment, files";
             refuse(ErrorCode::Usage, format!("there is no command or topic {word:?}"), hint)
         })?;
     }
@@ -53,22 +56,25 @@ fn attributes() -> String {
 }
 
 const ACTIONS: &str = "\
-An action is a command that runs for a node, on the member that manages it. Each is a file on every member:
+An action is a command that runs for a node, on the member that manages it. A file defines it, such as chassis.toml:
 
-  /etc/collective/actions.d/power.toml
-
-  description = \"Switches a node on or off\"
+  description = \"Shows or switches the power with ipmitool\"
   command = [\"ipmitool\", \"-I\", \"lanplus\", \"-H\", \"{bmc}\", \"-U\", \"admin\", \"-E\", \"chassis\", \"power\", \"{0}\"]
-  env = { IPMI_PASSWORD = \"{bmcpass}\" }      secrets may only stand here
-  timeout = \"1m\"                            30s if it is left out
-  reads = [\"status\"]                        with any other word it changes the machine: it asks, and heeds reservations
+  env = { IPMI_PASSWORD = \"{bmcpass}\" }   # secrets may only stand here
+  timeout = \"1m\"                          # 30s if it is left out
+  reads = [\"status\"]                      # any other word changes the machine: it asks, heeds reservations, is logged
+
+In braces:
 
   {node}         the name of the node
+  {address}      its net.ipv4_address or net.ipv6_address, or else its name
   {0} {1}        the words after the action's name
   {bmc} {rack}   attributes of the node
 
-  collective run --list                 lists the actions
-  collective run rack1 power status     runs one on the nodes of rack1
+  collective action add chassis.toml      gives it to all members; a file in /etc/collective/actions.d counts on one
+  collective run rack1 chassis status     runs it on the nodes of rack1
+  collective action list                  lists the actions
+  collective action show power            prints a definition to start from
 ";
 
 const EXIT_CODES: &str = "\

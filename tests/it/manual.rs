@@ -168,10 +168,13 @@ fn try_example(site: &Site, bin: &Path, words: &str, printed: &str, page: &str) 
 
 /// Lists the subcommands of a command, each with the first sentence of its help.
 fn commands(above: &[&str], rows: &mut Vec<String>) {
-    let help = collective(&[&["help"], above].concat()).good();
-    let lines = help.lines().skip_while(|line| !line.ends_with("ommands:"));
+    let help = collective(&[&["help"][..], if above.is_empty() { &["all"][..] } else { above }].concat()).good();
+    // The list of all commands has a heading for each subject.
+    let is_heading =
+        |line: &str| line.ends_with("ommands:") || above.is_empty() && line.ends_with(':') && line != "Options:";
+    let lines = help.lines().skip_while(|line| !is_heading(line));
     let mut found: Vec<(String, String)> = Vec::new();
-    let is_listed = |line: &&str| line.is_empty() || line.starts_with(' ') || line.ends_with("ommands:");
+    let is_listed = |line: &&str| line.is_empty() || line.starts_with(' ') || is_heading(line);
     for line in lines.take_while(is_listed) {
         match (line.strip_prefix("  "), found.last_mut()) {
             (Some(more), Some((_, about))) if more.starts_with(' ') => *about += &format!(" {}", more.trim()),

@@ -188,7 +188,7 @@ fn words_of_other_tools_lead_to_ours() {
     let answer = daemon.run("collective node frobnicate");
     assert!(answer.err.ends_with("hint: collective node --help lists the commands\n"), "{answer:?}");
     let answer = daemon.run("collective xyzzy");
-    assert!(answer.err.ends_with("hint: collective --help lists the commands\n"), "{answer:?}");
+    assert!(answer.err.ends_with("hint: collective help all lists the commands\n"), "{answer:?}");
 }
 
 #[test]
