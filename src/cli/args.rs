@@ -162,7 +162,7 @@ pub(super) enum Command {
     },
     /// Read, set and clear attributes of nodes and groups
     Attrib(AttribArgs),
-    /// List, define, remove and import nodes
+    /// List, find, define, remove and import nodes
     #[command(alias = "nodes")]
     Node {
         #[command(subcommand)]
@@ -340,6 +340,14 @@ pub(super) enum NodeAction {
         stale: bool,
         #[command(flatten)]
         states: StateArgs,
+    },
+    /// Find nodes by address, serial number, MAC address, name or any other value, in any letter case
+    Find {
+        /// What is known of the node; if nothing is equal to it, a part of a value will do
+        text: String,
+        /// Without quorum, read this member's own copy, which may be out of date
+        #[arg(long)]
+        stale: bool,
     },
     /// Create nodes
     #[command(aliases = ["add", "create"])]

@@ -13,7 +13,9 @@ mod console;
 mod context;
 mod data;
 mod export;
+mod find;
 mod format;
+mod hints;
 mod history;
 mod hooks;
 mod import;
@@ -110,7 +112,13 @@ pub fn run(
                 return Err(refuse(ErrorCode::Usage, message, format!("run it on {other}, without @{other}")));
             }
         }
-        command(&mut cx, cli.command)
+        command(&mut cx, cli.command).map_err(|failure| match failure {
+            Failure::Refused(refusal) => {
+                let refusal = hints::with_search(refusal);
+                Refusal { hint: hints::with_socket(&refusal.hint, cx.socket(), environment), ..refusal }.into()
+            }
+            other @ Failure::Output(_) => other,
+        })
     });
     match done.and_then(|code| io.stdout.flush().map(|()| code).map_err(Failure::Output)) {
         Ok(code) => code,
@@ -231,6 +239,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
                 monitor::list_nodes(cx, noderange, delimiter, stale, &states)
             }
             NodeAction::List { noderange, delimiter, stale, .. } => data::list_nodes(cx, noderange, delimiter, stale),
+            NodeAction::Find { text, stale } => find::find(cx, &text, stale),
             NodeAction::Define { nodes, assignments } => data::define_nodes(cx, nodes, assignments),
             NodeAction::Remove { noderange, dry_run, yes, maxnodes } => {
                 data::remove_nodes(cx, noderange, dry_run, yes, maxnodes)

@@ -19,6 +19,7 @@ use self::failures::Causes;
 use self::preview::Preview;
 use self::so_far::SoFar;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use super::hints::with_socket;
 use super::machines::nodes_of;
 use super::options::{Format, Global, duration};
 use super::render::{self, Form};
@@ -183,7 +184,7 @@ impl Run {
         let agreed = question::ask_first(cx, order, &manner)?;
         let is_paced = manner.at_once.is_some() || manner.every.is_some();
         let deadline = cx.timeout.filter(|_| is_paced).map(|timeout| Instant::now() + timeout);
-        exit_on_signal(order.action.clone());
+        exit_on_signal(cx, order.action.clone());
         let is_in_action = cx.environment.contains_key("COLLECTIVE_ACTION");
         let part_of =
             cx.environment.get("COLLECTIVE_NODE").filter(|_| is_in_action).and_then(|it| NodeName::new(it).ok());
@@ -471,12 +472,13 @@ fn words(line: &str) -> (&str, &str) {
 
 /// Ends this process when it is interrupted or its terminal is closed, and prints what follows: the daemon stops the
 /// action as soon as the connection is closed.
-fn exit_on_signal(action: String) {
+fn exit_on_signal(cx: &Context<'_, '_>, action: String) {
+    let log = with_socket("what was done: collective log --since 1h", cx.socket(), cx.environment);
     let wait = move || {
         if let Some(signal) = interrupted() {
             // `eprint!` would panic if the terminal is closed.
             let word = format!("\ncollective: interrupted; `{action}` is being stopped on the managers of its nodes\n");
-            let word = word + "what was done: collective log --since 1h\n";
+            let word = format!("{word}{log}\n");
             let _ = io::stderr().write_all(word.as_bytes());
             std::process::exit(SIGNALED + signal.as_raw_value());
         }

@@ -9,6 +9,7 @@ mod answers;
 mod consoles;
 mod damage;
 mod data;
+mod finding;
 mod following;
 mod imports;
 mod ipmi;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::{takeover, trouble};
 use crate::cli::format::fold_for_people;
-use crate::cli::machines::quoted;
+use crate::cli::hints::shell_word;
 use crate::cli::render::shortened;
 use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
@@ -97,11 +97,6 @@ fn repeated(typed: &[String], range: &str, nodes: &str) -> String {
     let at = words.iter().skip(first).position(|word| word == range).map(|at| at + first);
     let words = words.iter().enumerate().map(|(place, word)| shell_word(if Some(place) == at { nodes } else { word }));
     [program.into_owned()].into_iter().chain(words).collect::<Vec<_>>().join(" ")
-}
-
-fn shell_word(word: &str) -> String {
-    let is_plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=,./:@".contains(it));
-    if is_plain { word.to_owned() } else { quoted(word) }
 }
 
 /// Formats nodes before a cause. Of very many, it names the first.

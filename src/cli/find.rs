@@ -1,0 +1,192 @@
+//! `node find`: the node of which somebody knows only an address, a serial number or the like.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
+
+use serde::Serialize;
+
+use super::context::{Context, Failure, refuse, unexpected};
+use super::options::Format;
+use super::render::Form;
+use super::shared::{MANY_TIMEOUT, OWN_COPY};
+use crate::nodes::attributes::EVERYTHING;
+use crate::nodes::inventory::hardware_address;
+use crate::nodes::name::NodeName;
+use crate::nodes::noderange;
+use crate::nodes::schema::{self, CONTROLLER, address};
+use crate::proto::request::{Attributes, EntityAttributes, ErrorCode, Nodes, Request, Response, Target};
+
+/// The attributes that tell one machine from all others. The rest is only read if these do not have the text.
+const IDENTIFYING: [&str; 6] = ["id.serial", "id.uuid", CONTROLLER, "net.*_address", "net.*hwaddr", "net.*hostname"];
+/// What is shown of a node that was found, so that somebody can walk to it.
+const RACK: &str = "location.rack";
+const UNIT: &str = "location.u";
+const NOTE: &str = "info.note";
+/// What stands in the place of an attribute if the name was found.
+const NAME: &str = "name";
+
+#[derive(Serialize)]
+struct Found {
+    schema: &'static str,
+    /// Whether the values are equal to the text, and do not only contain it.
+    exact: bool,
+    stale: bool,
+    found: Vec<Hit>,
+}
+
+#[derive(Serialize)]
+struct Hit {
+    node: String,
+    attribute: String,
+    value: String,
+    rack: Option<String>,
+    u: Option<String>,
+    note: Option<String>,
+}
+
+/// A text in the one form in which it is compared.
+#[derive(Debug, PartialEq, Eq)]
+enum Key {
+    /// An IP address, without prefix length, port or URL.
+    Address(IpAddr),
+    /// A MAC address, with colons.
+    Card(String),
+    /// Anything else, in lowercase.
+    Text(String),
+}
+
+impl Key {
+    fn of(text: &str) -> Self {
+        let text = text.trim();
+        let host = address::without_url(text);
+        let with_port = || host.parse().ok().map(|both: SocketAddr| both.ip());
+        let address = address::read(&address::without_zeros(host.trim_matches(['[', ']']))).or_else(with_port);
+        let card = || hardware_address(text).map(Self::Card);
+        address.map(Self::Address).or_else(card).unwrap_or_else(|| Self::Text(host.to_lowercase()))
+    }
+
+    /// Returns whether a value, or an item of its list, means the same.
+    fn is(&self, value: &str) -> bool {
+        Self::of(value) == *self || value.contains(',') && value.split(',').any(|item| Self::of(item) == *self)
+    }
+
+    /// Returns whether a value contains it. `10.0.1.1` is no part of `10.0.1.10`: that is another machine.
+    fn is_in(&self, value: &str) -> bool {
+        let Self::Text(text) = self else { return value.split_whitespace().any(|word| self.is(word)) };
+        value.to_lowercase().contains(text)
+    }
+
+    /// Returns whether it is the name of a node, perhaps with a domain that only one of the two has.
+    fn is_name(&self, node: &str) -> bool {
+        let Self::Text(text) = self else { return self.is(node) };
+        let node = node.to_lowercase();
+        *text == node || text.split('.').next() == Some(&node) || node.split('.').next() == Some(text)
+    }
+}
+
+/// Prints the nodes that have a text as their name or among their values.
+pub(super) fn find(cx: &mut Context<'_, '_>, text: &str, stale: bool) -> Result<u8, Failure> {
+    if text.trim().is_empty() {
+        return Err(refuse(ErrorCode::Usage, "there is nothing to look for", "collective node find 10.0.1.1"));
+    }
+    let key = Key::of(text);
+    let equal = |attribute: &str, value: &str| if attribute == NAME { key.is_name(value) } else { key.is(value) };
+    let mut all =
+        read(cx, IDENTIFYING.iter().chain(&[RACK, UNIT, NOTE]).map(|name| (*name).to_owned()).collect(), stale)?;
+    let mut found = hits(&all, |attribute, value| ![RACK, UNIT, NOTE].contains(&attribute) && equal(attribute, value));
+    if found.is_empty() {
+        all = read(cx, Vec::new(), stale)?;
+        found = hits(&all, equal);
+    }
+    let exact = !found.is_empty();
+    if !exact {
+        found = hits(&all, |_, value| key.is_in(value));
+    }
+    if all.stale {
+        cx.note_stale(all.stale_for_ms, OWN_COPY)?;
+    }
+    if found.is_empty() {
+        let hint =
+            "to learn serial numbers and MAC addresses from the machines: collective inventory NODERANGE --store";
+        return Err(refuse(ErrorCode::NotFound, format!("no node has {text} in its name or its values"), hint));
+    }
+    if !exact {
+        cx.note(&format!("nothing is equal to {text}; these contain it"))?;
+    }
+    print(cx, &Found { schema: "collective.found/1", exact, stale: all.stale, found })?;
+    Ok(0)
+}
+
+/// Returns these attributes of all nodes; all attributes if none is named.
+fn read(cx: &mut Context<'_, '_>, names: Vec<String>, stale: bool) -> Result<Attributes, Failure> {
+    let request = Request::Attributes { target: Target::Nodes(EVERYTHING.to_owned()), names, blame: false, stale };
+    match cx.ask(&request, MANY_TIMEOUT)? {
+        Response::Attributes(found) => Ok(found),
+        _ => Err(unexpected()),
+    }
+}
+
+/// Returns the names and values that `fits` accepts. It gets the attribute and the value.
+fn hits(all: &Attributes, fits: impl Fn(&str, &str) -> bool) -> Vec<Hit> {
+    let mut hits = Vec::new();
+    for EntityAttributes { node, attributes } in &all.nodes {
+        let values = attributes.iter().filter_map(|(name, one)| Some((name.as_str(), one.value.as_deref()?)));
+        let values = values.filter(|(name, value)| !schema::is_sealed(name) && !value.is_empty());
+        let own = |wanted: &str| values.clone().find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned());
+        for (attribute, value) in [(NAME, node.as_str())].into_iter().chain(values.clone()) {
+            if fits(attribute, value) {
+                let (attribute, value) = (attribute.to_owned(), value.to_owned());
+                hits.push(Hit { node: node.clone(), attribute, value, rack: own(RACK), u: own(UNIT), note: own(NOTE) });
+            }
+        }
+    }
+    hits
+}
+
+fn print(cx: &mut Context<'_, '_>, found: &Found) -> Result<(), Failure> {
+    match cx.format {
+        Format::Json | Format::Jsonl => cx.print_document(found, ""),
+        Format::Names | Format::Fold => {
+            let nodes: BTreeSet<_> = found.found.iter().filter_map(|hit| NodeName::new(&hit.node).ok()).collect();
+            let folded = noderange::fold(nodes.iter().map(NodeName::as_str));
+            cx.print(
+                &Response::Nodes(Nodes { nodes: nodes.into_iter().collect(), folded, ..Nodes::default() }),
+                Form::Plain,
+            )
+        }
+        Format::Table | Format::Wide => {
+            let row = |hit: &Hit| {
+                let place = [&hit.rack, &hit.u, &hit.note].map(|value| value.as_deref().unwrap_or("-"));
+                [&*hit.node, &*hit.attribute, &*hit.value].into_iter().chain(place).map(str::to_owned).collect()
+            };
+            cx.print_table(&["NODE", "FOUND IN", "VALUE", "RACK", "U", "NOTE"], found.found.iter().map(row).collect())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_found_however_it_is_written() {
+        for (text, value) in [
+            ("10.0.1.1", "10.0.1.1/24"),
+            ("10.0.1.1", "https://10.0.1.1:8443/redfish/v1"),
+            ("10.0.1.1:623", "10.0.1.1"),
+            ("010.000.001.001", "10.0.1.1"),
+            ("FD00:0::1", "ipmi://[fd00::1]"),
+            ("AA-BB-CC-00-00-01", "aa:bb:cc:00:00:01"),
+            ("aabb.cc00.0001", "AA:BB:CC:00:00:01"),
+            (" j300101x0", "J300101X0"),
+            ("b", "a, B"),
+        ] {
+            assert!(Key::of(text).is(value), "{text} is {value}");
+        }
+        for (text, value) in [("10.0.1.1", "10.0.1.10"), ("10.0.1.1", "110.0.1.1"), ("j3", "K3")] {
+            assert!(!Key::of(text).is(value) && !Key::of(text).is_in(value), "{text} is not {value}");
+        }
+        assert!(Key::of("N1.example.org").is_name("n1") && Key::of("n1").is_name("N1.example.org"));
+        assert!(!Key::of("n1.a.org").is_name("n1.b.org"));
+    }
+}

@@ -1,0 +1,94 @@
+//! Commands in hints and notes: they must work when they are pasted.
+
+use std::net::Ipv6Addr;
+use std::path::Path;
+
+use super::machines::quoted;
+use super::overview::is_command;
+use crate::admin::ADMIN_SOCKET;
+use crate::config::{Environment, RUNTIME_DIR};
+use crate::nodes::inventory::hardware_address;
+use crate::proto::request::Refusal;
+
+const PROGRAM: &str = "collective ";
+/// What stands before a command in a sentence.
+const BEFORE: [&str; 6] = [": ", "; ", ", ", "`", "then ", "or "];
+/// The commands that use no socket.
+const WITHOUT_DAEMON: [&str; 5] = ["help", "config", "gen", "demo", "recover"];
+
+/// Adds `--socket` to the commands in a text, if they would ask another daemon without it. Those for other servers stay.
+pub(super) fn with_socket(text: &str, socket: &Path, environment: &Environment) -> String {
+    let usual = Path::new(RUNTIME_DIR).join(ADMIN_SOCKET);
+    let path = socket.to_string_lossy();
+    // A command line that is repeated has it already.
+    if socket == environment.get("COLLECTIVE_SOCKET").map_or(&*usual, Path::new) || text.contains(&*path) {
+        return text.to_owned();
+    }
+    let mut found = text.to_owned();
+    for (at, _) in text.rmatch_indices(PROGRAM) {
+        let (before, after) = (&text[..at], &text[at + PROGRAM.len()..]);
+        let mut words = after.split([' ', ';', ',', '`']).skip_while(|word| word.starts_with('@'));
+        let command = words.next().unwrap_or_default();
+        let begins = before.trim_end() == "" || BEFORE.iter().any(|mark| before.ends_with(mark));
+        let mut clause = before.rsplit(';').next().unwrap_or_default().split([' ', ':']);
+        let is_elsewhere = clause.any(|word| matches!(word, "on" | "On" | "there"));
+        if begins && is_command(command) && !WITHOUT_DAEMON.contains(&command) && !is_elsewhere {
+            found.insert_str(at + PROGRAM.len(), &format!("--socket {} ", shell_word(&path)));
+        }
+    }
+    found
+}
+
+/// Points to the search, if a noderange has a word that is no name: it may be an address or a serial number.
+pub(super) fn with_search(refusal: Refusal) -> Refusal {
+    let mut lines = refusal.message.lines();
+    let unknown = lines.next().and_then(|line| line.strip_suffix(" is not a node or group"));
+    // The second line is the noderange. With its colons, such an address reads as a range that is wrong.
+    let is_address =
+        |text: &&str| text.parse::<Ipv6Addr>().is_ok() || text.contains(':') && hardware_address(text).is_some();
+    let hint = match (
+        lines.next().map(str::trim).filter(is_address),
+        unknown.filter(|_| refusal.hint.starts_with("collective node list")),
+    ) {
+        (Some(address), _) => format!("to find the node with this address: collective node find {address}"),
+        (None, Some(word)) => format!(
+            "if it is an address or a serial number: collective node find {}; names: {}",
+            shell_word(word),
+            refusal.hint
+        ),
+        (None, None) => return refusal,
+    };
+    Refusal { hint, ..refusal }
+}
+
+/// Returns a word as it has to be typed in a shell.
+pub(super) fn shell_word(word: &str) -> String {
+    let is_plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=,./:@".contains(it));
+    if is_plain { word.to_owned() } else { quoted(word) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_for_this_server_get_the_socket_that_was_named() {
+        let socket = Path::new("/a b/s");
+        for text in [
+            "collective %status; or wait longer",
+            "on 2 of 4 nodes it is not known how it ended; what happened: collective %log n1",
+            "look with `collective %status`, then: collective %@mgt2 events",
+            "To rejoin, on a member: collective invite mgt2; then here: collective %join -i TOKEN",
+            "on another member: collective jobs, then collective log n1",
+            "this collective status is old: collective help noderange; collective is a word",
+            "again: collective power n1 off -s '/a b/s'",
+        ] {
+            let bare = text.replace('%', "");
+            assert_eq!(with_socket(&bare, socket, &Environment::new()), text.replace('%', "--socket '/a b/s' "));
+            let variable = Environment::from([("COLLECTIVE_SOCKET".to_owned(), "/a b/s".to_owned())]);
+            assert_eq!(with_socket(&bare, socket, &variable), bare);
+        }
+        let usual = Path::new(RUNTIME_DIR).join(ADMIN_SOCKET);
+        assert_eq!(with_socket("collective status", &usual, &Environment::new()), "collective status");
+    }
+}
