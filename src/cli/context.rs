@@ -366,7 +366,7 @@ impl<'a, 'io> Context<'a, 'io> {
     /// Prints a note to stderr, unless `--quiet`.
     pub(super) fn note(&mut self, line: &str) -> Result<(), Failure> {
         if !self.quiet {
-            writeln!(self.io.stderr, "{}", shown(line))?;
+            writeln!(self.io.stderr, "{}", shown(&super::hints::with_socket(line, &self.socket, self.environment)))?;
         }
         Ok(())
     }

@@ -371,7 +371,8 @@ impl Site {
     /// Returns the client's command with this member's socket.
     pub(crate) fn client(&self) -> Command {
         let mut command = clean(COLLECTIVE);
-        command.arg("-s").arg(self.socket());
+        // With the variable, hints need not name the socket.
+        command.arg("-s").arg(self.socket()).env("COLLECTIVE_SOCKET", self.socket());
         command
     }
 
