@@ -6,6 +6,7 @@ mod preview;
 mod question;
 mod so_far;
 mod takeover;
+mod trailing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
@@ -18,6 +19,7 @@ use clap::{Arg, Args};
 use self::failures::Causes;
 use self::preview::Preview;
 use self::so_far::SoFar;
+pub(super) use self::trailing::take_questions;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::hints::with_socket;
 use super::machines::nodes_of;
@@ -90,7 +92,8 @@ impl Manner {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The words after ACTION are its arguments. Put -- before the first one if it is also an option
-of `collective`: collective run n1 where -- -o
+of `collective`: collective run n1 where -- -o. --help and --dry-run count as options of
+`collective` wherever they stand, unless -- is before them.
 
 Exit codes: 0 it went well on every node; 1 it failed on some; 64 the action takes more or
 fewer arguments; 75 no member acts for the nodes; 78 the action has a mistake; 105 there is
@@ -116,7 +119,10 @@ pub(super) struct RunArgs {
 
 /// Runs an action. The exit code distinguishes a failed action from one that could not run.
 pub(super) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure> {
-    let RunArgs { list, manner, noderange, action, arguments } = args;
+    let RunArgs { list, mut manner, noderange, action, mut arguments } = args;
+    if !take_questions(cx, "run", &mut arguments, &mut manner)? {
+        return Ok(0);
+    }
     let nodes = noderange.unwrap_or_default();
     if list {
         return list_actions(cx, nodes);

@@ -222,3 +222,65 @@ fn a_command_for_a_shell_has_the_attributes_of_each_node() {
     let alone = "mkdir alone && sleep 0.1 && rmdir alone && echo ok";
     assert_eq!(confluent(&site, &format!("nodeshell -f 1 --fold n[1-3] {alone}")).good(), "n[1-3]: ok\n");
 }
+
+#[test]
+fn a_question_after_the_command_reaches_no_machine() {
+    let site = site_with("n[1-2]");
+    action(std::slice::from_ref(&site), "say", "cd \"$(dirname \"$0\")\"; echo say $* >>calls", ", \"{0}\", \"{1}\"");
+    for (line, printed) in [
+        ("shell n[1-2] echo >>calls --help", "Usage: collective shell"),
+        ("shell n[1-2] echo --dry-run >>calls", "would hit 2 machines"),
+        ("run n[1-2] say a --help", "Usage: collective run"),
+        ("run n[1-2] say a --dry-run b", "say a b would hit 2 machines"),
+    ] {
+        let output = site.run(&line.split(' ').collect::<Vec<_>>());
+        assert!(output.stdout.contains(printed) && output.stderr.contains("write -- before it"), "{line}: {output:?}");
+    }
+    // A dry run asks the controllers which machines are on.
+    let reached = || calls(&site, "").into_iter().filter(|call| !call.ends_with("power status")).collect::<Vec<_>>();
+    assert_eq!(reached(), [""; 0]);
+    for line in
+        ["shell n1 -- echo >>calls a --help", "shell n1 echo >>calls b -- --dry-run -h", "run n1 say c -- --help"]
+    {
+        site.ok(&line.split(' ').collect::<Vec<_>>());
+    }
+    assert_eq!(reached(), ["a --help", "b --dry-run -h", "say c --help"]);
+}
+
+#[test]
+fn machines_are_reached_by_their_addresses_and_only_one_that_was_asked_is_silent() {
+    let site = site_with("n[1-4]");
+    let ping = r#"for last; do :; done
+case $last in
+10.1.1.1) ;;
+10.1.1.2) echo "1 packets transmitted, 0 received"; exit 1 ;;
+10.1.1.3) echo "ping: connect: Network is unreachable" >&2; exit 2 ;;
+*) echo "ping: $last: Name or service not known" >&2; exit 2 ;;
+esac"#;
+    script(&site.home().join("bin/ping"), ping);
+    site.ok(&["attrib", "n[1-3]", "net.ipv4_address=10.1.1.{n1}/24"]);
+    let alive = site.run(&["alive", "n[1-4]"]);
+    assert_eq!(alive.stdout, "n1: ping\nn2: no_ping\n");
+    for said in ["n3: mgt1 cannot ask it: Network is unreachable", "n4: the name cannot be resolved"] {
+        assert!(alive.stderr.contains(said), "{alive:?}");
+    }
+
+    // The configuration of ssh has a HostName for n2.
+    let ssh = r#"for last; do :; done
+if [ "$1" != -G ]; then shift 8; echo "$*"; elif [ $last = n2 ]; then echo hostname gate; else echo hostname $last; fi"#;
+    script(&site.home().join("bin/ssh"), ssh);
+    assert_eq!(
+        site.ok(&["shell", "n1,n2,n4", "id"]),
+        "n1: -o HostName=10.1.1.1 -o HostKeyAlias=n1 -- n1 id\nn2: -- n2 id\nn4: -- n4 id\n"
+    );
+}
+
+#[test]
+fn a_critical_machine_decides_the_exit_code_beside_a_silent_one() {
+    let site = site_with("n[1-2]");
+    let bmc = r#"[ "$COLLECTIVE_NODE" = n1 ] && { echo critical; exit 2; }; echo "no answer" >&2; exit 69"#;
+    script(&site.home().join("bin/bmc"), bmc);
+    for (nodes, code) in [("n2", 3), ("n1,n2", 2)] {
+        assert_eq!(site.run(&["health", nodes]).code, code, "{nodes}");
+    }
+}

@@ -11,7 +11,7 @@ use self::command::Command;
 pub(in crate::cli) use self::command::quoted;
 use crate::cli::context::{Context, Failure, unexpected};
 use crate::cli::options::Format;
-use crate::cli::run::{Manner, Order, Run};
+use crate::cli::run::{Manner, Order, Run, take_questions};
 use crate::cli::shared::MANY_TIMEOUT;
 use crate::cli::text::Text;
 use crate::proto::request::{EntityAttributes, Request, Response, Target};
@@ -19,8 +19,9 @@ use crate::proto::request::{EntityAttributes, Request, Response, Target};
 /// A command for the operating systems of machines.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The manager of each node logs in with ssh, as the user that its daemon runs as has keys for. Options
-of `collective` stand before NODERANGE.
+The manager of each node logs in with ssh, at net.ipv4_address or else by name, with the keys of the
+daemon's user. Options of `collective` stand before NODERANGE. --help and --dry-run count as such
+wherever they stand, and no machine gets it; to pass them on: collective shell n1 -- dnf --help
 
 {node}, {n1}, {location.rack} and other expressions are replaced by each node's value, quoted for the
 shell. Other braces, such as those of awk and ${HOME}, stay as they are.")]
@@ -51,7 +52,10 @@ pub(in crate::cli) struct ShellArgs {
 
 /// Runs a command on machines.
 pub(in crate::cli) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
-    let ShellArgs { manner, login, count, nonodeprefix, noexpression, noderange, command, .. } = args;
+    let ShellArgs { mut manner, login, count, nonodeprefix, noexpression, noderange, mut command, .. } = args;
+    if !take_questions(cx, "shell", &mut command, &mut manner)? {
+        return Ok(0);
+    }
     let text = command.join(" ");
     let command = if noexpression { Command::plain(&text) } else { Command::parse(&text)? };
     let order = Order::new(&noderange, "shell", [&login, &text]);
