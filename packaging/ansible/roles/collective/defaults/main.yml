@@ -5,6 +5,8 @@ collective_package: ""
 collective_settings: {}
 # Whether systemd runs the daemon.
 collective_service: true
+# Whether nodes are spread evenly after servers have restarted or joined.
+collective_rebalance: true
 # The member that the others join. Without one, it is a server that has joined others or has nodes, or else the first.
 collective_first: ""
 # The address at which the others reach that member.

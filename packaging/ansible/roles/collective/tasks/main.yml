@@ -41,6 +41,11 @@
   delay: 1
   until: collective_status.rc == 0
 
+# One that has left, or was deleted, still knows its collective and its members.
+- name: Note whether this server is out of its collective
+  ansible.builtin.set_fact:
+    collective_is_out: "{{ 'removed' in (collective_status.stdout | from_json).health | map(attribute='code') }}"
+
 # A server that was replaced has an empty database, and must not take the others into it.
 - name: Choose the member that the others join
   ansible.builtin.set_fact:
@@ -48,7 +53,8 @@
       {%- set best = namespace(host=collective_first, size=0) -%}
       {%- for host in ansible_play_hosts if not collective_first -%}
       {%- set status = hostvars[host].collective_status.stdout | from_json -%}
-      {%- set size = status.members | length * 1000000000 + status.data.nodes + 1 -%}
+      {%- set members = 0 if hostvars[host].collective_is_out else status.members | length -%}
+      {%- set size = members * 1000000000 + status.data.nodes + 1 -%}
       {%- if size > best.size -%}{%- set best.host = host -%}{%- set best.size = size -%}{%- endif -%}
       {%- endfor -%}
       {{ best.host }}
@@ -63,4 +69,6 @@
 
 - name: Invite the others, and let them join
   ansible.builtin.include_tasks: join.yml
-  when: (collective_founded.stdout | from_json).collective != (collective_status.stdout | from_json).collective
+  when: >-
+    collective_is_out
+    or (collective_founded.stdout | from_json).collective != (collective_status.stdout | from_json).collective
