@@ -39,7 +39,7 @@ fn prometheus_gets_the_controllers_with_their_managers() {
 }
 
 #[test]
-fn ansible_lets_members_join_and_then_changes_nothing() {
+fn ansible_lets_members_join_changes_nothing_twice_and_brings_back_one_that_left() {
     if Command::new("ansible-playbook").arg("--version").output().is_err() {
         return eprintln!("SKIPPED: ansible-core is not installed");
     }
@@ -73,6 +73,13 @@ fn ansible_lets_members_join_and_then_changes_nothing() {
     sites[2].ok(&["wait", "--members", "3", "--voters", "3"]);
     let second = play();
     assert_eq!(second.matches("changed=0").count(), 3, "{second}");
+
+    sites[0].ok(&["node", "define", "n[1-9]"]);
+    sites[2].ok(&["leave"]);
+    sites[0].ok(&["wait", "--members", "2", "--managed"]);
+    let third = play();
+    let managers = sites[2].ok(&["managers", "--no-header"]);
+    assert_eq!(managers.lines().filter(|line| line.contains("mgt3")).count(), 3, "{third}\n{managers}");
 }
 
 #[test]
