@@ -165,7 +165,7 @@ pub(super) enum Command {
     Rights(RightsArgs),
     /// Read, set and clear attributes of nodes and groups
     Attrib(AttribArgs),
-    /// List, define, remove and import nodes
+    /// List, find, define, remove and import nodes
     #[command(alias = "nodes")]
     Node {
         #[command(subcommand)]
@@ -179,7 +179,7 @@ pub(super) enum Command {
     },
     /// Save the whole database in one file, while everything runs
     Backup(BackupArgs),
-    /// Restore nodes and groups from a backup
+    /// Restore nodes, groups, shared actions, hooks and rights from a backup
     Restore(RestoreArgs),
     /// Show which member manages which node
     Managers {
@@ -291,7 +291,7 @@ pub(super) enum Command {
     Demo(DemoArgs),
     /// Explain a command or a topic
     Help {
-        /// A command, or: actions, attributes, exit-codes, noderange, expressions, environment, files
+        /// A command, or: all, actions, attributes, exit-codes, noderange, expressions, environment, files
         #[arg(value_name = "COMMAND|TOPIC")]
         words: Vec<String>,
     },
@@ -343,6 +343,14 @@ pub(super) enum NodeAction {
         stale: bool,
         #[command(flatten)]
         states: StateArgs,
+    },
+    /// Find nodes by address, serial number, MAC address, name or any other value, in any letter case
+    Find {
+        /// What is known of the node; if nothing is equal to it, a part of a value will do
+        text: String,
+        /// Without quorum, read this member's own copy, which may be out of date
+        #[arg(long)]
+        stale: bool,
     },
     /// Create nodes
     #[command(aliases = ["add", "create"])]
@@ -413,6 +421,9 @@ pub(super) enum GroupAction {
         /// Only show what would change
         #[arg(long)]
         dry_run: bool,
+        /// Do not ask, even if the groups have nodes or values
+        #[arg(short, long)]
+        yes: bool,
     },
 }
 

@@ -13,7 +13,9 @@ mod console;
 mod context;
 mod data;
 mod export;
+mod find;
 mod format;
+mod hints;
 mod history;
 mod hooks;
 mod import;
@@ -25,6 +27,7 @@ mod members;
 mod monitor;
 mod offline;
 mod options;
+mod overview;
 mod rebalance;
 mod renaming;
 mod render;
@@ -47,9 +50,10 @@ use std::iter::successors;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 
-use self::args::{Cli, Command, GroupAction, InvitesAction, NodeAction};
+use self::args::{Cli, Command, ConfigAction, GroupAction, InvitesAction, NodeAction};
 use self::attributes::args::AttribAction;
-use self::context::Context;
+use self::context::{Context, refuse};
+use self::hooks::HooksAction;
 use self::options::Format;
 use self::text::EscapingWriter;
 use crate::config::Environment;
@@ -86,7 +90,7 @@ pub fn run(
         Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
     };
     // Confluent's commands accept the beginning of an option, too.
-    let parser = Cli::command().infer_long_args(confluents.is_some());
+    let parser = Cli::command().infer_long_args(confluents.is_some()).override_help(overview::FIRST_SCREEN);
     let parsed = parser.try_get_matches_from(&args).and_then(|words| Ok((Cli::from_arg_matches(&words)?, words)));
     let (cli, words) = match parsed {
         Ok(parsed) => parsed,
@@ -104,8 +108,18 @@ pub fn run(
         cx.typed = typed;
         if let Some(other) = other {
             cx.turn_to(&other)?;
+            if is_about_this_machine(&cli.command) {
+                let message = format!("`{}` cannot be sent to another member; nothing was done", cx.command);
+                return Err(refuse(ErrorCode::Usage, message, format!("run it on {other}, without @{other}")));
+            }
         }
-        command(&mut cx, cli.command)
+        command(&mut cx, cli.command).map_err(|failure| match failure {
+            Failure::Refused(refusal) => {
+                let refusal = hints::with_search(refusal);
+                Refusal { hint: hints::with_socket(&refusal.hint, cx.socket(), environment), ..refusal }.into()
+            }
+            other @ Failure::Output(_) => other,
+        })
     });
     match done.and_then(|code| io.stdout.flush().map(|()| code).map_err(Failure::Output)) {
         Ok(code) => code,
@@ -119,6 +133,17 @@ pub fn run(
             report(&Refusal::new(ErrorCode::Failure, format!("cannot write the output: {error}"), ""), false, io)
         }
     }
+}
+
+/// Returns whether a command works on this machine itself, so that its answer would pass for that of another member.
+const fn is_about_this_machine(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Init(_)
+            | Command::Recover(_)
+            | Command::Config { action: ConfigAction::Check { .. } }
+            | Command::Hooks { action: HooksAction::List { config: Some(_) } | HooksAction::Compare }
+    )
 }
 
 /// Prints the usage of `nodegroupattrib`, on request or because the group is missing.
@@ -215,6 +240,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
                 monitor::list_nodes(cx, noderange, delimiter, stale, &states)
             }
             NodeAction::List { noderange, delimiter, stale, .. } => data::list_nodes(cx, noderange, delimiter, stale),
+            NodeAction::Find { text, stale } => find::find(cx, &text, stale),
             NodeAction::Define { nodes, assignments } => data::define_nodes(cx, nodes, assignments),
             NodeAction::Remove { noderange, dry_run, yes, maxnodes } => {
                 data::remove_nodes(cx, noderange, dry_run, yes, maxnodes)
@@ -227,7 +253,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
             GroupAction::List { stale } => data::list_groups(cx, stale),
             GroupAction::Define { groups, assignments } => data::define_groups(cx, groups, assignments),
             GroupAction::Rename { group, to } => renaming::rename_group(cx, &group, &to),
-            GroupAction::Remove { groups, dry_run } => data::remove_groups(cx, groups, dry_run),
+            GroupAction::Remove { groups, dry_run, yes } => data::remove_groups(cx, groups, dry_run, yes),
         },
         Command::Backup(args) => backup::backup(cx, &args),
         Command::Restore(args) => backup::restore(cx, &args),
@@ -309,6 +335,7 @@ fn usage(error: &clap::Error, json: bool, io: &mut Io<'_>) -> u8 {
     let usage = error.get(ContextKind::Usage).map(|usage| usage.to_string());
     let usage = usage.as_deref().and_then(|usage| usage.trim().strip_prefix("Usage: "));
     let usage = usage.map(|usage| match usage.split_once(" [OPTIONS] <COMMAND>") {
+        Some(("collective", _)) => "collective help all lists the commands".to_owned(),
         Some((command, _)) => format!("{command} --help lists the commands"),
         None => format!("usage: {usage}"),
     });

@@ -6,6 +6,7 @@ mod preview;
 mod question;
 mod so_far;
 mod takeover;
+mod trailing;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write as _};
@@ -18,7 +19,9 @@ use clap::{Arg, Args};
 use self::failures::Causes;
 use self::preview::Preview;
 use self::so_far::SoFar;
+pub(super) use self::trailing::may_be_sent;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use super::hints::with_socket;
 use super::machines::nodes_of;
 use super::options::{Format, Global, duration};
 use super::render::{self, Form};
@@ -90,7 +93,8 @@ impl Manner {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The words after ACTION are its arguments. Put -- before the first one if it is also an option
-of `collective`: collective run n1 where -- -o
+of `collective`: collective run n1 where -- -o. --help, and at a terminal --dry-run, only
+reach the action after --.
 
 Exit codes: 0 it went well on every node; 1 it failed on some; 64 the action takes more or
 fewer arguments; 75 no member acts for the nodes; 78 the action has a mistake; 105 there is
@@ -117,6 +121,9 @@ pub(super) struct RunArgs {
 /// Runs an action. The exit code distinguishes a failed action from one that could not run.
 pub(super) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure> {
     let RunArgs { list, manner, noderange, action, arguments } = args;
+    if !may_be_sent(cx, "run", &arguments)? {
+        return Ok(0);
+    }
     let nodes = noderange.unwrap_or_default();
     if list {
         return list_actions(cx, nodes);
@@ -190,7 +197,7 @@ impl Run {
         let agreed = question::ask_first(cx, order, &manner)?;
         let is_paced = manner.at_once.is_some() || manner.every.is_some();
         let deadline = cx.timeout.filter(|_| is_paced).map(|timeout| Instant::now() + timeout);
-        exit_on_signal(order.action.clone());
+        exit_on_signal(cx, order.action.clone());
         let is_in_action = cx.environment.contains_key("COLLECTIVE_ACTION");
         let part_of =
             cx.environment.get("COLLECTIVE_NODE").filter(|_| is_in_action).and_then(|it| NodeName::new(it).ok());
@@ -318,6 +325,13 @@ impl Run {
             let hint = result.error.as_ref().map(|error| match meant {
                 Some(meant) if error.code == ErrorCode::Usage => {
                     format!("options of collective stand before the action: {meant}")
+                }
+                // Who typed `power` has never heard of `run`.
+                _ if error.code == ErrorCode::Usage
+                    && cx.command != "run"
+                    && error.hint.starts_with("collective run ") =>
+                {
+                    format!("collective help {}", self.order.action)
                 }
                 _ => error.hint.clone(),
             });
@@ -471,12 +485,13 @@ fn words(line: &str) -> (&str, &str) {
 
 /// Ends this process when it is interrupted or its terminal is closed, and prints what follows: the daemon stops the
 /// action as soon as the connection is closed.
-fn exit_on_signal(action: String) {
+fn exit_on_signal(cx: &Context<'_, '_>, action: String) {
+    let log = with_socket("what was done: collective log --since 1h", cx.socket(), cx.environment);
     let wait = move || {
         if let Some(signal) = interrupted() {
             // `eprint!` would panic if the terminal is closed.
             let word = format!("\ncollective: interrupted; `{action}` is being stopped on the managers of its nodes\n");
-            let word = word + "what was done: collective log --since 1h\n";
+            let word = format!("{word}{log}\n");
             let _ = io::stderr().write_all(word.as_bytes());
             std::process::exit(SIGNALED + signal.as_raw_value());
         }

@@ -23,6 +23,7 @@ mod refusal;
 mod response;
 mod rights;
 mod shapes;
+mod sources;
 mod table;
 
 pub use attributes::*;
@@ -39,6 +40,7 @@ pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused};
 pub use response::Response;
 pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
 pub use shapes::*;
+pub use sources::{OwnFile, Sources};
 pub use table::Needs;
 pub(crate) use table::ServedBy;
 
@@ -230,6 +232,14 @@ pub enum Request {
         /// One of the noderanges for which they were granted; all if omitted.
         #[serde(default)]
         nodes: Option<String>,
+    },
+    /// Writes the settings of a backup that users made, such as shared actions and hooks. Others stay. Needs quorum.
+    RestoreSettings {
+        /// The values by their names, as the backup has them.
+        settings: std::collections::BTreeMap<String, String>,
+        /// Whether to only report what would change.
+        #[serde(default)]
+        dry_run: bool,
     },
     /// Lists the actions under way on a member. The output of the one result has a line for each.
     Running {

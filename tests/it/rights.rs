@@ -299,6 +299,22 @@ fn granting_and_revoking_say_what_holds_afterwards() {
 }
 
 #[test]
+fn a_restore_brings_rights_to_new_servers_but_none_that_was_revoked_since() {
+    let (old, new) = (start("mgt1"), start("mgt2"));
+    define_racks(&old);
+    let file = old.home().join("backup.tar").display().to_string();
+    for line in
+        ["rights grant night switch", "rights grant guest look", &format!("backup {file}"), "rights revoke guest"]
+    {
+        old.ok(&words(line));
+    }
+    for (site, granted) in [(&old, "group:night\n"), (&new, "group:guest\ngroup:night\n")] {
+        site.ok(&["restore", &file]);
+        assert_eq!(site.ok(&words("rights -o names")), granted);
+    }
+}
+
+#[test]
 fn the_roles_in_a_dump_of_confluent_become_rights_once() {
     let site = Limited::with(&["edit"]);
     let import = site.import(

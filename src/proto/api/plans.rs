@@ -3,14 +3,17 @@
 mod advice;
 mod membership;
 pub(crate) mod names;
+mod overridden;
 pub(crate) mod rename;
 mod reservations;
+mod restore;
 pub(crate) mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use advice::notes_on_change;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
+use overridden::notes_on_overrides;
 
 use crate::nodes::attributes::{self, Assignment, Owner, Source};
 use crate::nodes::count::count;
@@ -60,6 +63,9 @@ impl Parts<'_> {
             }
             Request::Move { nodes, to, dry_run } => {
                 (self.plan_move(nodes, to, RequestOptions::new(true, *dry_run)), *dry_run)
+            }
+            Request::RestoreSettings { settings, dry_run } => {
+                (self.plan_restore_settings(settings, *dry_run), *dry_run)
             }
             other => (self.plan_at_once(other), false),
         };
@@ -144,7 +150,9 @@ impl Parts<'_> {
             Target::Group(group) => format!("group {group}"),
             Target::Nodes(_) => count(owners.len(), "node"),
         };
+        let overrides = notes_on_overrides(&ahead, &owners, &parsed, &changes);
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
+        plan.notes.extend(overrides);
         plan.notes.extend(notes_on_change(&ahead, target, &owners, &parsed));
         let unchanged = places_as_asked(&owners, &parsed, &plan.puts);
         Ok(PlannedWrite { unchanged, asked: Some(Asked::new(Wish::Set(owners, parsed))), ..plan })
@@ -163,7 +171,9 @@ impl Parts<'_> {
         let changes =
             attributes::plan_define(&ahead, &owners, &assignments).map_err(|error| refuse_attribute(&error))?;
         let what = count(owners.len(), if nodes { "node" } else { "group" });
+        let overrides = notes_on_overrides(&ahead, &owners, &assignments, &changes);
         let mut plan = self.plan_of(changes, format!("{what} defined"))?;
+        plan.notes.extend(overrides);
         plan.notes.extend(note_on_dashes(names, &spelt));
         plan.notes.extend(note_on_case(&ahead, &owners));
         plan.asked = Some(Asked::new(Wish::Define(owners, assignments)));
@@ -343,6 +353,9 @@ fn parse_all(assignments: &[String]) -> Result<Vec<Assignment>, Refusal> {
 /// Describes in one line what a put changes; none for internal attributes.
 pub(crate) fn describe(put: &Put) -> Option<String> {
     let Put { entity, attribute, value } = put;
+    if let Some(setting) = restore::called(attribute).filter(|_| *entity == Entity::Settings) {
+        return Some(format!("{setting}: {}", if value.is_some() { "set" } else { "removed" }));
+    }
     match (&**attribute, value) {
         (PRESENT, Some(_)) => Some(format!("{entity}: created")),
         (PRESENT, None) => Some(format!("{entity}: removed")),

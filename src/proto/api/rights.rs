@@ -18,7 +18,7 @@ use crate::proto::document::{Entity, Values};
 use crate::proto::request::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights};
 
 /// The beginning of the settings' names.
-const PREFIX: &str = "!right/";
+pub(super) const PREFIX: &str = "!right/";
 
 /// One right of a group or user, for one noderange.
 #[derive(Clone, Debug)]

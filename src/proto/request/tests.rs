@@ -82,6 +82,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"may","question":{"request":"leave"}}
 {"request":"grant","to":"group:night","rights":["switch"]}
 {"request":"revoke","from":"group:night"}
+{"request":"restore-settings","settings":{}}
 {"request":"voters"}
 {"request":"attributes","target":{"nodes":"n1"}}
 {"request":"set-attributes","target":{"group":"g"},"assignments":["custom.x=1"]}

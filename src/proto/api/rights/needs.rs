@@ -119,7 +119,9 @@ impl Held<'_> {
             Request::SecretKeys | Request::Documents { .. } | Request::PastChanges { .. } => {
                 everywhere(Secrets, "copy the database")
             }
-            Request::ShareAction { .. } | Request::ShareHook { .. } => everywhere(Programs, "change actions and hooks"),
+            Request::ShareAction { .. } | Request::ShareHook { .. } => {
+                everywhere(Programs, "read or change shared actions and hooks")
+            }
             Request::Invite { .. }
             | Request::Invites
             | Request::RevokeInvite { .. }

@@ -59,6 +59,7 @@ impl Core {
             | Request::ShareHook { .. }
             | Request::Grant { .. }
             | Request::Revoke { .. }
+            | Request::RestoreSettings { .. }
             | Request::Reserve { .. }
             | Request::Release { .. }
             | Request::Voters { .. } => true,
