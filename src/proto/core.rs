@@ -26,6 +26,7 @@
 
 mod adopt;
 mod again;
+mod log;
 mod orders;
 mod receive;
 mod spoil;
@@ -47,6 +48,7 @@ pub use crate::proto::api::lookups::{Answer, AnswerStream, members_of};
 pub use crate::proto::api::stored::Stored;
 use crate::proto::calls::questions::Questions;
 use crate::proto::context::{Changed, Context, Outbox};
+use crate::proto::core::log::ChangeLog;
 use crate::proto::core::orders::Deferred;
 use crate::proto::core::orders::catching_up::CatchingUp;
 use crate::proto::core::orders::imports::Imports;
@@ -98,6 +100,8 @@ pub struct Core {
     /// Requests that set the first secrets and wait for a key to seal them with.
     pub(super) awaiting_key: Vec<Deferred>,
     pub(super) imports: Imports,
+    /// The receipts of changes that are not written yet.
+    log: ChangeLog,
     /// What keeps this machine from taking part.
     pub(super) machine: MachineTrouble,
     /// Whether this member has stopped.
@@ -140,6 +144,7 @@ impl Core {
             name_lock: NameLock::new(me),
             awaiting_key: Vec::new(),
             imports: Imports::new(),
+            log: ChangeLog::default(),
             machine: MachineTrouble::default(),
             halted: false,
             turn: Turn::default(),
@@ -347,8 +352,11 @@ impl Core {
             Event::Saved { tickets } => tickets.into_iter().for_each(|ticket| self.on_saved(ticket)),
             Event::NotSaved { ticket, reason } => self.cx.on_not_saved(ticket, &reason),
             Event::Request { id, request, requester, within_ms, entropy } => {
-                let of_request = |requester| (id, Requester { request: Some(id.0), ..requester });
-                self.cx.requesters.extend(requester.map(of_request));
+                if let Some(requester) = requester {
+                    let requester = Requester { request: Some(id.0), ..requester };
+                    self.log.on_request(&self.cx, id, &request, &requester);
+                    self.cx.requesters.insert(id, requester);
+                }
                 return self.on_request(id, request, Duration::from_millis(within_ms), entropy);
             }
             Event::Abandoned { id } => {

@@ -3,23 +3,26 @@
 //! They are not in the database, which is read as a whole at every start. Nothing of them is kept in memory. When there are
 //! too many, or they are too old, whole files go.
 
-use std::collections::VecDeque;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use super::dir::{self, Make};
-use crate::proto::request::{ReceiptLine, ReceiptQuery};
+use crate::proto::request::{ReceiptLine, ReceiptQuery, ReceiptSearch};
 
 /// The directory of the files, in the state directory.
 const DIRECTORY: &str = "receipts";
+/// The directory for the lines about attributes that were set. A busy client must not push the other lines out.
+const VALUES_DIRECTORY: &str = "receipts-values";
 /// The end of the files' names. Before it stands a number, which rises.
 const ENDING: &str = ".jsonl";
 /// A file of this size gets no more lines.
 const FILE_BYTES: u64 = 4 << 20;
+/// How far the clocks of members may differ without a line being missed, in milliseconds.
+const CLOCKS_APART_MS: u64 = 600_000;
 
-/// How much is kept.
+/// How much is kept in each directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReceiptLimits {
     /// Bytes of all files.
@@ -37,16 +40,15 @@ impl Default for ReceiptLimits {
 /// The receipts that this member has kept.
 #[derive(Debug)]
 pub struct Receipts {
-    dir: PathBuf,
-    limits: ReceiptLimits,
-    /// The file that gets the next lines, and its size; none before the first line of this run.
-    file: Option<(File, u64)>,
+    values: Series,
+    others: Series,
 }
 
 impl Receipts {
-    /// Names the directory of a member's receipts. It is created with the first line.
+    /// Names the directories of a member's receipts. Each is created with its first line.
     pub fn in_state_dir(state_dir: &Path, limits: ReceiptLimits) -> Self {
-        Self { dir: state_dir.join(DIRECTORY), limits, file: None }
+        let series = |name| Series { dir: state_dir.join(name), limits, file: None };
+        Self { values: series(VALUES_DIRECTORY), others: series(DIRECTORY) }
     }
 
     /// Appends lines, and returns once they are on disk.
@@ -54,6 +56,43 @@ impl Receipts {
     /// # Errors
     /// When the disk is full or fails. The lines may have been written in part.
     pub fn append(&mut self, lines: &[String]) -> io::Result<()> {
+        let (values, others): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line.starts_with(ReceiptLine::VALUES));
+        self.others.append(&others).and(self.values.append(&values))
+    }
+
+    /// Returns the same receipts, to read them while others append.
+    pub fn reader(&self) -> Self {
+        let closed = |series: &Series| Series { dir: series.dir.clone(), limits: series.limits, file: None };
+        Self { values: closed(&self.values), others: closed(&self.others) }
+    }
+
+    /// Returns the lines that are wanted, and those that say what is left out.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn read(&self, query: &ReceiptQuery) -> io::Result<Vec<String>> {
+        let mut lines = self.others.read(query)?;
+        if query.collective.is_some() {
+            lines.extend(self.values.read(query)?);
+        }
+        Ok(lines)
+    }
+}
+
+/// The files of one directory.
+#[derive(Debug)]
+struct Series {
+    dir: PathBuf,
+    limits: ReceiptLimits,
+    /// The file that gets the next lines, and its size; none before the first line of this run.
+    file: Option<(File, u64)>,
+}
+
+impl Series {
+    fn append(&mut self, lines: &[&String]) -> io::Result<()> {
+        if lines.is_empty() {
+            return Ok(());
+        }
         let mut text = Vec::new();
         for line in lines {
             text.extend_from_slice(line.as_bytes());
@@ -71,31 +110,24 @@ impl Receipts {
         written
     }
 
-    /// Returns the lines that are wanted, the oldest first.
-    ///
-    /// # Errors
-    /// When a file cannot be read.
-    pub fn read(&self, query: &ReceiptQuery) -> io::Result<Vec<String>> {
-        let mut found: VecDeque<String> = VecDeque::new();
-        for (_, path) in self.files()?.into_iter().rev() {
-            let mut of_file = VecDeque::new();
-            for line in BufReader::new(File::open(&path)?).split(b'\n') {
-                // A line that was cut short by a crash is none.
-                let Ok(line) = String::from_utf8(line?) else { continue };
-                // Most lines are about other nodes, and need not be parsed to see that.
-                let is_named = query.nodes.is_empty() || query.nodes.iter().any(|node| line.contains(node.as_str()));
-                if is_named && serde_json::from_str::<ReceiptLine>(&line).is_ok_and(|line| query.wants(&line)) {
-                    of_file.push_back(line);
-                }
-            }
-            of_file.append(&mut found);
-            found = of_file;
-            if found.len() >= query.last || is_older(&path, query.since_ms) {
+    fn read(&self, query: &ReceiptQuery) -> io::Result<Vec<String>> {
+        let (files, mut search) = (self.files()?, ReceiptSearch::new(query));
+        for (_, path) in files.iter().rev() {
+            if search.is_full() || is_older(path, query.since_ms) {
                 break;
             }
+            let bytes = match std::fs::read(path) {
+                // It was dropped a moment ago.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => break,
+                bytes => bytes?,
+            };
+            String::from_utf8_lossy(&bytes).lines().rev().for_each(|line| search.offer(line));
         }
-        let surplus = found.len().saturating_sub(query.last);
-        Ok(found.into_iter().skip(surplus).collect())
+        let mut lines = search.finish();
+        let dropped = files.first().filter(|(number, _)| *number > 1).and_then(|(_, path)| first_time(path));
+        let dropped = dropped.filter(|at_ms| *at_ms > query.since_ms).map(|at_ms| ReceiptLine::Dropped { at_ms });
+        lines.extend(dropped.and_then(|line| serde_json::to_string(&line).ok()));
+        Ok(lines)
     }
 
     /// Opens the file for the next lines.
@@ -167,23 +199,29 @@ fn is_whole(path: &Path) -> io::Result<bool> {
     Ok(last == *b"\n")
 }
 
-/// Returns whether a file was last written before a time, so that older files are not wanted either.
+/// Returns the time of the first line of a file.
+fn first_time(path: &Path) -> Option<u64> {
+    let mut lines = BufReader::new(File::open(path).ok()?).split(b'\n').map_while(Result::ok);
+    lines.find_map(|line| serde_json::from_slice::<ReceiptLine>(&line).ok()).map(|line| line.at_ms())
+}
+
+/// Returns whether a file was last written well before a time, so that neither it nor older files are wanted. The clock of
+/// the member that wrote a line may be ahead of this one.
 fn is_older(path: &Path, since_ms: u64) -> bool {
-    let since = SystemTime::UNIX_EPOCH + Duration::from_millis(since_ms);
+    let since = SystemTime::UNIX_EPOCH + Duration::from_millis(since_ms.saturating_sub(CLOCKS_APART_MS));
     path.metadata().and_then(|found| found.modified()).is_ok_and(|written| written < since)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::nodes::name::NodeName;
 
     fn line(number: u64, node: &str) -> String {
-        format!(r#"{{"receipt":"ended","id":"{number}","at_ms":{number},"node":"{node}","status":0}}"#)
+        format!(r#"{{"receipt":"manager","at_ms":{number},"node":"{node}","manager":"mgt1"}}"#)
     }
 
     fn query(node: &str, since_ms: u64, last: usize) -> ReceiptQuery {
-        ReceiptQuery { nodes: NodeName::new(node).into_iter().collect(), since_ms, last }
+        ReceiptQuery { names: Some([node.to_owned()].into()), since_ms, last, ..ReceiptQuery::default() }
     }
 
     #[test]
@@ -198,7 +236,10 @@ mod tests {
         open().append(&[line(4, "n1")]).expect("written");
         open().append(&[line(5, "n1")]).expect("written");
         assert_eq!(open().read(&query("n1", 0, 9)).expect("readable"), [line(1, "n1"), line(4, "n1"), line(5, "n1")]);
-        assert_eq!(open().read(&query("n1", 2, 1)).expect("readable"), [line(5, "n1")]);
+        assert_eq!(open().read(&query("n1", 5, 9)).expect("readable"), [line(5, "n1")]);
+        open().append(&[line(9_000, "n1")]).expect("written");
+        let more = r#"{"receipt":"more","at_ms":5}"#.to_owned();
+        assert_eq!(open().read(&query("n1", 0, 1)).expect("readable"), [line(9_000, "n1"), more]);
         assert_eq!(std::fs::read_dir(dir.path().join(DIRECTORY)).expect("there").count(), 2);
     }
 
@@ -207,7 +248,9 @@ mod tests {
         let dir = tempfile::tempdir().expect("writable");
         let limits = ReceiptLimits { bytes: 3 * FILE_BYTES, ..ReceiptLimits::default() };
         let mut receipts = Receipts::in_state_dir(dir.path(), limits);
-        let many: Vec<_> = (0..60_000).map(|number| line(number, "n1")).collect();
+        let many: Vec<_> = (1..60_000).map(|number| line(number, "n1")).collect();
+        let set = r#"{"receipt":"values","collective":"c","at_ms":7,"nodes":["n2"],"command":"attrib"}"#;
+        receipts.append(&[set.to_owned()]).expect("written");
         for _ in 0..6 {
             receipts.append(&many).expect("written");
         }
@@ -216,5 +259,9 @@ mod tests {
         assert!(sizes.len() < 6 && sizes.iter().sum::<u64>() <= limits.bytes + FILE_BYTES, "{sizes:?}");
         let left = receipts.read(&query("n1", 59_999, 9)).expect("readable").len();
         assert!((2..6).contains(&left), "{left}");
+        let query = ReceiptQuery { collective: Some("c".to_owned()), ..query("n2", 0, 9) };
+        let found = receipts.read(&query).expect("readable");
+        assert_eq!(found[0], r#"{"receipt":"dropped","at_ms":1}"#);
+        assert!(found[1].contains("attrib"), "one kind of lines does not push out the other: {found:?}");
     }
 }

@@ -10,10 +10,7 @@ use crate::proto::context::Context;
 use crate::proto::event::{JobId, RequestId, Work};
 use crate::proto::identity::MemberId;
 use crate::proto::message::{Message, RemoteResponse};
-use crate::proto::request::{
-    ActionResult, ErrorCode, Log, Ping, Ran, ReceiptLine, ReceiptQuery, Refusal, Response, receipt_entries,
-    receipt_managers, receipt_states,
-};
+use crate::proto::request::{ActionResult, ErrorCode, Gathered, Log, Ping, Ran, ReceiptQuery, Refusal, Response};
 use crate::proto::time::Instant;
 
 /// The questions that this member has put to members, and those that it answers.
@@ -35,6 +32,8 @@ struct Open {
     missing: BTreeSet<MemberId>,
     /// The answers so far. For a member that gave none, it is the reason.
     results: Vec<ActionResult>,
+    /// The answer about receipts if there are none.
+    unknown: Option<Refusal>,
     at: Instant,
     until: Instant,
 }
@@ -59,12 +58,18 @@ impl Questions {
             if let Some(work) = question.work().filter(|_| *member == cx.me) {
                 self.jobs.insert(begin_own_job(cx, work, until), Asker::Request(request));
             } else {
-                let what = question.command(&cx.name_of(*member), time_for_call(cx, until));
+                let what = question.command(&cx.name_of(*member), cx.is_earlier(*member), time_for_call(cx, until));
                 self.calls.begin(cx, *member, what, request);
             }
         }
         let first = members.first().map(|member| cx.name_of(*member));
-        self.open.insert(request, Open { question, first, missing: members, results: Vec::new(), at, until });
+        self.open
+            .insert(request, Open { question, first, missing: members, results: Vec::new(), unknown: None, at, until });
+    }
+
+    /// Sets what a question about receipts is answered with if no member has any.
+    pub(crate) fn refuse_if_empty(&mut self, request: RequestId, refusal: Option<Refusal>) {
+        self.open.entry(request).and_modify(|open| open.unknown = refusal);
     }
 
     /// Answers a question of another member. `running` returns the actions under way here.
@@ -173,13 +178,10 @@ impl Questions {
 
 impl Open {
     /// Returns what the administrator is told.
-    fn response(mut self, cx: &Context) -> Response {
+    fn response(self, cx: &Context) -> Response {
         let error = self.results.iter().find_map(|result| result.error.clone());
         match (self.question, error, self.first) {
-            (Question::Receipts(query), ..) => {
-                self.results.sort_by(|a, b| a.node.cmp(&b.node));
-                log_of(cx, &query, &self.results)
-            }
+            (Question::Receipts(query), ..) => log_of(cx, query, self.results, self.unknown),
             (Question::Running, ..) if !self.results.is_empty() => {
                 Response::Ran(Ran { results: self.results, ..Ran::default() })
             }
@@ -203,16 +205,21 @@ fn answer_of(results: &[ActionResult]) -> Response {
     })
 }
 
-/// Joins the receipts that the members have answered with.
-fn log_of(cx: &Context, query: &ReceiptQuery, results: &[ActionResult]) -> Response {
-    let lines = results.iter().flat_map(|result| &result.output);
-    let lines: Vec<_> = lines.filter_map(|line| serde_json::from_str::<ReceiptLine>(line).ok()).collect();
-    let (managers, states) = (receipt_managers(&lines), receipt_states(&lines));
-    let entries = receipt_entries(lines, query);
-    let answered = |name: &MemberName| results.iter().any(|it| it.status == Some(0) && it.node == name.as_node());
-    let names = cx.roster.members().map(|member| member.name.clone());
-    let silent = names.filter(|name| !answered(name)).collect();
-    Response::Log(Log { entries, managers, states, silent, ..Log::default() })
+/// Returns the receipts that the members have answered with. The daemon joins them: [`Log::joined`].
+fn log_of(cx: &Context, query: ReceiptQuery, mut results: Vec<ActionResult>, unknown: Option<Refusal>) -> Response {
+    let (mut log, mut answers) = (Log::default(), Vec::new());
+    for member in cx.roster.members() {
+        let name = member.name.clone();
+        log.earlier.extend(cx.is_earlier(member.id).then(|| name.clone()));
+        let mut own = results.iter_mut().filter(|it| it.status == Some(0) && it.node == name.as_node()).peekable();
+        if own.peek().is_some() {
+            let lines = own.flat_map(|result| std::mem::take(&mut result.output)).collect();
+            answers.push((name, lines));
+        } else {
+            log.silent.push(name);
+        }
+    }
+    Response::Log(Log { gathered: Some(Box::new(Gathered { query, answers, unknown })), ..log })
 }
 
 impl Question {

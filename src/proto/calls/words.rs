@@ -18,9 +18,12 @@ const MAY_BEGIN: &str = "--may-begin";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
 const READ_RECEIPTS: &str = "--receipts";
+const READ_LOG: &str = "--log";
 const STOP: &str = "--stop";
 /// The argument of [`HAND_OVER`], after the next manager, that waits for the actions under way.
 const WHEN_IDLE: &str = "when-idle";
+/// How many bytes of names a question about receipts may have. Frames are bounded, and the asker can pick them itself.
+const NAMES_BYTES_MAX: usize = 512 << 10;
 
 /// What the managers of some nodes are asked to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,13 +126,21 @@ impl Question {
         }
     }
 
-    pub(super) fn command(&self, to: &MemberName, within: Duration) -> RemoteCommand {
+    /// Returns the question in words that a member knows. `is_earlier` says that it runs an earlier release.
+    pub(super) fn command(&self, to: &MemberName, is_earlier: bool, within: Duration) -> RemoteCommand {
         let (word, arguments) = match self {
             Self::Echo => return RemoteCommand::Echo,
             Self::Request(question) => (ANSWER, serde_json::to_string(question).into_iter().collect()),
             Self::Receipts(query) => {
-                let numbers = [query.since_ms.to_string(), query.last.to_string()];
-                (READ_RECEIPTS, numbers.into_iter().chain(query.nodes.iter().map(ToString::to_string)).collect())
+                let mut query = query.clone();
+                query.names.take_if(|names| names.iter().map(|name| name.len() + 3).sum::<usize>() > NAMES_BYTES_MAX);
+                if is_earlier {
+                    let numbers = [query.since_ms.to_string(), query.last.to_string()];
+                    let nodes = query.names.into_iter().flatten().filter(|name| NodeName::new(name).is_ok());
+                    (READ_RECEIPTS, numbers.into_iter().chain(nodes).collect())
+                } else {
+                    (READ_LOG, serde_json::to_string(&query).into_iter().collect())
+                }
             }
             Self::Running => (LIST_RUNNING, Vec::new()),
         };
@@ -196,9 +207,11 @@ fn question_of(word: &str, arguments: &[String]) -> Option<Question> {
             Some(Question::Request(Box::new(request)))
         }
         (READ_RECEIPTS, [since, last, nodes @ ..]) => {
-            let nodes = nodes.iter().map(|name| NodeName::new(name).ok()).collect::<Option<_>>()?;
-            Some(Question::Receipts(ReceiptQuery { since_ms: since.parse().ok()?, last: last.parse().ok()?, nodes }))
+            let names = (!nodes.is_empty()).then(|| nodes.iter().cloned().collect());
+            let (since_ms, last) = (since.parse().ok()?, last.parse().ok()?);
+            Some(Question::Receipts(ReceiptQuery { names, since_ms, last, ..ReceiptQuery::default() }))
         }
+        (READ_LOG, [text, ..]) => serde_json::from_str(text).ok().map(Question::Receipts),
         (LIST_RUNNING, _) => Some(Question::Running),
         _ => None,
     }
@@ -219,8 +232,9 @@ mod tests {
             let order = ActionOrder { nodes: nodes.clone(), task, within: WITHIN, by };
             (order.clone().into_command(), RemoteOrder::Begin(order))
         };
-        let ask = |question: Question| (question.command(&to, WITHIN), RemoteOrder::Ask(question, WITHIN));
-        let query = ReceiptQuery { nodes: nodes.clone(), since_ms: 5, last: 9 };
+        let ask = |question: Question| (question.command(&to, true, WITHIN), RemoteOrder::Ask(question, WITHIN));
+        let query =
+            ReceiptQuery { names: Some(["n1".to_owned()].into()), since_ms: 5, last: 9, ..ReceiptQuery::default() };
         let lines = vec!["{}".to_owned()];
         for ((command, order), words) in [
             (begin(Task::Run { action: "power".to_owned(), arguments: vec!["off".to_owned()] }), "n1 power off"),

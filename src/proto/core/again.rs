@@ -61,10 +61,13 @@ impl Core {
         (wait, until): (Wait, Instant),
     ) {
         let (asked, within) = (Some(asked), until.since(self.cx.now.boot));
+        // The first look may have found nothing to write.
+        self.log.describe(id, (&puts, &self.data.documents), "", None);
         let then = OnConfirmed::Reply(id, response);
         let write = NewWrite { puts, unchanged, asked, wait, within, then };
-        if let Err(failed) = self.data.begin_write(&mut self.cx, write) {
-            self.cx.reply(id, unsure(&failed.0));
+        match self.data.begin_write(&mut self.cx, write) {
+            Ok(()) => self.log.on_write(&mut self.cx, id),
+            Err(failed) => self.cx.reply(id, unsure(&failed.0)),
         }
     }
 

@@ -70,9 +70,12 @@ impl Core {
             return self.await_key(order);
         }
         let Deferred { id, request, until, entropy } = order;
+        // An import is read first, and may turn out to change nothing.
+        let is_import = matches!(request, Request::ImportParsed { .. });
         match self.begin_order(id, request, until.since(self.cx.now.boot), &entropy) {
             Ok(Some(response)) => self.cx.reply(id, response),
-            Ok(None) => {}
+            Ok(None) if is_import => {}
+            Ok(None) => self.log.on_order(&mut self.cx, id),
             Err(refusal) => self.cx.reply(id, refusal),
         }
     }
@@ -106,7 +109,9 @@ impl Core {
                 Ok(None)
             }
             Request::Running { member } => self.ask_running(id, &member, within),
-            Request::Log { nodes, since_ms, last } => self.ask_log(id, nodes.as_deref(), (since_ms, last), within),
+            Request::Log { nodes, since_ms, last, filter } => {
+                self.ask_log(id, nodes.as_deref(), (since_ms, last, filter), within)
+            }
             Request::At { member, question } => self.ask_member(id, &member, question, within),
             Request::CatchUp => Ok(Some(Response::done("this member has all that was acknowledged"))),
             Request::Converge => {

@@ -73,7 +73,11 @@ impl Core {
         // I5: no write is confirmed by the quorum of an earlier moment.
         self.cx.now = now;
         let Turn { stirred, is_woken } = std::mem::take(&mut self.turn);
-        if stirred != Stirred::Nothing || is_woken || self.is_due() { self.finish(stirred) } else { self.cx.out.take() }
+        if stirred != Stirred::Nothing || is_woken || self.is_due() {
+            self.finish(stirred)
+        } else {
+            self.take_effects()
+        }
     }
 
     /// Returns whether something is due, even without an event.
@@ -106,6 +110,14 @@ impl Core {
                 break;
             }
         }
-        self.cx.out.take()
+        self.take_effects()
+    }
+
+    /// Returns the effects of the turn, and then the receipts of the changes that they answer.
+    fn take_effects(&mut self) -> Vec<Effect> {
+        let mut effects = self.cx.out.take();
+        self.log.on_replies(&mut self.cx, &effects);
+        effects.extend(self.cx.out.take());
+        effects
     }
 }

@@ -207,6 +207,7 @@ impl Core {
 
     /// Continues writes and comparisons, and passes on the outcome of writes.
     fn update_data(&mut self) {
+        self.log.update(&mut self.cx);
         self.data.report_durable(&mut self.cx);
         self.data.finish_comparisons(&mut self.cx);
         self.data.await_new_names(&mut self.cx);

@@ -31,6 +31,7 @@ impl Core {
             self.states.next_due().filter(|_| self.may_manage()),
             self.actions.next_due(self.cx.now.boot),
             self.questions.next_due(),
+            self.log.next_due(),
             self.membership.joins_due(),
             self.cx.stopping,
             self.leases.changing_over,

@@ -1,4 +1,9 @@
-//! Receipts: what members did to nodes on request. The lines in which members keep them, and what users are told.
+//! Receipts: what members did and changed on request. The lines in which members keep them, and what users are told.
+
+mod changes;
+mod gathered;
+mod search;
+mod story;
 
 use std::collections::BTreeMap;
 
@@ -7,6 +12,11 @@ use serde::{Deserialize, Serialize};
 use super::shapes::LogSchema;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::time::{WallTime, time_text};
+
+pub use changes::{ChangeLine, Outcome};
+pub use gathered::Gathered;
+pub use search::{LogFilter, ReceiptQuery, ReceiptSearch};
+pub use story::{LineKind, LogLine};
 
 /// One line of a receipt, as members keep it: JSON. Lines with the same `id` belong together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,9 +82,57 @@ pub enum ReceiptLine {
         /// The state, in the words of the action.
         state: String,
     },
+    /// Written down by the member that was asked to change something, and by the voters. Each member notes a new roster.
+    Change(Box<ChangeLine>),
+    /// The same for attributes that were set. These lines are kept apart, because they may come by the million.
+    Values(Box<ChangeLine>),
+    /// Only in answers: a line that holds for several nodes.
+    Alike {
+        /// The line of one of them.
+        line: Box<ReceiptLine>,
+        /// All of them.
+        nodes: Vec<NodeName>,
+    },
+    /// Only in answers: the member has more lines than it was asked for.
+    More {
+        /// The time of the latest one that it left out.
+        at_ms: u64,
+    },
+    /// Only in answers: the member has deleted lines.
+    Dropped {
+        /// The time of the oldest one that it still has.
+        at_ms: u64,
+    },
 }
 
-/// What members did to nodes on request.
+impl ReceiptLine {
+    /// How the text of a [`Self::Values`] begins.
+    pub const VALUES: &str = r#"{"receipt":"values""#;
+
+    /// Returns its time, in milliseconds since 1970.
+    pub fn at_ms(&self) -> u64 {
+        match self {
+            Self::Begun { at_ms, .. }
+            | Self::Ended { at_ms, .. }
+            | Self::Manager { at_ms, .. }
+            | Self::State { at_ms, .. }
+            | Self::More { at_ms }
+            | Self::Dropped { at_ms } => *at_ms,
+            Self::Change(change) | Self::Values(change) => change.at_ms,
+            Self::Alike { line, .. } => line.at_ms(),
+        }
+    }
+
+    /// Returns its node, if it is about a single one.
+    const fn node_mut(&mut self) -> Option<&mut NodeName> {
+        match self {
+            Self::Ended { node, .. } | Self::Manager { node, .. } | Self::State { node, .. } => Some(node),
+            _ => None,
+        }
+    }
+}
+
+/// What members did and changed on request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Log {
     /// `collective.log/1`.
@@ -90,6 +148,34 @@ pub struct Log {
     /// Members that did not answer. What only they know is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<MemberName>,
+    /// Actions, changes and takeovers, the oldest first, with one line for what belongs together. None from an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lines: Option<Vec<LogLine>>,
+    /// What is left out.
+    #[serde(default)]
+    pub cut: LogCut,
+    /// Members that run an earlier release. They write no changes down, and tell of none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<MemberName>,
+    /// What [`Self::joined`] makes the lists of.
+    #[serde(skip)]
+    pub gathered: Option<Box<Gathered>>,
+}
+
+/// What a log leaves out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogCut {
+    /// Up to this time, in RFC 3339, members have more lines than they were asked to read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unread_until: Option<String>,
+    /// Up to this time, members have deleted lines: they were too old or too many.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dropped_until: Option<String>,
+    /// How many older lines the command line has left out because of `-n`.
+    pub lines: usize,
+    /// The same for entries.
+    pub entries: usize,
 }
 
 /// An action on one node.
@@ -159,40 +245,14 @@ pub struct LoggedEnd {
     pub error: Option<String>,
 }
 
-/// Which receipts to read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ReceiptQuery {
-    /// Only those of these nodes; all if empty.
-    pub nodes: Vec<NodeName>,
-    /// Only those since then, in milliseconds since 1970.
-    pub since_ms: u64,
-    /// At most this number of lines, the latest ones.
-    pub last: usize,
-}
-
-impl ReceiptQuery {
-    /// Returns whether a line is wanted. Its node must match, if it has one.
-    pub fn wants(&self, line: &ReceiptLine) -> bool {
-        let is_wanted = |node: &NodeName| self.nodes.is_empty() || self.nodes.contains(node);
-        match line {
-            ReceiptLine::Begun { at_ms, nodes, .. } => {
-                *at_ms >= self.since_ms && nodes.values().flatten().any(is_wanted)
-            }
-            ReceiptLine::Ended { at_ms, node, .. }
-            | ReceiptLine::Manager { at_ms, node, .. }
-            | ReceiptLine::State { at_ms, node, .. } => *at_ms >= self.since_ms && is_wanted(node),
-        }
-    }
-}
-
 /// Joins the lines that members have kept. Most lines are there several times, one from each member.
-pub(crate) fn entries(lines: impl IntoIterator<Item = ReceiptLine>, query: &ReceiptQuery) -> Vec<LogEntry> {
+fn entries(lines: impl IntoIterator<Item = ReceiptLine>) -> Vec<LogEntry> {
     let (mut begun, mut ended) = (BTreeMap::new(), BTreeMap::new());
     for line in lines {
         match line {
             ReceiptLine::Begun { id, at_ms, user, member, manager, action, arguments, nodes } => {
                 for (token, nodes) in nodes {
-                    for node in nodes.into_iter().filter(|node| query.nodes.is_empty() || query.nodes.contains(node)) {
+                    for node in nodes {
                         let entry = LogEntry {
                             time: time_text(WallTime(at_ms)),
                             node: node.clone(),
@@ -211,7 +271,7 @@ pub(crate) fn entries(lines: impl IntoIterator<Item = ReceiptLine>, query: &Rece
             ReceiptLine::Ended { id, at_ms, node, status, error } => {
                 ended.insert((id, node), (at_ms, status, error));
             }
-            ReceiptLine::Manager { .. } | ReceiptLine::State { .. } => {}
+            _ => {}
         }
     }
     let mut entries = Vec::with_capacity(begun.len());
@@ -227,7 +287,7 @@ pub(crate) fn entries(lines: impl IntoIterator<Item = ReceiptLine>, query: &Rece
 }
 
 /// Returns the managers of nodes, in the order of time.
-pub(crate) fn managers<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> Vec<LoggedManager> {
+fn managers<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> Vec<LoggedManager> {
     let managers = lines.into_iter().filter_map(|line| match line {
         ReceiptLine::Manager { at_ms, node, manager, token } => {
             let (node, manager, token) = (node.clone(), manager.clone(), token.clone());
@@ -242,8 +302,8 @@ pub(crate) fn managers<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> 
 
 /// Returns the states of nodes, in the order of time. A new manager notes the first state that it finds, which is listed
 /// only if it is another one.
-pub(crate) fn states<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> Vec<LoggedState> {
-    let states = lines.into_iter().filter_map(|line| match line {
+fn new_states(lines: &[ReceiptLine]) -> Vec<(u64, &NodeName, &String, &MemberName, &String)> {
+    let states = lines.iter().filter_map(|line| match line {
         ReceiptLine::State { at_ms, node, manager, action, state } => Some((*at_ms, node, action, manager, state)),
         _ => None,
     });
@@ -251,6 +311,11 @@ pub(crate) fn states<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> Ve
     states.sort();
     let mut last = BTreeMap::new();
     states.retain(|(_, node, action, _, state)| last.insert((*node, *action), *state) != Some(*state));
+    states
+}
+
+/// Returns the same for users.
+fn states(lines: &[ReceiptLine]) -> Vec<LoggedState> {
     let logged = |(at_ms, node, action, manager, state): (u64, &NodeName, &String, &MemberName, &String)| LoggedState {
         time: time_text(WallTime(at_ms)),
         node: node.clone(),
@@ -258,7 +323,7 @@ pub(crate) fn states<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> Ve
         manager: manager.clone(),
         state: state.clone(),
     };
-    states.into_iter().map(logged).collect()
+    new_states(lines).into_iter().map(logged).collect()
 }
 
 #[cfg(test)]
@@ -309,15 +374,15 @@ mod tests {
             error: Some("no answer".to_owned()),
         };
         let lines = [begun("b", 9_000), begun("a", 1_000), ended.clone(), begun("a", 1_000), ended.clone()];
-        let all = entries(lines.clone(), &ReceiptQuery::default());
+        let all = entries(lines.clone());
         let short = |entry: &LogEntry| (entry.time.clone(), entry.node.to_string(), entry.end.is_some());
         let expected = [("01", "n1", true), ("01", "n2", false), ("09", "n1", false), ("09", "n2", false)];
         let expected =
             expected.map(|(second, node, ended)| (format!("1970-01-01T00:00:{second}Z"), node.to_owned(), ended));
         assert_eq!(all.iter().map(short).collect::<Vec<_>>(), expected);
         assert_eq!(all[0].end.as_ref().map(|end| (end.after_ms, end.status)), Some((4_000, Some(1))));
-        let query = ReceiptQuery { nodes: vec![node("n2")], ..ReceiptQuery::default() };
-        assert_eq!(entries(lines, &query).len(), 2);
-        assert!(query.wants(&begun("a", 1)) && !query.wants(&ended));
+        let query = ReceiptQuery { names: Some(["n2".to_owned()].into()), ..ReceiptQuery::default() };
+        assert_eq!(entries(lines.into_iter().filter_map(|line| query.pick(line))).len(), 2);
+        assert_eq!(query.pick(ended), None);
     }
 }

@@ -43,11 +43,19 @@ impl Core {
             None => format!("--change {change}"),
         });
         notes.extend(undone.map(|what| format!("to undo it: collective attrib undo {what}")));
+        let undo = change.clone().filter(|_| !touched.is_empty()).map(|change| {
+            let named = renamed.map(|put| as_typed(&put.entity) + " ").unwrap_or_default();
+            let command = format!("collective attrib undo {named}--change {change}");
+            (change, command)
+        });
+        self.log.describe(id, (&puts, &self.data.documents), &message, undo);
         let response = Response::Done(Done { message, notes, change, ..Done::default() });
         let then = OnConfirmed::Reply(id, Box::new(response));
         let are_settings = !puts.is_empty() && puts.iter().all(|put| put.entity == Entity::Settings);
         let asked = asked.or_else(|| are_settings.then(|| Asked::new(Wish::Settings(puts.clone()))));
         let write = NewWrite { puts, unchanged, asked, wait, within, then };
-        self.data.begin_write(&mut self.cx, write).map(|()| None).map_err(|failed| failed.0)
+        self.data.begin_write(&mut self.cx, write).map_err(|failed| failed.0)?;
+        self.log.on_write(&mut self.cx, id);
+        Ok(None)
     }
 }

@@ -41,11 +41,14 @@ fn an_action_that_only_reads_leaves_no_receipt() {
 #[test]
 fn the_log_is_read_from_the_disk() {
     let mut lone = Lone::start();
-    let Some(Response::Log(log)) = lone.ask(Request::Log { nodes: None, since_ms: 7, last: Some(5) }, 1_000) else {
+    let Some(Response::Log(log)) =
+        lone.ask(Request::Log { nodes: None, since_ms: 7, last: Some(5), filter: Default::default() }, 1_000)
+    else {
         panic!("no log")
     };
     assert_eq!((log.entries.len(), log.silent.len()), (0, 0));
-    let query = ReceiptQuery { nodes: Vec::new(), since_ms: 7, last: 5 };
+    let collective = Some(lone.core.roster().cluster.to_string());
+    let query = ReceiptQuery { since_ms: 7, last: 5, collective, ..ReceiptQuery::default() };
     assert!(lone.duties.contains(&Work::ReadReceipts(query)));
 }
 

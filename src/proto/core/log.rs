@@ -1,0 +1,267 @@
+//! The receipts of changes. Every request that writes gets one, whatever it is about.
+//!
+//! ```text
+//!   request ──> a draft ── its write begins ──> line, here and on the voters ── reply ──> the line again, with its outcome
+//! ```
+//! Nobody waits for these lines. A request that is refused before anything is written leaves none. Attributes that are set in
+//! quick succession share a line, so a client that writes thousands of them a second costs two lines in that time.
+
+mod words;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use crate::nodes::attributes::GROUPS;
+use crate::nodes::name::NodeName;
+use crate::nodes::schema;
+use crate::proto::calls::{self, words::keep};
+use crate::proto::context::Context;
+use crate::proto::core::Core;
+use crate::proto::document::{Documents, Entity, PRESENT, Put, Requester};
+use crate::proto::event::{Effect, RequestId, Work};
+use crate::proto::request::{ChangeLine, ErrorCode, Outcome, ReceiptLine, Request, Response, Target};
+use crate::proto::time::{Instant, Now};
+
+/// The request that clients send by the thousand.
+const SET: &str = "set-attributes";
+/// How many of them in a row get lines of their own, and how often one more does.
+const OWN_LINES: (u32, Duration) = (50, Duration::from_millis(200));
+/// A change of more nodes always gets its own.
+const SHARING_NODES_MAX: usize = 100;
+/// How long a shared line waits for more.
+const SHARED_FOR: Duration = Duration::from_millis(500);
+/// From this number of shared lines on, those of one user no longer differ by their attributes.
+const SHARED_MAX: usize = 16;
+/// How many nodes, and how many groups, one line names. Lines travel in frames, which are bounded.
+const NAMES_A_LINE: usize = 1_000;
+/// How long a member may take to write a line down.
+const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
+
+/// The changes whose lines are not complete or not written yet.
+#[derive(Debug, Default)]
+pub(crate) struct ChangeLog {
+    open: BTreeMap<RequestId, (ChangeLine, Stage)>,
+    shared: Vec<ChangeLine>,
+    /// When those are written; none if no line is shared or about to be.
+    due: Option<Instant>,
+    /// Runs ahead of the time with each line of its own that a setting of attributes gets.
+    spent_until: Instant,
+}
+
+/// How far a request is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// Nothing has happened yet.
+    Asked,
+    /// All seems to be as requested already.
+    Unneeded,
+    /// Its beginning is written down.
+    Begun,
+    /// It has begun, and will share a line with others.
+    Sharing,
+}
+
+impl ChangeLog {
+    /// Prepares the line of a request, if that may change something. Actions have receipts of their own.
+    pub(super) fn on_request(&mut self, cx: &Context, id: RequestId, request: &Request, by: &Requester) {
+        let is_order =
+            matches!(request, Request::HandOver { .. } | Request::RevokeInvite { .. } | Request::SetAddresses { .. });
+        if is_order || request.is_write() {
+            self.open.insert(id, (draft(cx, request, by), Stage::Asked));
+        }
+    }
+
+    /// Writes down that a request has begun which writes no values, unless it is answered already.
+    pub(super) fn on_order(&mut self, cx: &mut Context, id: RequestId) {
+        if let Some((line, stage @ Stage::Asked)) = self.open.get_mut(&id)
+            && cx.requesters.contains_key(&id)
+        {
+            *stage = Stage::Begun;
+            write(cx, line);
+        }
+    }
+
+    /// Notes what a request is about to write, and what it will be told. `undo` is the label and the command that undoes it.
+    pub(super) fn describe(
+        &mut self,
+        id: RequestId,
+        (puts, documents): (&[Put], &Documents),
+        message: &str,
+        undo: Option<(String, String)>,
+    ) {
+        let Some((line, stage @ (Stage::Asked | Stage::Unneeded))) = self.open.get_mut(&id) else { return };
+        *stage = if puts.is_empty() { Stage::Unneeded } else { Stage::Asked };
+        let (mut nodes, mut groups) = (Vec::<&NodeName>::new(), BTreeSet::new());
+        for Put { entity, attribute, value } in puts {
+            match entity {
+                Entity::Node(node) => {
+                    nodes.extend(Some(node).filter(|node| nodes.last() != Some(node)));
+                    if &**attribute == PRESENT && value.is_none() {
+                        groups.extend(documents.get(entity, GROUPS).unwrap_or_default().split_terminator(','));
+                    }
+                }
+                Entity::Group(group) if &**attribute == PRESENT || !schema::is_internal(attribute) => {
+                    groups.insert(group.as_str());
+                }
+                _ => {}
+            }
+        }
+        nodes.sort_unstable_by_key(|node| node.as_str());
+        nodes.dedup();
+        line.nodes = nodes.into_iter().cloned().collect();
+        line.groups = groups.into_iter().map(str::to_owned).collect();
+        line.message = words::cut(message);
+        (line.change, line.undo) = undo.unzip();
+    }
+
+    /// Writes down that the write which was described has begun.
+    pub(super) fn on_write(&mut self, cx: &mut Context, id: RequestId) {
+        let Some((line, stage @ Stage::Asked)) = self.open.get_mut(&id) else { return };
+        let now = cx.now.boot;
+        let is_small = line.request == SET && line.nodes.len() <= SHARING_NODES_MAX;
+        if is_small && self.spent_until.since(now) >= OWN_LINES.1 * OWN_LINES.0 && cx.stopping.is_none() {
+            *stage = Stage::Sharing;
+            self.due.get_or_insert(now + SHARED_FOR);
+            return;
+        }
+        if is_small {
+            self.spent_until = self.spent_until.max(now) + OWN_LINES.1;
+        }
+        *stage = Stage::Begun;
+        write(cx, line);
+    }
+
+    /// Completes the lines of the requests that these effects answer.
+    pub(super) fn on_replies(&mut self, cx: &mut Context, effects: &[Effect]) {
+        if self.open.is_empty() {
+            return;
+        }
+        for effect in effects {
+            let Effect::Reply { id, response } = effect else { continue };
+            let Some((mut line, stage)) = self.open.remove(id) else { continue };
+            line.after_ms = cx.now.wall.0.saturating_sub(line.at_ms);
+            conclude(&mut line, response);
+            match stage {
+                Stage::Sharing if cx.stopping.is_none() => self.share(line),
+                Stage::Sharing | Stage::Begun => write(cx, &line),
+                Stage::Asked if matches!(response, Response::Done(done) if !done.dry_run) => write(cx, &line),
+                Stage::Asked | Stage::Unneeded => {}
+            }
+        }
+    }
+
+    fn share(&mut self, line: ChangeLine) {
+        let is_crowded = self.shared.len() >= SHARED_MAX;
+        let is_alike = |other: &&mut ChangeLine| {
+            (&other.user, &other.command, other.outcome) == (&line.user, &line.command, line.outcome)
+                && (is_crowded || other.has_same_attributes(&line))
+        };
+        let Some(other) = self.shared.iter_mut().rev().find(is_alike) else { return self.shared.push(line) };
+        other.generalize(&line);
+        other.repeats += 1;
+        other.nodes.extend(line.nodes);
+        other.groups.extend(line.groups);
+    }
+
+    /// Writes the shared lines when their time is up, or when this member stops.
+    pub(super) fn update(&mut self, cx: &mut Context) {
+        if self.due.is_none_or(|due| due > cx.now.boot && cx.stopping.is_none()) {
+            return;
+        }
+        for mut line in std::mem::take(&mut self.shared) {
+            line.nodes.sort_unstable_by(|left, right| left.as_str().cmp(right.as_str()));
+            line.nodes.dedup();
+            line.groups.sort_unstable();
+            line.groups.dedup();
+            write(cx, &line);
+        }
+        let are_coming = self.open.values().any(|(_, stage)| *stage == Stage::Sharing);
+        self.due = are_coming.then(|| cx.now.boot + SHARED_FOR);
+    }
+
+    pub(super) const fn next_due(&self) -> Option<Instant> {
+        self.due
+    }
+}
+
+impl Core {
+    /// Writes down that a user asks for secrets, and returns the resulting effects; none for other requests.
+    pub fn note_reveal(&mut self, request: &Request, by: Option<&Requester>, now: Now) -> Vec<Effect> {
+        let (Request::Reveal { .. } | Request::SecretKeys, Some(by)) = (request, by) else { return Vec::new() };
+        // It comes again in a moment.
+        if self.parts().must_wait_for_grants(request) {
+            return Vec::new();
+        }
+        self.cx.now = now;
+        let mut line = draft(&self.cx, request, by);
+        line.message = "asked for secrets in clear".to_owned();
+        match request {
+            Request::Reveal { target: Target::Nodes(nodes), .. } => {
+                line.nodes = self.parts().select_nodes(nodes).map(|found| found.nodes).unwrap_or_default();
+            }
+            Request::Reveal { target: Target::Group(group), .. } => line.groups.push(group.to_string()),
+            _ => line.message = "asked for the keys that open all secrets".to_owned(),
+        }
+        (line.request, line.outcome) = (ChangeLine::SECRETS.to_owned(), Some(Outcome::Done));
+        line.id = format!("s{}", self.cx.next_number());
+        write(&mut self.cx, &line);
+        self.cx.out.take()
+    }
+}
+
+/// Returns the line of a request, as far as the request itself tells. Its id counts within this session.
+fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
+    let member = cx.name_of(cx.me);
+    let (target, arguments) = words::of(request, &member);
+    ChangeLine {
+        id: by.request.unwrap_or_default().to_string(),
+        at_ms: cx.now.wall.0,
+        user: Some(by.user.clone()),
+        member: Some(member),
+        request: request.kind().to_owned(),
+        command: by.command.clone(),
+        target,
+        arguments,
+        nodes: if let Request::HandOver { nodes, .. } = request { nodes.clone() } else { Vec::new() },
+        ..ChangeLine::default()
+    }
+}
+
+/// Completes a line with what its user was told.
+fn conclude(line: &mut ChangeLine, response: &Response) {
+    let (outcome, message) = match response {
+        Response::Done(done) => (Outcome::Done, words::cut(&done.message)),
+        Response::Error(refused) => {
+            let is_open = matches!(refused.error.code, ErrorCode::Indeterminate | ErrorCode::TimedOut);
+            (if is_open { Outcome::Unknown } else { Outcome::Failed }, words::cut(&refused.error.message))
+        }
+        Response::Ran(ran) => match ran.results.iter().filter(|result| result.status != Some(0)).count() {
+            0 => (Outcome::Done, String::new()),
+            stay => (Outcome::Failed, format!("not handed over: {stay} of {}", ran.results.len())),
+        },
+        // An invitation has its token, which is a secret.
+        _ => (Outcome::Done, String::new()),
+    };
+    (line.outcome, line.message) = (Some(outcome), message);
+}
+
+/// Writes a line down, here and on the voters that answer.
+fn write(cx: &mut Context, line: &ChangeLine) {
+    let (id, collective) = (format!("{}-{}", cx.session, line.id), cx.roster.cluster.to_string());
+    let frame =
+        ChangeLine { id, collective, total: line.nodes.len(), nodes: Vec::new(), groups: Vec::new(), ..line.clone() };
+    let (mut nodes, mut groups) = (line.nodes.chunks(NAMES_A_LINE), line.groups.chunks(NAMES_A_LINE));
+    let voters: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
+    let mut lines = Vec::new();
+    for _ in 0..nodes.len().max(groups.len()).max(1) {
+        let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());
+        let part = Box::new(ChangeLine { nodes, groups, ..frame.clone() });
+        let part = if line.request == SET { ReceiptLine::Values(part) } else { ReceiptLine::Change(part) };
+        let Ok(text) = serde_json::to_string(&part) else { continue };
+        for voter in &voters {
+            calls::tell(cx, *voter, keep(&cx.name_of(*voter), vec![text.clone()], WRITTEN_WITHIN));
+        }
+        lines.push(text);
+    }
+    calls::begin_own_job(cx, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
+}

@@ -1,0 +1,77 @@
+//! The words in which the log repeats a request. One that is not named here is told by its command and its answer.
+
+use std::time::Duration;
+
+use crate::nodes::attributes::{Assignment, parse_assignment};
+use crate::nodes::name::MemberName;
+use crate::nodes::secrets;
+use crate::proto::request::{Request, Target};
+
+/// How many characters of a text are kept.
+const TEXT_CHARS_MAX: usize = 200;
+/// How many arguments are kept.
+const ARGUMENTS_MAX: usize = 30;
+
+/// Returns what a request is about, and its other arguments. `me` is the member that was asked.
+pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
+    let flag = |is_set: bool, flag: &str| Vec::from_iter(is_set.then(|| flag.to_owned()));
+    let (target, mut arguments) = match request {
+        Request::SetAttributes { target, assignments, clear, .. } => {
+            let cleared = clear.iter().map(|name| format!("--clear {name}"));
+            (typed(target), assignments.iter().map(|text| shown(text)).chain(cleared).collect())
+        }
+        Request::DefineNodes { nodes: names, assignments } | Request::DefineGroups { groups: names, assignments } => {
+            (names.clone(), assignments.iter().map(|text| shown(text)).collect())
+        }
+        Request::Reveal { target, names, .. } => (typed(target), [&names[..], &flag(true, "--reveal")].concat()),
+        Request::RemoveNodes { nodes: names, .. } | Request::RemoveGroups { groups: names, .. } => {
+            (names.clone(), Vec::new())
+        }
+        Request::RenameNode { node, to } => (node.to_string(), vec![to.to_string()]),
+        Request::RenameGroup { group, to } => (group.to_string(), vec![to.to_string()]),
+        Request::Move { nodes, to, .. } => (nodes.clone(), vec![format!("to {to}")]),
+        Request::HandOver { to, .. } => (String::new(), vec![format!("to {to}")]),
+        Request::Reserve { nodes, for_ms, reason } => {
+            let time = humantime::format_duration(Duration::from_millis(*for_ms)).to_string().replace(' ', "");
+            (nodes.clone(), vec![format!("--for {time}"), reason.clone()])
+        }
+        Request::Release { nodes, anyway } => (nodes.clone(), flag(*anyway, "--anyway")),
+        Request::ShareAction { action: name, .. } | Request::ShareHook { hook: name, .. } => (name.clone(), Vec::new()),
+        Request::Invite { name, role, .. } => (name.to_string(), vec![format!("as {role}")]),
+        Request::RevokeInvite { name } => (name.to_string(), Vec::new()),
+        Request::Leave => (me.to_string(), Vec::new()),
+        Request::Delete { member, force, .. } => (member.to_string(), flag(*force, "--force")),
+        Request::SetRole { member, role } => (member.to_string(), vec![role.to_string()]),
+        Request::RenameMember { member, to } => (member.to_string(), vec![to.to_string()]),
+        Request::SetAddresses { member, addresses } => (member.to_string(), addresses.clone()),
+        Request::Drain { member, now, .. } => (member.to_string(), flag(*now, "--now")),
+        _ => (String::new(), Vec::new()),
+    };
+    let surplus = arguments.split_off(arguments.len().min(ARGUMENTS_MAX)).len();
+    arguments.extend((surplus > 0).then(|| format!("and {surplus} more")));
+    (cut(&target), arguments.iter().map(|text| cut(text)).collect())
+}
+
+/// Returns the beginning of a text, with dots if there is more.
+pub(super) fn cut(text: &str) -> String {
+    text.char_indices().nth(TEXT_CHARS_MAX).map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
+}
+
+fn typed(target: &Target) -> String {
+    match target {
+        Target::Nodes(nodes) => nodes.clone(),
+        Target::Group(group) => format!("--group {group}"),
+    }
+}
+
+/// Returns an assignment with the full name of its attribute, and without a secret.
+fn shown(text: &str) -> String {
+    let (attribute, sign, value) = match parse_assignment(text) {
+        Ok(Assignment::Set { attribute, value }) => (attribute, "=", value),
+        Ok(Assignment::Add { attribute, items }) => (attribute, ",=", items.join(",")),
+        Ok(Assignment::Remove { attribute, items }) => (attribute, "^=", items.join(",")),
+        // Nobody knows whether it has a secret.
+        _ => return secrets::HIDDEN.to_owned(),
+    };
+    format!("{attribute}{sign}{}", secrets::shown(attribute.as_str(), &value))
+}

@@ -1,0 +1,152 @@
+//! The receipts of changes: of what people wrote, and of what happened to members and their votes.
+
+use serde::{Deserialize, Serialize};
+
+use crate::nodes::name::{MemberName, NodeName};
+use crate::proto::roster::{Member, Roster};
+
+/// How something ended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    /// As it was asked for.
+    #[default]
+    Done,
+    /// It is under way, or nobody knows.
+    Unknown,
+    /// It failed, at least in part.
+    Failed,
+}
+
+/// A change, as members keep it. It is written when it begins, and again with its outcome. A change of many nodes has several
+/// lines with the same `id`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangeLine {
+    /// The change.
+    pub id: String,
+    /// The collective in which it was made. A member keeps its receipts when it joins another one.
+    pub collective: String,
+    /// When it began, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// How long it took, in milliseconds.
+    pub after_ms: u64,
+    /// The user who asked; none if the members did it by themselves.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// The member that was asked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<MemberName>,
+    /// The word of the request, or one of the constants of this type.
+    pub request: String,
+    /// The command, without its arguments.
+    pub command: String,
+    /// The noderange as it was typed, or the group or member.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub target: String,
+    /// What else was asked for. Secrets are hidden, and long values are cut.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub arguments: Vec<String>,
+    /// The nodes that it changed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<NodeName>,
+    /// Their number, in all lines.
+    pub total: usize,
+    /// The groups that it changed, and those of the nodes that it removed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<String>,
+    /// How many more requests of the same kind this line stands for.
+    pub repeats: u64,
+    /// What the user was told, or will be told if it succeeds.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
+    /// Its label in the history, if it wrote attributes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<String>,
+    /// The command that undoes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undo: Option<String>,
+    /// How it ended; none at its beginning.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outcome: Option<Outcome>,
+}
+
+impl ChangeLine {
+    /// Stands for the request in a line about a new roster.
+    pub const ROSTER: &str = "roster";
+    /// Stands for the request in a line about secrets that somebody asked for.
+    pub const SECRETS: &str = "secrets";
+    /// What a line about a roster says of a member that has left or was deleted.
+    pub(super) const GONE: &str = "is no member any more";
+
+    /// Returns what a roster changes of the one before it, with the same ids on every member.
+    ///
+    /// A member that has missed rosters gets no lines: it does not know when things happened, and others have noted them.
+    pub fn of_roster(before: &Roster, after: &Roster) -> Vec<Self> {
+        if (after.cluster, after.previous) != (before.cluster, before.hash()) {
+            return Vec::new();
+        }
+        let gone = before.members().filter(|member| after.member(member.id).is_none());
+        let gone = gone.map(|member| (member, Self::GONE.to_owned()));
+        let changed = after.members().filter_map(|now| Some((now, difference(before.member(now.id), now)?)));
+        let line = |(member, what): (&Member, String)| Self {
+            id: format!("{}-{}", after.version, member.id),
+            collective: after.cluster.to_string(),
+            request: Self::ROSTER.to_owned(),
+            command: "member".to_owned(),
+            target: before.member(member.id).unwrap_or(member).name.to_string(),
+            arguments: vec![what],
+            message: format!("{} of {} members vote", after.voters().len(), after.len()),
+            outcome: Some(Outcome::Done),
+            ..Self::default()
+        };
+        gone.chain(changed).map(line).collect()
+    }
+
+    /// Returns whether another change sets the same attributes, to whatever values.
+    pub(crate) fn has_same_attributes(&self, other: &Self) -> bool {
+        self.arguments.iter().map(|text| attribute_in(text)).eq(other.arguments.iter().map(|text| attribute_in(text)))
+    }
+
+    /// Keeps only the words that are true of another change as well, and lasts until that has ended.
+    pub(crate) fn generalize(&mut self, other: &Self) {
+        let until_ms = (self.at_ms + self.after_ms).max(other.at_ms + other.after_ms);
+        self.at_ms = self.at_ms.min(other.at_ms);
+        (self.after_ms, self.change, self.undo) = (until_ms - self.at_ms, None, None);
+        if self.target != other.target {
+            self.target.clear();
+        }
+        if !self.has_same_attributes(other) {
+            self.arguments = vec!["...".to_owned()];
+            return;
+        }
+        for (own, _) in self.arguments.iter_mut().zip(&other.arguments).filter(|(own, other)| own != other) {
+            own.truncate(attribute_in(own).len());
+            own.push_str("=...");
+        }
+    }
+
+    /// Returns the words in which a search looks.
+    pub(super) fn text(&self) -> String {
+        format!("{} {} {} {}", self.command, self.target, self.arguments.join(" "), self.message)
+    }
+}
+
+/// Returns the attribute of an assignment, and any other argument as it is.
+fn attribute_in(argument: &str) -> &str {
+    argument.split_once('=').map_or(argument, |(attribute, _)| attribute)
+}
+
+/// Says what has happened to a member; nothing if it is as before, or has only dropped an old key.
+fn difference(before: Option<&Member>, now: &Member) -> Option<String> {
+    let Some(before) = before else { return Some(format!("joined as {}", now.role)) };
+    if before.name != now.name {
+        Some(format!("is now called {}", now.name))
+    } else if before.is_voter() != now.is_voter() {
+        Some(if now.is_voter() { "got a vote" } else { "lost its vote" }.to_owned())
+    } else if before.role != now.role {
+        Some(format!("has the role {} now", now.role))
+    } else {
+        now.fingerprints.iter().any(|key| !before.fingerprints.contains(key)).then(|| "got a new key".to_owned())
+    }
+}

@@ -1,0 +1,62 @@
+//! The answers of all members about their receipts, and the log that they make together.
+
+use std::collections::BTreeSet;
+
+use super::{Log, LogCut, ReceiptLine, ReceiptQuery, entries, managers, states, story};
+use crate::nodes::name::MemberName;
+use crate::proto::request::{Refusal, Response};
+use crate::proto::time::{WallTime, time_text};
+
+/// What the members have answered, unread. Reading it takes longer than a lease may wait, so the core leaves that to the
+/// daemon.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Gathered {
+    pub(crate) query: ReceiptQuery,
+    pub(crate) answers: Vec<(MemberName, Vec<String>)>,
+    /// The answer if nothing is found: the noderange names something that does not exist, and may be mistyped.
+    pub(crate) unknown: Option<Refusal>,
+}
+
+impl Log {
+    /// Reads what the members have answered, and returns the response for the user.
+    pub fn joined(mut self) -> Response {
+        let Some(gathered) = self.gathered.take() else { return Response::Log(self) };
+        let Gathered { query, answers, unknown } = *gathered;
+        let (mut lines, mut more_ms, mut dropped_ms) = (Vec::new(), None, None);
+        for (_, texts) in
+            answers.iter().filter(|(member, texts)| self.earlier.contains(member) && texts.len() >= query.last)
+        {
+            // It does not say whether it has more.
+            let first = texts.first().and_then(|text| serde_json::from_str::<ReceiptLine>(text).ok());
+            more_ms = more_ms.max(first.map(|line| line.at_ms()));
+        }
+        // Most lines come from several members.
+        let texts: BTreeSet<&String> = answers.iter().flat_map(|(_, texts)| texts).collect();
+        for line in texts.into_iter().filter_map(|text| serde_json::from_str(text).ok()) {
+            match line {
+                ReceiptLine::More { at_ms } => more_ms = more_ms.max(Some(at_ms)),
+                ReceiptLine::Dropped { at_ms } => dropped_ms = dropped_ms.max(Some(at_ms)),
+                ReceiptLine::Alike { line, nodes } => lines.extend(nodes.into_iter().filter_map(|node| {
+                    let mut line = (*line).clone();
+                    *line.node_mut()? = node;
+                    query.pick(line)
+                })),
+                line => lines.extend(query.pick(line)),
+            }
+        }
+        let text = |at_ms| time_text(WallTime(at_ms));
+        self.cut = LogCut { unread_until: more_ms.map(text), dropped_until: dropped_ms.map(text), ..LogCut::default() };
+        if let Some(refusal) = unknown.filter(|_| lines.is_empty() && more_ms.is_none()) {
+            return refusal.into();
+        }
+        self.lines = Some(story::tell(&lines, &query.filter, &self.silent));
+        if query.filter.failed {
+            self.entries = if query.filter.lines_only { Vec::new() } else { entries(lines) };
+            self.entries.retain(|entry| entry.end.as_ref().is_none_or(|end| end.status != Some(0)));
+        } else if !query.filter.lines_only {
+            (self.managers, self.states) = (managers(&lines), states(&lines));
+            self.entries = entries(lines);
+        }
+        Response::Log(self)
+    }
+}

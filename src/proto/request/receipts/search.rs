@@ -1,0 +1,258 @@
+//! Which receipts somebody wants to see, and how a member picks them from its own, the latest first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::{ChangeLine, ReceiptLine};
+use crate::nodes::name::{MemberName, NodeName};
+
+/// Up to this number of names, a look at the text of a line is quicker than parsing it.
+const NAMES_FEW: usize = 8;
+/// How many nodes that had the same result count as one line.
+const NODES_A_LINE: usize = 10;
+/// How many nodes one line of an answer names. Lines travel in frames, which are bounded.
+const ALIKE_MAX: usize = 1_000;
+/// What follows within this many milliseconds may belong to one command, so a search goes on for it.
+const TOGETHER_MS: u64 = 2_000;
+
+/// What a log is limited to, besides its nodes and its beginning.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogFilter {
+    /// Only what began before then, in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until_ms: Option<u64>,
+    /// Only what this user asked for, as `user` or `user@member`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Only what contains all of these texts, in any case.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub words: Vec<String>,
+    /// Only what failed, or has no known end.
+    pub failed: bool,
+    /// Whether `lines` is enough: `entries`, `managers` and `states` stay empty, and the answer reaches further back.
+    pub lines_only: bool,
+    /// Whether lines have their details, and routine is listed, too.
+    pub details: bool,
+}
+
+impl LogFilter {
+    /// Returns whether it lets everything pass.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns whether what a user asked of a member passes.
+    pub fn wants_user(&self, user: Option<&str>, member: Option<&MemberName>) -> bool {
+        self.user.as_deref().is_none_or(|wanted| {
+            let both = || wanted.rsplit_once('@') == user.zip(member.map(MemberName::as_str));
+            user == Some(wanted) || (user.is_some() && member.is_some() && both())
+        })
+    }
+
+    /// Returns whether a text passes.
+    pub fn wants_text(&self, text: impl FnOnce() -> String) -> bool {
+        self.words.is_empty() || {
+            let text = text().to_lowercase();
+            self.words.iter().all(|word| text.contains(&word.to_lowercase()))
+        }
+    }
+}
+
+/// Which receipts to read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReceiptQuery {
+    /// Only those of these nodes and groups, which need not exist any more.
+    pub names: Option<BTreeSet<String>>,
+    /// Only those since then, in milliseconds since 1970.
+    pub since_ms: u64,
+    /// About this number of lines, the latest ones.
+    pub last: usize,
+    /// The collective whose changes are wanted; none if the asker runs a release that knows only actions.
+    pub collective: Option<String>,
+    /// What else they must be.
+    pub filter: LogFilter,
+}
+
+impl ReceiptQuery {
+    fn has(&self, name: &str) -> bool {
+        self.names.as_ref().is_none_or(|names| names.contains(name))
+    }
+
+    /// Returns whether a line has the time, the user and the words that are wanted. An end has only a time.
+    fn matches(&self, line: &ReceiptLine) -> bool {
+        let filter = &self.filter;
+        let is_early = filter.until_ms.is_none_or(|until| line.at_ms() < until);
+        let by_nobody = |text: &dyn Fn() -> String| is_early && filter.user.is_none() && filter.wants_text(text);
+        line.at_ms() >= self.since_ms
+            && match line {
+                ReceiptLine::Begun { user, member, action, arguments, .. } => {
+                    is_early
+                        && filter.wants_user(user.as_deref(), Some(member))
+                        && filter.wants_text(|| format!("{action} {}", arguments.join(" ")))
+                }
+                ReceiptLine::Change(change) | ReceiptLine::Values(change) => {
+                    is_early
+                        && self.collective.as_ref() == Some(&change.collective)
+                        && filter.wants_user(change.user.as_deref(), change.member.as_ref())
+                        && filter.wants_text(|| change.text())
+                }
+                ReceiptLine::Manager { manager, .. } => by_nobody(&|| format!("takeover manager {manager}")),
+                ReceiptLine::State { action, state, .. } => by_nobody(&|| format!("{action} finds {state}")),
+                ReceiptLine::Ended { .. } => true,
+                ReceiptLine::Alike { .. } | ReceiptLine::More { .. } | ReceiptLine::Dropped { .. } => false,
+            }
+    }
+
+    /// Takes the nodes out of a line that are not wanted. Returns whether it is about a wanted node or group.
+    fn narrow(&self, line: &mut ReceiptLine) -> bool {
+        match line {
+            _ if self.names.is_none() => true,
+            ReceiptLine::Begun { nodes, .. } => {
+                nodes.values_mut().for_each(|nodes| nodes.retain(|node| self.has(node.as_str())));
+                nodes.values().any(|nodes| !nodes.is_empty())
+            }
+            ReceiptLine::Change(change) | ReceiptLine::Values(change) => self.narrow_change(change),
+            _ => line.node_mut().is_some_and(|node| self.has(node.as_str())),
+        }
+    }
+
+    fn narrow_change(&self, change: &mut ChangeLine) -> bool {
+        if change.nodes.iter().any(|node| self.has(node.as_str())) {
+            change.nodes.retain(|node| self.has(node.as_str()));
+            return true;
+        }
+        let typed = change.target.split([',', '@']).filter(|_| !change.nodes.is_empty());
+        typed.chain(change.groups.iter().map(String::as_str)).any(|name| self.has(name))
+    }
+
+    /// Returns what is wanted of a line.
+    pub(super) fn pick(&self, mut line: ReceiptLine) -> Option<ReceiptLine> {
+        (self.matches(&line) && self.narrow(&mut line)).then_some(line)
+    }
+}
+
+/// A search through the lines of one member, from the latest to the oldest.
+#[derive(Debug)]
+pub struct ReceiptSearch<'a> {
+    query: &'a ReceiptQuery,
+    /// The latest first.
+    found: Vec<ReceiptLine>,
+    /// Ends whose beginning is still to come, by receipt. They are taken or left together with it.
+    ends: BTreeMap<String, Vec<ReceiptLine>>,
+    /// The changes whose outcome was found. Their beginning says nothing more.
+    ended: BTreeSet<String>,
+    /// How much was found, in parts of a line.
+    weight: usize,
+    /// The time of the latest line for which there was no room.
+    more_ms: Option<u64>,
+}
+
+impl<'a> ReceiptSearch<'a> {
+    /// Begins a search.
+    pub const fn new(query: &'a ReceiptQuery) -> Self {
+        Self { query, found: Vec::new(), ends: BTreeMap::new(), ended: BTreeSet::new(), weight: 0, more_ms: None }
+    }
+
+    /// Returns whether lines were left out, so that older files need not be read.
+    pub const fn is_full(&self) -> bool {
+        self.more_ms.is_some()
+    }
+
+    /// Looks at the next older line. One that a crash has cut short, or that a later release wrote, is none.
+    pub fn offer(&mut self, text: &str) {
+        let few = self.query.names.as_ref().filter(|names| names.len() <= NAMES_FEW);
+        if few.is_some_and(|names| !names.iter().any(|name| text.contains(name))) {
+            return;
+        }
+        let Ok(mut line) = serde_json::from_str::<ReceiptLine>(text) else { return };
+        if !self.query.matches(&line) {
+            if let ReceiptLine::Begun { id, .. } = &line {
+                self.ends.remove(id);
+            }
+            return;
+        }
+        if !self.query.narrow(&mut line) {
+            return;
+        }
+        match &line {
+            ReceiptLine::Ended { .. } if self.is_full() => {}
+            ReceiptLine::Ended { id, .. } => self.ends.entry(id.clone()).or_default().push(line),
+            ReceiptLine::Change(change) | ReceiptLine::Values(change) if change.outcome.is_some() => {
+                self.ended.insert(change.id.clone());
+                self.take(line);
+            }
+            ReceiptLine::Change(change) | ReceiptLine::Values(change) if self.ended.contains(&change.id) => {}
+            _ => self.take(line),
+        }
+    }
+
+    fn take(&mut self, line: ReceiptLine) {
+        let room = self.query.last.saturating_mul(NODES_A_LINE);
+        let is_near = self.found.last().is_some_and(|last| last.at_ms().abs_diff(line.at_ms()) <= TOGETHER_MS);
+        if self.is_full() || self.weight >= if is_near { room.saturating_mul(2) } else { room } {
+            self.more_ms = self.more_ms.max(Some(line.at_ms()));
+            return;
+        }
+        let ends = if let ReceiptLine::Begun { id, .. } = &line { self.ends.remove(id) } else { None };
+        for line in ends.into_iter().flatten().chain([line]) {
+            self.weight += match &line {
+                ReceiptLine::Change(change) | ReceiptLine::Values(change) => NODES_A_LINE + change.nodes.len(),
+                _ if self.query.filter.lines_only && likeness(&line).is_some() => 1,
+                _ => NODES_A_LINE,
+            };
+            self.found.push(line);
+        }
+    }
+
+    /// Returns the lines for the asker, the oldest first, and then whether there are more.
+    pub fn finish(self) -> Vec<String> {
+        // This member may have missed a beginning that others have.
+        let alone = self.ends.into_values().flat_map(|ends| ends.into_iter().rev());
+        let mut lines: Vec<_> = alone.chain(self.found.into_iter().rev()).collect();
+        if self.query.filter.lines_only {
+            lines = together(lines);
+        }
+        lines.extend(self.more_ms.map(|at_ms| ReceiptLine::More { at_ms }));
+        lines.iter().filter_map(|line| serde_json::to_string(line).ok()).collect()
+    }
+}
+
+/// Returns what a line about one node has in common with those that say the same of others; none for a failure.
+fn likeness(line: &ReceiptLine) -> Option<(u64, [&str; 3])> {
+    match line {
+        ReceiptLine::Ended { id, status: Some(0), .. } => Some((0, [id, "", ""])),
+        ReceiptLine::Manager { at_ms, manager, token, .. } => {
+            Some((at_ms / 1_000, [manager.as_str(), token.as_deref().unwrap_or_default(), ""]))
+        }
+        ReceiptLine::State { at_ms, manager, action, state, .. } => {
+            Some((at_ms / 1_000, [manager.as_str(), state, action]))
+        }
+        _ => None,
+    }
+}
+
+/// Makes one line of those that say the same of several nodes. It has the time of the last one.
+fn together(lines: Vec<ReceiptLine>) -> Vec<ReceiptLine> {
+    let mut alike: BTreeMap<_, (ReceiptLine, Vec<NodeName>)> = BTreeMap::new();
+    let mut others = Vec::new();
+    for mut line in lines {
+        let Some((second, words)) = likeness(&line) else {
+            others.push(line);
+            continue;
+        };
+        let key = (second, words.map(str::to_owned));
+        let (latest, nodes) = alike.entry(key).or_insert_with(|| (line.clone(), Vec::new()));
+        nodes.extend(line.node_mut().cloned());
+        if line.at_ms() > latest.at_ms() {
+            *latest = line;
+        }
+    }
+    for (line, nodes) in alike.into_values() {
+        let part = |nodes: &[NodeName]| ReceiptLine::Alike { line: Box::new(line.clone()), nodes: nodes.to_vec() };
+        others.extend(nodes.chunks(ALIKE_MAX).map(part));
+    }
+    others
+}

@@ -1,0 +1,117 @@
+//! The log for people: what belongs together is one line, however many nodes, managers and requests it took.
+
+mod actions;
+mod changes;
+mod nodes;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::{LogFilter, Outcome, ReceiptLine};
+use crate::nodes::name::{MemberName, NodeName};
+use crate::nodes::noderange;
+use crate::proto::time::{WallTime, time_text};
+
+/// The request after which one node has had two names.
+const RENAME_NODE: &str = "rename-node";
+
+/// What a line of the log is about.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum LineKind {
+    /// Somebody changed what is stored, or ordered something about members.
+    #[default]
+    Change,
+    /// A member came or went, or its vote did.
+    Member,
+    /// Somebody asked for secrets in clear.
+    Secret,
+    /// Nodes got a manager.
+    Manager,
+    /// Somebody ran an action.
+    Action,
+    /// A monitor found machines in another state.
+    State,
+}
+
+/// One thing that happened.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LogLine {
+    /// When it began, in RFC 3339.
+    pub time: String,
+    /// The same, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// How long it went on, in milliseconds.
+    pub after_ms: u64,
+    /// What it is about.
+    pub kind: LineKind,
+    /// The user who asked; none if the members did it by themselves, or do not know.
+    pub user: Option<String>,
+    /// The member that was asked.
+    pub member: Option<MemberName>,
+    /// The command or the action.
+    pub command: String,
+    /// The noderange as it was typed, or the group or member; empty if it is not known.
+    pub target: String,
+    /// The arguments. Secrets among attributes are hidden.
+    pub arguments: Vec<String>,
+    /// The nodes, as a noderange; only those that were asked about.
+    pub nodes: String,
+    /// Their number.
+    pub count: usize,
+    /// The number of all nodes of a change, if only some were asked about.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub total: Option<usize>,
+    /// How many more requests the line stands for.
+    pub repeats: u64,
+    /// How it ended.
+    pub outcome: Outcome,
+    /// The same in words.
+    pub result: String,
+    /// The nodes on which an action failed or has no known end, as a noderange.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub failed: String,
+    /// The label of the change in the history.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<String>,
+    /// The command that undoes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undo: Option<String>,
+    /// What was folded into the line, if that was asked for.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
+}
+
+impl LogLine {
+    /// Creates a line about a span of time, in milliseconds since 1970.
+    pub fn new(kind: LineKind, at_ms: u64, until_ms: u64) -> Self {
+        let (time, after_ms) = (time_text(WallTime(at_ms)), until_ms.saturating_sub(at_ms));
+        Self { time, at_ms, after_ms, kind, ..Self::default() }
+    }
+
+    fn on(self, nodes: &BTreeSet<&NodeName>) -> Self {
+        Self { nodes: fold(nodes.iter().copied()), count: nodes.len(), ..self }
+    }
+}
+
+/// Returns what the receipts tell, the oldest first. `silent` are the members that did not answer.
+pub(super) fn tell(receipts: &[ReceiptLine], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
+    let mut lines = changes::lines(receipts, filter.details);
+    lines.extend(nodes::takeovers(receipts));
+    if filter.details {
+        lines.extend(nodes::managers(receipts));
+    }
+    lines.extend(actions::lines(receipts, silent, filter.details));
+    lines.extend(nodes::states(receipts, filter.details));
+    lines.retain(|line| !filter.failed || line.outcome != Outcome::Done);
+    lines.sort_by_key(|line| line.at_ms);
+    lines
+}
+
+fn fold<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
+    noderange::fold_blocks(nodes.into_iter().map(NodeName::as_str))
+}

@@ -1,0 +1,167 @@
+//! One line for each change, or for all that a script repeats.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::ChangeLine;
+use super::{LineKind, LogLine, Outcome, RENAME_NODE, ReceiptLine, fold};
+use crate::nodes::name::NodeName;
+use crate::proto::time::{WallTime, time_text};
+
+/// The longest pause between requests that are taken for those of a script, in milliseconds.
+const PAUSE_MS: u64 = 5_000;
+/// From this number on they share a line. People want to see the few that they type, each with its undo.
+const FOLDED_FROM: u64 = 5;
+/// `rebalance` sends this request again and again, with pauses up to this length.
+const HAND_OVER: (&str, u64) = ("hand-over", 60_000);
+/// The requests that a new roster carries out.
+const OF_ROSTER: [&str; 4] = ["leave", "delete", "set-role", "rename-member"];
+/// How long that may take, and how far the clocks of members may differ, in milliseconds.
+const DECIDED_MS: (u64, u64) = (20_000, 2_000);
+
+/// A change with the nodes of all its lines.
+struct Change<'a> {
+    line: &'a ChangeLine,
+    nodes: BTreeSet<&'a NodeName>,
+    /// The line about the roster that carried it out.
+    roster: Option<&'a ChangeLine>,
+}
+
+pub(super) fn lines(receipts: &[ReceiptLine], details: bool) -> Vec<LogLine> {
+    let mut runs: Vec<Vec<Change<'_>>> = Vec::new();
+    let mut latest: BTreeMap<_, usize> = BTreeMap::new();
+    for change in with_rosters(joined(receipts)) {
+        let ChangeLine { user, member, request, command, arguments, outcome, at_ms, .. } = change.line;
+        let names: Vec<_> = arguments.iter().filter_map(|argument| Some(argument.split_once('=')?.0)).collect();
+        let same = (user, member, request, command, names, outcome);
+        let pause = if request == HAND_OVER.0 { HAND_OVER.1 } else { PAUSE_MS };
+        // Each change of settings says something else.
+        let may_fold = !change.nodes.is_empty() || !change.line.groups.is_empty();
+        let goes_on = |run: &[Change<'_>]| run.last().is_some_and(|last| *at_ms <= last.until_ms() + pause);
+        match latest.get(&same).filter(|place| may_fold && goes_on(&runs[**place])) {
+            Some(place) => runs[*place].push(change),
+            None => {
+                latest.extend(may_fold.then_some((same, runs.len())));
+                runs.push(vec![change]);
+            }
+        }
+    }
+    let mut lines = Vec::new();
+    for run in runs {
+        let requests: u64 = run.iter().map(|change| 1 + change.line.repeats).sum();
+        if run.len() > 1 && (requests >= FOLDED_FROM || run[0].line.request == HAND_OVER.0) {
+            lines.push(folded(&run, requests, details));
+        } else {
+            lines.extend(run.iter().map(Change::told));
+        }
+    }
+    lines
+}
+
+/// Joins the lines of each change, from all members. Returns the changes in the order of time.
+fn joined(receipts: &[ReceiptLine]) -> Vec<Change<'_>> {
+    let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
+    for receipt in receipts {
+        let (ReceiptLine::Change(line) | ReceiptLine::Values(line)) = receipt else { continue };
+        let change = changes.entry(&line.id).or_insert(Change { line, nodes: BTreeSet::new(), roster: None });
+        // Each member notes a new roster when it hears of it.
+        if (line.outcome.is_none(), line.at_ms) < (change.line.outcome.is_none(), change.line.at_ms) {
+            change.line = line;
+        }
+        change.nodes.extend(&line.nodes);
+    }
+    let mut changes: Vec<_> = changes.into_values().collect();
+    changes.sort_by_key(|change| change.line.at_ms);
+    changes
+}
+
+/// Joins each order about a member with the roster that carried it out. A member that leaves cannot tell how that ended.
+fn with_rosters(changes: Vec<Change<'_>>) -> Vec<Change<'_>> {
+    let (rosters, mut others): (Vec<_>, Vec<_>) =
+        changes.into_iter().partition(|change| change.line.request == ChangeLine::ROSTER);
+    let mut alone = Vec::new();
+    for roster in rosters {
+        let is_gone = roster.line.arguments.iter().any(|words| words == ChangeLine::GONE);
+        let is_its_order = |order: &&mut Change<'_>| {
+            let ChangeLine { request, target, at_ms, outcome, .. } = order.line;
+            // An order that the roster did not have to change for is answered at once.
+            let until_ms = if *outcome == Some(Outcome::Done) { order.until_ms() } else { at_ms + DECIDED_MS.0 };
+            order.roster.is_none()
+                && OF_ROSTER.contains(&request.as_str())
+                && OF_ROSTER[..2].contains(&request.as_str()) == is_gone
+                && *target == roster.line.target
+                && *outcome != Some(Outcome::Failed)
+                && (at_ms.saturating_sub(DECIDED_MS.1)..=until_ms + DECIDED_MS.1).contains(&roster.line.at_ms)
+        };
+        let nearest = |order: &&mut Change<'_>| order.until_ms().abs_diff(roster.line.at_ms);
+        match others.iter_mut().filter(is_its_order).min_by_key(nearest) {
+            Some(order) => order.roster = Some(roster.line),
+            None => alone.push(roster),
+        }
+    }
+    others.extend(alone);
+    others
+}
+
+impl Change<'_> {
+    const fn until_ms(&self) -> u64 {
+        self.line.at_ms.saturating_add(self.line.after_ms)
+    }
+
+    fn told(&self) -> LogLine {
+        let line = self.line;
+        let kind = match line.request.as_str() {
+            ChangeLine::ROSTER => LineKind::Member,
+            ChangeLine::SECRETS => LineKind::Secret,
+            _ => LineKind::Change,
+        };
+        let (outcome, result) = match (self.roster, line.outcome) {
+            (Some(roster), _) => {
+                (Outcome::Done, format!("{} {}; {}", roster.target, roster.arguments.join(" "), roster.message))
+            }
+            (None, Some(Outcome::Done)) if line.message.is_empty() || line.repeats > 0 => {
+                (Outcome::Done, "done".to_owned())
+            }
+            (None, Some(Outcome::Done)) => (Outcome::Done, line.message.clone()),
+            (None, Some(Outcome::Failed)) => (Outcome::Failed, format!("failed: {}", line.message)),
+            (None, Some(Outcome::Unknown)) => (Outcome::Unknown, format!("unknown: {}", line.message)),
+            (None, None) => (Outcome::Unknown, "under way or not known".to_owned()),
+        };
+        let told = LogLine {
+            user: line.user.clone(),
+            member: line.member.clone(),
+            command: line.command.clone(),
+            target: line.target.clone(),
+            arguments: line.arguments.clone(),
+            total: Some(line.total).filter(|total| *total > self.nodes.len()),
+            repeats: line.repeats,
+            outcome,
+            result,
+            change: line.change.clone(),
+            undo: line.undo.clone(),
+            ..LogLine::new(kind, line.at_ms, self.until_ms())
+        };
+        if line.request == RENAME_NODE && line.repeats == 0 {
+            return LogLine { nodes: line.target.clone(), count: 1, total: None, ..told };
+        }
+        told.on(&self.nodes)
+    }
+}
+
+/// Returns one line for several changes of the same kind.
+fn folded(run: &[Change<'_>], requests: u64, details: bool) -> LogLine {
+    let mut all = run[0].line.clone();
+    run[1..].iter().for_each(|change| all.generalize(change.line));
+    (all.repeats, all.total) = (requests - 1, 0);
+    let nodes = run.iter().flat_map(|change| change.nodes.iter().copied()).collect();
+    let detail = |change: &Change<'_>| {
+        let ChangeLine { at_ms, target, arguments, repeats, undo, .. } = change.line;
+        let mut words = vec![time_text(WallTime(*at_ms))];
+        words.push(if target.is_empty() { fold(change.nodes.iter().copied()) } else { target.clone() });
+        words.extend(arguments.iter().cloned());
+        words.extend((*repeats > 0).then(|| format!("({} times)", repeats + 1)));
+        words.extend(undo.iter().map(|undo| format!(" undo: {undo}")));
+        words.join(" ")
+    };
+    let details = run.iter().filter(|_| details).map(detail).collect();
+    LogLine { details, ..Change { line: &all, nodes, roster: None }.told() }
+}

@@ -1,0 +1,128 @@
+//! What happened to nodes without anybody asking: they got other managers, and monitors found them in other states.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{LineKind, LogLine, RENAME_NODE, ReceiptLine, fold};
+use crate::nodes::name::{MemberName, NodeName};
+use crate::proto::election::FencingToken;
+
+/// The longest pause within one takeover, in milliseconds.
+const TAKEOVER_MS: u64 = 10_000;
+/// The same for states. Monitors spread their looks over a minute.
+const STATES_MS: u64 = 60_000;
+
+/// The same thing, as it happened to several nodes at about the same time. `T` is what differs between them.
+struct Wave<'a, K, T> {
+    same: K,
+    at_ms: u64,
+    until_ms: u64,
+    nodes: BTreeMap<&'a NodeName, T>,
+}
+
+impl<K, T> Wave<'_, K, T> {
+    fn line(&self, kind: LineKind, command: &str, result: String) -> LogLine {
+        let line = LogLine { command: command.to_owned(), result, ..LogLine::new(kind, self.at_ms, self.until_ms) };
+        line.on(&self.nodes.keys().copied().collect())
+    }
+}
+
+/// Sorts things into waves. They come in the order of time. A pause ends a wave, and so does a node that comes again.
+fn waves<'a, K: Ord + Copy, T>(
+    things: impl IntoIterator<Item = (u64, &'a NodeName, K, T)>,
+    pause_ms: u64,
+) -> Vec<Wave<'a, K, T>> {
+    let (mut waves, mut latest) = (Vec::<Wave<'a, K, T>>::new(), BTreeMap::<K, usize>::new());
+    for (at_ms, node, same, own) in things {
+        let goes_on = |wave: &Wave<'a, K, T>| at_ms - wave.until_ms <= pause_ms && !wave.nodes.contains_key(node);
+        let place = latest.get(&same).copied().filter(|place| goes_on(&waves[*place])).unwrap_or_else(|| {
+            waves.push(Wave { same, at_ms, until_ms: at_ms, nodes: BTreeMap::new() });
+            waves.len() - 1
+        });
+        latest.insert(same, place);
+        waves[place].until_ms = at_ms;
+        waves[place].nodes.insert(node, own);
+    }
+    waves
+}
+
+/// Returns when members began and ceased to manage nodes, in the order of time.
+fn managing(receipts: &[ReceiptLine]) -> Vec<(u64, &NodeName, &MemberName, Option<&str>)> {
+    let found = receipts.iter().filter_map(|line| match line {
+        ReceiptLine::Manager { at_ms, node, manager, token } => Some((*at_ms, node, manager, token.as_deref())),
+        _ => None,
+    });
+    let mut found: Vec<_> = found.collect();
+    found.sort_by_key(|(at_ms, _, _, token)| (*at_ms, token.is_some()));
+    found
+}
+
+/// Returns a line whenever nodes went on to other managers. The first manager of a node is no news.
+pub(super) fn takeovers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
+    let mut last: BTreeMap<&str, &MemberName> = BTreeMap::new();
+    let renamings = receipts.iter().filter_map(|line| match line {
+        ReceiptLine::Change(change) if change.request == RENAME_NODE => Some(change),
+        _ => None,
+    });
+    let renamed: BTreeMap<_, _> = renamings.flat_map(|it| it.nodes.iter().map(|node| (node, it.at_ms))).collect();
+    let moves = managing(receipts).into_iter().filter_map(|(at_ms, node, manager, token)| {
+        let Some(token) = token else {
+            last.entry(node.as_str()).or_insert(manager);
+            return None;
+        };
+        let before = last.insert(node.as_str(), manager);
+        // Only a member itself notes what it manages, so the one before is not known while it is lost.
+        let is_later = token.parse::<FencingToken>().is_ok_and(|token| token.term > 1);
+        // Terms go on rising under a new name.
+        let is_new = renamed.get(node).is_some_and(|since| at_ms.abs_diff(*since) <= TAKEOVER_MS);
+        let had_one = before.is_some() || (is_later && !is_new);
+        (had_one && before != Some(manager)).then_some((at_ms, node, (), (before, manager)))
+    });
+    let line = |wave: Wave<'_, (), (Option<&MemberName>, &MemberName)>| {
+        let listed =
+            |names: BTreeSet<&MemberName>| names.into_iter().map(MemberName::as_str).collect::<Vec<_>>().join(",");
+        let to = listed(wave.nodes.values().map(|(_, to)| *to).collect());
+        let from: Option<BTreeSet<_>> = wave.nodes.values().map(|(from, _)| *from).collect();
+        let result = from.map_or_else(|| format!("by {to}"), |from| format!("by {to}, from {}", listed(from)));
+        wave.line(LineKind::Manager, "takeover", result)
+    };
+    waves(moves, TAKEOVER_MS).into_iter().map(line).collect()
+}
+
+/// Returns a line whenever a member began or ceased to manage nodes.
+pub(super) fn managers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
+    let all = managing(receipts).into_iter();
+    let all = all.map(|(at_ms, node, manager, token)| (at_ms, node, (manager, token.is_some()), token));
+    let line = |wave: Wave<'_, (&MemberName, bool), Option<&str>>| {
+        let mut tokens: BTreeMap<&str, Vec<&NodeName>> = BTreeMap::new();
+        for (node, token) in &wave.nodes {
+            token.iter().for_each(|token| tokens.entry(token).or_default().push(node));
+        }
+        let (manager, begins) = wave.same;
+        let command = format!("{manager} {} to manage", if begins { "begins" } else { "ceases" });
+        let only = tokens.keys().next().filter(|_| tokens.len() == 1);
+        let line = wave.line(LineKind::Manager, &command, only.map(|it| format!("token {it}")).unwrap_or_default());
+        let each = tokens.iter().filter(|_| only.is_none());
+        let details = each.map(|(token, nodes)| format!("{}: token {token}", fold(nodes.iter().copied())));
+        LogLine { details: details.collect(), ..line }
+    };
+    waves(all, TAKEOVER_MS).into_iter().map(line).collect()
+}
+
+/// Returns a line for each new state that monitors found.
+pub(super) fn states(receipts: &[ReceiptLine], details: bool) -> Vec<LogLine> {
+    let found = super::super::new_states(receipts).into_iter();
+    // What follows the state may name the machine.
+    let found = found.map(|(at_ms, node, action, _, words)| {
+        (at_ms, node, (action, words.split_once(": ").map_or(words.as_str(), |(state, _)| state)), words.as_str())
+    });
+    let line = |wave: Wave<'_, (&String, &str), &str>| {
+        let mut alike: BTreeMap<&str, Vec<&NodeName>> = BTreeMap::new();
+        wave.nodes.iter().for_each(|(node, words)| alike.entry(words).or_default().push(node));
+        let (action, state) = wave.same;
+        let only = alike.keys().next().copied().filter(|_| alike.len() == 1);
+        let each = alike.iter().filter(|_| details && only.is_none());
+        let details = each.map(|(words, nodes)| format!("{}: {words}", fold(nodes.iter().copied()))).collect();
+        LogLine { details, ..wave.line(LineKind::State, &format!("{action} finds"), only.unwrap_or(state).to_owned()) }
+    };
+    waves(found, STATES_MS).into_iter().map(line).collect()
+}

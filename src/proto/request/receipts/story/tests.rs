@@ -1,0 +1,120 @@
+//! Tests of what is folded into a line, and of what is not.
+
+use serde_json::{Value, json};
+
+use super::super::{Gathered, Log, ReceiptQuery, ReceiptSearch};
+use super::*;
+use crate::proto::request::Response;
+
+/// Returns the log that a member with these lines gives.
+fn log(receipts: &[Value], last: usize, filter: LogFilter) -> Log {
+    let query = ReceiptQuery { last, collective: Some("c".to_owned()), filter, ..ReceiptQuery::default() };
+    let mut search = ReceiptSearch::new(&query);
+    receipts.iter().rev().for_each(|line| search.offer(&line.to_string()));
+    let answers = vec![(MemberName::new("mgt1").expect("a name"), search.finish())];
+    let log = Log { gathered: Some(Box::new(Gathered { query, answers, unknown: None })), ..Log::default() };
+    let Response::Log(log) = log.joined() else { panic!("no log") };
+    log
+}
+
+fn told(receipts: &[Value]) -> Vec<String> {
+    let lines = log(receipts, 1_000, LogFilter { lines_only: true, ..LogFilter::default() }).lines.unwrap_or_default();
+    lines.iter().map(|line| format!("{} {}: {}", line.command, line.nodes, line.result)).collect()
+}
+
+fn begun(id: &str, at_ms: u64, manager: &str, nodes: &[&str]) -> Value {
+    json!({"receipt": "begun", "id": id, "at_ms": at_ms, "user": "anna", "member": "mgt1", "manager": manager,
+        "action": "power", "arguments": ["off"], "nodes": {"0.1.1": nodes}})
+}
+
+fn ended(id: &str, at_ms: u64, node: &str, error: Option<&str>) -> Value {
+    json!({"receipt": "ended", "id": id, "at_ms": at_ms, "node": node, "status": i32::from(error.is_some()), "error": error})
+}
+
+fn manages(at_ms: u64, node: &str, manager: &str, token: &str) -> Value {
+    json!({"receipt": "manager", "at_ms": at_ms, "node": node, "manager": manager, "token": token})
+}
+
+fn change(at_ms: u64, request: &str, node: &str, outcome: Option<&str>) -> Value {
+    json!({"receipt": "change", "id": at_ms.to_string(), "collective": "c", "at_ms": at_ms, "request": request,
+        "command": request, "target": node, "nodes": [node], "message": "said", "outcome": outcome})
+}
+
+#[test]
+fn a_command_that_is_repeated_has_a_line_each_time() {
+    let receipts = [
+        begun("a", 1_000, "mgt1", &["n1", "n2"]),
+        begun("b", 1_010, "mgt2", &["n3", "n4"]),
+        ended("a", 1_100, "n1", Some("no answer from 10.0.0.1")),
+        ended("a", 1_100, "n2", Some("wrong password")),
+        ended("b", 1_100, "n3", Some("no answer from 10.0.0.3")),
+        ended("b", 1_100, "n4", None),
+        begun("c", 1_200, "mgt1", &["n1"]),
+        ended("c", 1_300, "n1", None),
+    ];
+    assert_eq!(
+        told(&receipts),
+        ["power n[1:4]: 1 done, 3 failed with 1, 2 of them: no answer from *", "power n1: done"]
+    );
+}
+
+#[test]
+fn what_has_no_end_is_never_called_done() {
+    let receipts = [
+        begun("a", 1_000, "mgt1", &["n1", "n2"]),
+        manages(5_000, "n1", "mgt2", "0.1.2"),
+        change(9_000, "import", "n3", None),
+    ];
+    let expected = [
+        "power n[1:2]: 1 under way or not known, 1 unknown: mgt1 was lost or stopped",
+        "takeover n1: by mgt2",
+        "import n3: under way or not known",
+    ];
+    assert_eq!(told(&receipts), expected);
+}
+
+#[test]
+fn a_first_manager_and_the_same_one_again_are_no_takeover() {
+    let receipts = [
+        manages(1_000, "n1", "mgt1", "0.1.1"),
+        manages(20_000, "n1", "mgt1", "0.1.2"),
+        manages(40_000, "n1", "mgt2", "0.1.3"),
+        change(60_000, "rename-node", "x", Some("done")),
+        manages(60_500, "x", "mgt2", "0.1.4"),
+    ];
+    assert_eq!(told(&receipts), ["takeover n1: by mgt2, from mgt1", "rename-node x: said"]);
+}
+
+#[test]
+fn states_share_a_line_whatever_the_monitor_said_besides() {
+    let found = |node: &str, state: &str| json!({"receipt": "state", "at_ms": 1, "node": node, "manager": "mgt1", "action": "power", "state": state});
+    let receipts = [found("n1", "unknown: 10.0.0.1 is silent"), found("n2", "unknown: 10.0.0.2 is silent")];
+    assert_eq!(told(&receipts), ["power finds n[1:2]: unknown"]);
+    assert_eq!(told(&receipts[..1]), ["power finds n1: unknown: 10.0.0.1 is silent"]);
+}
+
+#[test]
+fn a_few_changes_keep_their_lines_and_those_of_a_script_share_one() {
+    let removals = |count: u64, pause_ms: u64| -> Vec<_> {
+        (1..=count)
+            .map(|number| change(number * pause_ms, "remove-nodes", &format!("n{number}"), Some("done")))
+            .collect()
+    };
+    assert_eq!((told(&removals(4, 100)).len(), told(&removals(9, 6_000)).len()), (4, 9));
+    assert_eq!(told(&removals(9, 100)), ["remove-nodes n[1:9]: done"]);
+}
+
+#[test]
+fn a_log_that_is_cut_says_up_to_when_and_the_rest_can_be_asked_for() {
+    let action = |second: u64| {
+        let id = second.to_string();
+        [begun(&id, second * 1_000, "mgt1", &["n1"]), ended(&id, second * 1_000 + 5_000, "n1", None)]
+    };
+    let receipts = [10, 20, 30].map(action).concat();
+    let times = |log: &Log| log.lines.iter().flatten().map(|line| (line.at_ms, line.outcome)).collect::<Vec<_>>();
+    let latest = log(&receipts, 2, LogFilter::default());
+    assert_eq!(times(&latest), [(30_000, Outcome::Done)]);
+    assert_eq!(latest.cut.unread_until.as_deref(), Some("1970-01-01T00:00:20Z"));
+    let rest = log(&receipts, 4, LogFilter { until_ms: Some(21_000), ..LogFilter::default() });
+    assert_eq!((times(&rest), rest.cut.unread_until), (vec![(10_000, Outcome::Done), (20_000, Outcome::Done)], None));
+}
