@@ -32,8 +32,7 @@ pub(crate) use consoles::whole_characters;
 pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText};
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
 pub use machines::*;
-pub use receipts::{Log, LogEntry, LoggedEnd, LoggedManager, LoggedState, ReceiptLine, ReceiptQuery};
-pub(crate) use receipts::{entries as receipt_entries, managers as receipt_managers, states as receipt_states};
+pub use receipts::*;
 pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused};
 pub use response::Response;
 pub use shapes::*;
@@ -196,7 +195,7 @@ pub enum Request {
         /// The member.
         member: MemberName,
     },
-    /// Returns what was done to nodes on request, from the receipts of all members that answer. Answered without quorum.
+    /// Returns what was done and changed, from the receipts of all members that answer. Answered without quorum.
     Log {
         /// The nodes; all if omitted.
         #[serde(default)]
@@ -207,6 +206,9 @@ pub enum Request {
         /// How many lines each member reads, the latest ones; 10,000 if omitted.
         #[serde(default)]
         last: Option<usize>,
+        /// What else the log is limited to.
+        #[serde(default, skip_serializing_if = "LogFilter::is_empty")]
+        filter: LogFilter,
     },
     /// Returns how many members should vote, and which ones do. Changing the settings needs quorum.
     Voters {
