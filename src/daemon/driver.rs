@@ -43,7 +43,7 @@ use crate::proto::identity::{Fingerprint, InviteId, SessionId};
 use crate::proto::message::{Channel, Delivery, Hello};
 use crate::proto::protocols::invite::JoinAnswer;
 use crate::proto::protocols::lease::{OldDisk, Stamp};
-use crate::proto::request::{ActionResult, ErrorCode, EventKind, LoggedEvent, Refusal};
+use crate::proto::request::{ActionResult, ErrorCode, EventKind, LoggedEvent, Refusal, Response};
 use crate::store::{Report, Saver, Store, StoreError, StoredRecord};
 
 /// How many network events may wait for the loop, and how many frames for gossip.
@@ -373,6 +373,7 @@ impl Driver {
     /// Performs effects in the order given.
     fn perform(&mut self, effects: Vec<Effect>) {
         self.share_definitions();
+        self.jobs.note_roster(self.core.roster());
         for effect in effects {
             match effect {
                 Effect::Save { ticket, records } => self.save(ticket, records),
@@ -383,6 +384,11 @@ impl Driver {
                 Effect::WakeAt(at) => self.wake = self.machine.moment(at),
                 Effect::Publish(facts) => drop(self.facts.send_replace(facts)),
                 Effect::DialNow(peer) => self.net.dial_now(peer),
+                Effect::Reply { id, response: Response::Log(log) } => {
+                    if let Some(answer) = self.replies.remove(&id) {
+                        tokio::task::spawn_blocking(move || drop(answer.send(log.joined().into())));
+                    }
+                }
                 Effect::Reply { id, response } => {
                     if let Some(answer) = self.replies.remove(&id) {
                         let _ = answer.send(response.into());

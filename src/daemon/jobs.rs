@@ -26,6 +26,7 @@ use crate::proto::hooks::Source;
 use crate::proto::request::{
     self, ActionResult, ActionSummary, ErrorCode, EventKind, LoggedEvent, ReceiptLine, Refusal,
 };
+use crate::proto::roster::Roster;
 use crate::proto::time::{Instant, millis};
 use crate::store::{ReceiptLimits, Receipts};
 
@@ -108,14 +109,16 @@ impl Commands {
     fn keep_or_read(&self, job: Job, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
         tokio::task::spawn_blocking(move || {
-            let mut receipts = notes.receipts();
             let ended = match &job.work {
-                Work::Keep { lines } => receipts.append(lines).map(|()| Vec::new()),
-                Work::ReadReceipts(query) => receipts.read(query),
+                Work::Keep { lines } => notes.receipts().append(lines).map(|()| Vec::new()),
+                Work::ReadReceipts(query) => {
+                    // No action waits for its receipt while somebody reads the log.
+                    let reader = notes.receipts().reader();
+                    reader.read(query)
+                }
                 // The daemon itself answers questions.
                 _ => Ok(Vec::new()),
             };
-            drop(receipts);
             if let Err(error) = &ended {
                 tracing::error!(%error, "the receipts of actions cannot be written or read");
             }
@@ -259,6 +262,10 @@ impl Jobs for Commands {
     fn share(&mut self, actions: &BTreeMap<&str, &str>, hooks: &BTreeMap<&str, &str>) {
         self.shared = actions.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
         self.hooks.share(hooks);
+    }
+
+    fn note_roster(&mut self, roster: &Roster) {
+        self.notes.on_roster(roster);
     }
 
     fn check(&self, action: &str, definition: &str) -> Result<(), String> {

@@ -173,6 +173,9 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     /// Starts an action of that member. It is killed when the right to act ends at `until`, unless that is extended.
     fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done);
 
+    /// Tells which roster is in force, for the log.
+    fn note_roster(&mut self, _roster: &crate::proto::roster::Roster) {}
+
     /// Does not begin an action any more that still waits for its turn.
     fn withdraw(&self, _id: JobId) {}
 

@@ -1,10 +1,11 @@
-//! What a member notes about its nodes by itself: who manages them, and what monitoring finds. It is written to the receipts
-//! soon, not at once, because thousands of nodes may change together.
+//! What a member notes by itself: who manages its nodes, what monitoring finds, and new rosters. It is written to the
+//! receipts soon, not at once, because thousands of nodes may change together.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use crate::proto::request::ReceiptLine;
+use crate::proto::request::{ChangeLine, ReceiptLine};
+use crate::proto::roster::Roster;
 use crate::store::Receipts;
 
 /// How soon a note is written down.
@@ -15,11 +16,24 @@ const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 pub(super) struct Notes {
     receipts: Mutex<Receipts>,
     waiting: Mutex<Vec<String>>,
+    /// The roster that was in force last.
+    roster: Mutex<Option<Roster>>,
 }
 
 impl Notes {
     pub(super) fn new(receipts: Receipts) -> Arc<Self> {
-        Arc::new(Self { receipts: Mutex::new(receipts), waiting: Mutex::default() })
+        Arc::new(Self { receipts: Mutex::new(receipts), waiting: Mutex::default(), roster: Mutex::default() })
+    }
+
+    /// Notes what has happened to members and votes, if this roster is a new one.
+    pub(super) fn on_roster(self: &Arc<Self>, roster: &Roster) {
+        let mut last = self.roster.lock().unwrap_or_else(PoisonError::into_inner);
+        if last.as_ref().is_some_and(|last| last.version == roster.version) {
+            return;
+        }
+        for line in last.replace(roster.clone()).iter().flat_map(|before| ChangeLine::of_roster(before, roster)) {
+            self.add(|at_ms| ReceiptLine::Change(Box::new(ChangeLine { at_ms, ..line })));
+        }
     }
 
     /// Notes something that happened now.

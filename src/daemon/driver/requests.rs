@@ -42,7 +42,8 @@ impl Driver {
             self.note_machine_trouble();
             self.note_routes();
         }
-        let effects = self.core.log_reveal(&asked.request, &by, self.machine.now());
+        let mut effects = self.core.log_reveal(&asked.request, &by, self.machine.now());
+        effects.extend(self.core.note_reveal(&asked.request, asked.by.requester.as_ref(), self.machine.now()));
         self.perform(effects);
         let Some(Asked { request, by, within, answer }) = self.answer_beside(asked) else { return };
         match request {
