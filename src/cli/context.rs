@@ -1,5 +1,7 @@
 //! The context of every command: the daemon, the streams and the output format.
 
+pub(super) mod clock;
+
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -119,7 +121,7 @@ pub(super) struct Context<'a, 'io> {
     pub(super) typed: Vec<String>,
     /// The member that is asked in place of this one.
     at: Option<MemberName>,
-    header: bool,
+    pub(super) header: bool,
     pub(super) colored: bool,
     socket: PathBuf,
     session: Option<Session>,
@@ -388,35 +390,14 @@ impl<'a, 'io> Context<'a, 'io> {
     }
 }
 
-/// Parses the value of a flag: a time, or an age before now such as `2h` or `2h ago`.
+/// Parses the value of a flag: a time such as `18:00`, or an age before now such as `2h`.
 pub(super) fn moment(text: &str, flag: &str) -> Result<SystemTime, Failure> {
-    let age = text.trim().strip_suffix("ago").unwrap_or(text);
-    let age = humantime::parse_duration(age.trim()).ok().and_then(|age| SystemTime::now().checked_sub(age));
-    age.or_else(|| utc(text.trim())).ok_or_else(|| {
-        let message = format!("{text:?} is neither a time nor an age");
-        refuse(ErrorCode::Usage, message, format!("write {flag} 10m or {flag} 2026-11-21T09:15:00Z"))
-    })
+    Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(clock::Clock::new().period(text, flag)?.begin_ms))
 }
 
 /// Reads the name of a single node: a noderange would define many.
 pub(super) fn one_node(text: &str) -> Result<NodeName, Failure> {
     NodeName::new(text).map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "name one node, such as n1"))
-}
-
-/// Parses a time in RFC 3339, also with an offset from UTC, as in `2026-11-21T10:15:00+01:00`.
-fn utc(text: &str) -> Option<SystemTime> {
-    // The date has such signs, too.
-    let (time, ahead, offset) = match text.rfind(['+', '-']).filter(|at| *at > "2026-11-21".len()) {
-        Some(at) => (&text[..at], text[at..].starts_with('+'), &text[at + 1..]),
-        None => (text, true, "0000"),
-    };
-    let offset = offset.replacen(':', "", 1);
-    let (hours, minutes) = offset.split_at_checked(2)?;
-    let number = |text: &str, most: u64| text.parse().ok().filter(|number| *number <= most);
-    let minutes = if minutes.is_empty() { 0 } else { number(minutes, 59)? };
-    let offset = Duration::from_secs(60 * (60 * number(hours, 23)? + minutes));
-    let time = humantime::parse_rfc3339_weak(time.trim_end()).ok()?;
-    if ahead { time.checked_sub(offset) } else { time.checked_add(offset) }
 }
 
 /// Parses a choice from a variable.
@@ -467,28 +448,5 @@ fn json_lines(response: &Response) -> Result<String, Failure> {
         Response::ConsoleLog(found) => lines(&found.lines),
         Response::Log(found) => lines(&found.entries),
         _ => lines(std::slice::from_ref(response)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_time_may_have_an_offset_from_utc() {
-        let at = |text: &str| utc(text).map(|time| humantime::format_rfc3339_seconds(time).to_string());
-        for text in [
-            "2026-11-21T09:15:00Z",
-            "2026-11-21 09:15:00",
-            "2026-11-21T10:15:00+01:00",
-            "2026-11-21 10:15:00 +0100",
-            "2026-11-21T03:45:00-05:30",
-            "2026-11-21 11:15:00+02",
-        ] {
-            assert_eq!(at(text).as_deref(), Some("2026-11-21T09:15:00Z"), "{text}");
-        }
-        for text in ["2026-11-21T10:15:00+25:00", "2026-11-21T10:15:00+01:60", "2026-11-21T10:15:00+", "+1", "é-é"] {
-            assert_eq!(at(text), None, "{text}");
-        }
     }
 }

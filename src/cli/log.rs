@@ -1,213 +1,164 @@
-//! `log` and `jobs`: what was done to nodes, and what is under way, on all members.
+//! `log` and `jobs`: what was done and changed, and what is under way, on all members.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::SystemTime;
+mod history;
+mod summary;
+mod table;
+
+use std::time::Duration;
 
 use clap::Args;
 use serde::Serialize;
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, unexpected};
-use super::format::{age, fold_for_people};
+use self::table::Table;
+use super::context::clock::{Clock, ms_of};
+use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use super::format::fold_for_people;
 use super::options::Format;
 use super::render::Form;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{
-    ErrorCode, History, Log, LogEntry, LoggedEnd, ManagerStatus, PastValue, Request, Response, Target,
-};
+use crate::nodes::count::count;
+use crate::nodes::name::MemberName;
+use crate::proto::request::{ErrorCode, Log, LogFilter, Request, Response};
 
-/// For how many nodes changes of attributes are shown, too. Each is a question of its own.
-const NODES_WITH_CHANGES_MAX: usize = 20;
-
-/// How many characters of a value are shown.
-const VALUE_CHARS_MAX: usize = 100;
-/// How many lines each member reads at least.
-const LINES_MIN: usize = 10_000;
+/// How long the members may take to read their receipts.
+const ASK_WITHIN: Duration = Duration::from_secs(12);
+/// How many lines each member reads at least: without a beginning, and with one.
+const LINES_MIN: (usize, usize) = (10_000, 50_000);
+/// How far a summary looks back unless it is told.
+const SUMMARY_SINCE: &str = "24h";
 
 /// What `collective log` is told.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-Shows each action that may change a machine, with the user who asked, the manager that ran it and
-how it ended; the managers that a node got, and the states that monitoring found; and, for up to 20
-nodes, what was written to attributes.
-With -o json, only the actions.")]
+collective log --since 18:00 --summary    the hand-over for the next shift
+collective log --grep 'power off'         who switched what off
+collective log r09                        what happened to these nodes, even if they are gone
+
+Shows actions that may change a machine, changes of nodes, groups, members and settings, and who
+asked for secrets. What belongs together is one line; -v or -o wide shows it all. A TIME is an age
+such as 1h, the last 18:00, 'yesterday 18:00', a date with or without hour and minute, or RFC 3339.
+Times are local; a date with seconds and no zone is UTC.")]
 pub(super) struct LogArgs {
-    /// Only since a time such as 2026-11-21T09:15:00Z, or an age such as 1h
+    /// Only since a time such as 18:00, or an age such as 1h
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Only the latest entries, up to this number
+    /// Only up to and including that time
+    #[arg(long, value_name = "TIME")]
+    until: Option<String>,
+    /// Only what this user asked for; USER@MEMBER for one member
+    #[arg(long, value_name = "USER")]
+    user: Option<String>,
+    /// Only commands and arguments that contain this text, in any case; may be repeated
+    #[arg(long, value_name = "TEXT")]
+    grep: Vec<String>,
+    /// Only what failed, or has no known end
+    #[arg(long)]
+    failed: bool,
+    /// Sort it for the next shift, and add what is off, reserved and wrong now [default: --since 24h]
+    #[arg(long, conflicts_with_all = ["until", "user", "grep", "failed"])]
+    summary: bool,
+    /// Only the latest lines, up to this number
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1_000)]
     limit: usize,
-    /// Which nodes; all if omitted
+    /// Which nodes and groups; all if omitted
     noderange: Option<String>,
 }
 
-/// One line of the story.
-type Line = (String, Vec<String>);
-
-/// Prints what was done to nodes.
+/// Prints what was done and changed.
 pub(super) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failure> {
-    let since = args.since.as_deref().map(|text| moment(text, "--since")).transpose()?;
-    let since_ms = since.and_then(|since| since.duration_since(SystemTime::UNIX_EPOCH).ok());
-    let since_ms = since_ms.map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
+    let clock = Clock::new();
+    let since = args.since.as_deref().or(args.summary.then_some(SUMMARY_SINCE));
+    let since = since.map(|text| clock.period(text, "--since")).transpose()?.map(|period| period.begin_ms);
+    let until_ms = args.until.as_deref().map(|text| clock.period(text, "--until")).transpose()?.map(|it| it.end_ms);
+    if let Some((since, until)) = since.zip(until_ms).filter(|(since, until)| since >= until) {
+        let (since, until) = (clock.words(since), clock.words(until.saturating_sub(1)));
+        let message = format!("--since is {since}, and --until is before that: {until}");
+        return Err(refuse(ErrorCode::Usage, message, "name the day: --since 'yesterday 18:00'"));
+    }
+    let is_text = matches!(cx.format, Format::Table | Format::Wide);
+    let is_wide = cx.verbose || cx.format == Format::Wide;
+    let filter = LogFilter {
+        until_ms,
+        user: args.user.clone(),
+        words: args.grep.clone(),
+        failed: args.failed,
+        lines_only: is_text || args.summary,
+        details: is_wide,
+    };
     // Most entries have two lines, and managers have one.
-    let last = Some(args.limit.saturating_mul(3).max(LINES_MIN));
-    let request = Request::Log { nodes: args.noderange.clone(), since_ms, last };
-    let Response::Log(mut log) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    let silent = fold_for_people(log.silent.iter().map(|member| member.as_str()));
-    if !silent.is_empty() {
-        cx.note(&format!("{silent} did not answer; what no other member knows is missing"))?;
+    let last = Some(args.limit.saturating_mul(3).max(if since.is_some() { LINES_MIN.1 } else { LINES_MIN.0 }));
+    let since_ms = since.unwrap_or_default();
+    let request = Request::Log { nodes: args.noderange.clone(), since_ms, last, filter: filter.clone() };
+    let Response::Log(mut log) = cx.ask(&request, ASK_WITHIN)? else { return Err(unexpected()) };
+    log.cut.entries = keep_latest(&mut log.entries, args.limit);
+    let Some(lines) = &mut log.lines else { return print_earlier(cx, log, args) };
+    if let Some(nodes) = args.noderange.as_ref().filter(|_| args.grep.is_empty() && !args.failed) {
+        let unread_ms = log.cut.unread_until.as_deref().and_then(ms_of).map_or(0, |at_ms| at_ms + 1_000);
+        history::complete(cx, lines, nodes, since_ms.max(unread_ms), &filter);
     }
-    if !matches!(cx.format, Format::Table | Format::Wide) {
-        log.entries.drain(..log.entries.len().saturating_sub(args.limit));
+    log.cut.lines = keep_latest(lines, args.limit);
+    let table = Table { clock: &clock, is_wide, has_header: cx.header };
+    let mut notes = missing(cx.format, &clock, &log, args.limit);
+    if args.summary {
+        summary::print(cx, table, (&log, since_ms), args.noderange.clone())?;
+    } else if is_text {
+        cx.print_text(&table.text(log.lines.iter().flatten()))?;
+        let is_empty = log.lines.as_ref().is_some_and(Vec::is_empty);
+        notes.extend(since.filter(|_| is_empty).map(|since| format!("nothing was found since {}", clock.words(since))));
+    } else {
         cx.print(&Response::Log(log), Form::Plain)?;
-        return Ok(0);
     }
-    let mut lines = Vec::new();
-    if let Some(nodes) = &args.noderange {
-        let expand = Request::Expand { expression: nodes.clone(), stale: true };
-        if let Response::Nodes(found) = cx.ask(&expand, ANSWER_TIMEOUT)? {
-            lines.extend(managers(&log));
-            lines.extend(states(&log));
-            if found.nodes.len() <= NODES_WITH_CHANGES_MAX {
-                for node in &found.nodes {
-                    lines.extend(changes(cx, node)?);
-                }
-            } else {
-                let most = NODES_WITH_CHANGES_MAX;
-                cx.note(&format!("changes of attributes are left out: they are shown for up to {most} nodes"))?;
-            }
-        }
-    }
-    // What happened within a second is told in the order: managers, attributes, actions.
-    lines.extend(actions(cx, &log)?);
-    let first = since.map(|since| humantime::format_rfc3339_seconds(since).to_string()).unwrap_or_default();
-    lines.retain(|(time, _)| *time >= first);
-    lines.sort_by(|a, b| a.0.cmp(&b.0));
-    let surplus = lines.len().saturating_sub(args.limit);
-    let rows = lines.into_iter().skip(surplus).map(|(time, cells)| [vec![time], cells].concat()).collect();
-    cx.print_table(&["TIME", "NODES", "WHO", "WHAT", "MANAGER", "RESULT"], rows)?;
+    notes.iter().try_for_each(|note| cx.note(note))?;
     Ok(0)
 }
 
-/// Returns a line for each action; nodes on which the same happened share one.
-fn actions(cx: &mut Context<'_, '_>, log: &Log) -> Result<Vec<Line>, Failure> {
-    let open: BTreeSet<_> = log.entries.iter().filter(|entry| entry.end.is_none()).map(|entry| &entry.node).collect();
-    let mut now = BTreeMap::new();
-    if !open.is_empty() {
-        let nodes = Some(open.iter().map(|node| node.as_str()).collect::<Vec<_>>().join(","));
-        // Without an answer, it remains unknown who manages them.
-        if let Ok(Response::Managers(found)) = cx.ask(&Request::Managers { nodes, why: false }, ANSWER_TIMEOUT) {
-            now.extend(found.nodes.into_iter().map(|found| (found.node.clone(), found)));
-        }
-    }
-    let mut order: BTreeMap<Vec<String>, usize> = BTreeMap::new();
-    let mut lines: Vec<(Vec<String>, Vec<&str>, u64)> = Vec::new();
-    for entry in &log.entries {
-        let who =
-            entry.user.as_ref().map_or_else(|| entry.member.to_string(), |user| format!("{user}@{}", entry.member));
-        let what = [std::slice::from_ref(&entry.action), &entry.arguments].concat().join(" ");
-        let result = result(entry, now.get(&entry.node));
-        let same = vec![entry.time.clone(), who, what, entry.manager.to_string(), result];
-        let at = *order.entry(same.clone()).or_insert(lines.len());
-        if at == lines.len() {
-            lines.push((same, Vec::new(), 0));
-        }
-        let (_, nodes, longest) = &mut lines[at];
-        nodes.push(entry.node.as_str());
-        *longest = (*longest).max(entry.end.as_ref().map_or(0, |end| end.after_ms));
-    }
-    let line = |(mut cells, nodes, longest): (Vec<String>, Vec<&str>, u64)| {
-        let time = cells.remove(0);
-        cells.insert(0, fold_for_people(nodes));
-        if let Some(last) = cells.last_mut().filter(|_| longest > 0) {
-            last.push_str(&format!(" after {}", age(longest)));
-        }
-        (time, cells)
-    };
-    Ok(lines.into_iter().map(line).collect())
+/// Drops all but the last items. Returns how many it dropped.
+fn keep_latest<T>(items: &mut Vec<T>, limit: usize) -> usize {
+    items.drain(..items.len().saturating_sub(limit)).count()
 }
 
-/// Returns how an action ended. `now` is the present manager of the node.
-fn result(entry: &LogEntry, now: Option<&ManagerStatus>) -> String {
-    match &entry.end {
-        Some(LoggedEnd { status: Some(0), .. }) => "done".to_owned(),
-        Some(LoggedEnd { status, error, .. }) => {
-            let status = status.map(|status| format!(" with {status}")).unwrap_or_default();
-            let error = error.as_ref().map(|error| format!(": {error}")).unwrap_or_default();
-            format!("failed{status}{error},")
-        }
-        None if now.is_some_and(|now| now.token.as_ref() == Some(&entry.token)) => "under way, or not known".to_owned(),
-        None => format!("unknown: {} was lost or stopped", entry.manager),
+/// Prints the answer of a daemon that was not restarted since its upgrade. It knows only actions, and no filters.
+fn print_earlier(cx: &mut Context<'_, '_>, log: Log, args: &LogArgs) -> Result<u8, Failure> {
+    let (message, hint) = ("this member's daemon runs an earlier release", "systemctl restart collectived");
+    if args.summary || args.failed || args.until.is_some() || args.user.is_some() || !args.grep.is_empty() {
+        return Err(refuse(ErrorCode::VersionMismatch, format!("{message}, which cannot filter the log"), hint));
     }
+    cx.print(&Response::Log(log), Form::Plain)?;
+    cx.note(&format!("! {message}: it tells only of its latest actions; {hint}"))?;
+    Ok(0)
 }
 
-/// Returns a line for each time at which a member began or ceased to manage nodes. Those that moved together share one.
-fn managers(log: &Log) -> Vec<Line> {
-    /// Time, whether a member begins, and which; then the nodes and their tokens. One ceases before the next begins.
-    type Together<'a> = BTreeMap<(&'a str, bool, &'a str), (Vec<&'a str>, BTreeSet<&'a str>)>;
-    let mut lines = Together::new();
-    for change in &log.managers {
-        let same = (change.time.as_str(), change.token.is_some(), change.manager.as_str());
-        let (nodes, tokens) = lines.entry(same).or_default();
-        nodes.push(change.node.as_str());
-        tokens.extend(change.token.as_deref());
+/// Returns a note for each reason why something may be missing, with the way to see it.
+fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String> {
+    let mut notes = Vec::new();
+    let cut = &log.cut;
+    let has_lines = !matches!(format, Format::Jsonl | Format::Names | Format::Fold);
+    if cut.lines > 0 && has_lines {
+        notes.push(format!("! {} left out; to see all: -n {}", count(cut.lines, "older line"), limit + cut.lines));
     }
-    let mut told = Vec::with_capacity(lines.len());
-    for ((time, begins, manager), (nodes, tokens)) in lines {
-        let what = if begins { "begins to manage" } else { "ceases to manage" };
-        let result = match tokens.first() {
-            Some(token) if tokens.len() == 1 => format!("token {token}"),
-            _ => "-".to_owned(),
-        };
-        let cells = vec![fold_for_people(nodes), "-".to_owned(), what.to_owned(), manager.to_owned(), result];
-        told.push((time.to_owned(), cells));
+    if cut.entries > 0 {
+        notes.push(format!("! older entries left out: {}; to see all: -n {}", cut.entries, limit + cut.entries));
     }
-    told
-}
-
-/// Returns a line for each new state that monitoring found. Nodes in which the same was found at the same time share one.
-fn states(log: &Log) -> Vec<Line> {
-    let mut lines: BTreeMap<[&str; 4], Vec<&str>> = BTreeMap::new();
-    for found in &log.states {
-        let same = [&found.time, &found.action, found.manager.as_str(), &found.state];
-        lines.entry(same).or_default().push(found.node.as_str());
+    if let Some(until) = cut.unread_until.as_deref().and_then(ms_of) {
+        let (words, exact) = (clock.words(until), clock.exact(until));
+        notes.push(format!(
+            "! there is more up to {words} than members read at once; to see it: --until {exact}, or a larger -n"
+        ));
     }
-    let line = |([time, action, manager, state], nodes): ([&str; 4], Vec<&str>)| {
-        let cells =
-            [fold_for_people(nodes), "-".to_owned(), format!("{action} finds"), manager.to_owned(), state.to_owned()];
-        (time.to_owned(), cells.to_vec())
-    };
-    lines.into_iter().map(line).collect()
-}
-
-/// Returns a line for each command that wrote to the attributes of a node.
-fn changes(cx: &mut Context<'_, '_>, node: &NodeName) -> Result<Vec<Line>, Failure> {
-    let target = Target::Nodes(node.to_string());
-    let Response::History(history) =
-        cx.ask(&Request::History { target, names: Vec::new(), stale: true }, ANSWER_TIMEOUT)?
-    else {
-        return Err(unexpected());
-    };
-    let line = |written: PastValue| {
-        let what = match (&written.value, written.attribute == History::EXISTS) {
-            (Some(_), true) => "defined".to_owned(),
-            (None, true) => "removed".to_owned(),
-            (Some(value), _) => {
-                let cut = if value.chars().nth(VALUE_CHARS_MAX).is_some() { "..." } else { "" };
-                format!("{}={}{cut}", written.attribute, value.chars().take(VALUE_CHARS_MAX).collect::<String>())
-            }
-            (None, _) => format!("{}=", written.attribute),
-        };
-        let who =
-            written.user.map_or_else(|| written.written_by.clone(), |user| format!("{user}@{}", written.written_by));
-        (seconds(&written.written_at), vec![node.to_string(), who, what, "-".to_owned(), "written".to_owned()])
-    };
-    Ok(history.written.into_iter().map(line).collect())
-}
-
-/// Shortens a time in RFC 3339 to whole seconds, so that times of different sources can be compared.
-fn seconds(time: &str) -> String {
-    time.get(..19).map_or_else(|| time.to_owned(), |time| format!("{time}Z"))
+    if let Some(until) = &cut.dropped_until {
+        let why = "members delete what is older than 400 days, or more than they have room for";
+        notes.push(format!("! lines before {} may be gone: {why}", clock.words_for(until)));
+    }
+    let names = |members: &[MemberName]| fold_for_people(members.iter().map(MemberName::as_str));
+    if !log.silent.is_empty() {
+        notes.push(format!("! {} did not answer; what no other member knows is missing", names(&log.silent)));
+    }
+    if !log.earlier.is_empty() {
+        let names = names(&log.earlier);
+        notes.push(format!(
+            "! changes that were asked of {names} may be missing (earlier release): collective attrib history NODE"
+        ));
+    }
+    notes
 }
 
 /// The answer of `jobs`, with `-o json`.

@@ -37,7 +37,7 @@ fn a_shared_action_leaves_a_receipt_that_every_member_can_read() {
             entries.len() == 3 && entries.iter().all(|entry| entry["end"]["status"] == 0 && entry["member"] == "mgt3")
         });
     }
-    let story = sites[1].ok(&["log", "n2"]);
+    let story = sites[1].ok(&["log", "-v", "n2"]);
     for part in ["light on", "begins to manage", "collective.managercandidates=mgt2"] {
         assert!(story.contains(part), "{part} in {story}");
     }

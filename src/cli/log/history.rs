@@ -1,0 +1,91 @@
+//! Changes of a few nodes that have no receipt: a member of an earlier release made them, or their receipts are gone.
+
+use super::ASK_WITHIN;
+use crate::cli::context::clock::ms_of;
+use crate::cli::context::{ANSWER_TIMEOUT, Context};
+use crate::nodes::name::{MemberName, NodeName};
+use crate::proto::request::{History, LineKind, LogFilter, LogLine, PastValue, Request, Response, Target};
+
+/// For how many nodes the history is read. Each is a question of its own.
+const NODES_MAX: usize = 20;
+/// How far the time of a value may be from that of its receipt, in milliseconds. It has whole seconds only.
+const NEAR_MS: u64 = 2_000;
+
+/// Adds a line for each command in the history of these nodes that the log does not have.
+///
+/// `since_ms` is the time from which the lines are complete. They must not have been filtered by words or outcomes.
+pub(super) fn complete(
+    cx: &mut Context<'_, '_>,
+    lines: &mut Vec<LogLine>,
+    nodes: &str,
+    since_ms: u64,
+    filter: &LogFilter,
+) {
+    let expand = Request::Expand { expression: nodes.to_owned(), stale: true };
+    let Some(Response::Nodes(found)) = cx.ask_besides(&expand, ANSWER_TIMEOUT) else { return };
+    let mut more: Vec<(LogLine, Vec<&str>)> = Vec::new();
+    for node in found.nodes.iter().filter(|_| found.nodes.len() <= NODES_MAX) {
+        let request = Request::History { target: Target::Nodes(node.to_string()), names: Vec::new(), stale: true };
+        let Some(Response::History(history)) = cx.ask_besides(&request, ASK_WITHIN) else { continue };
+        for line in history.written.chunk_by(|a, b| a.change == b.change).filter_map(|values| line_of(node, values)) {
+            let is_wanted = line.at_ms >= since_ms
+                && filter.until_ms.is_none_or(|until| line.at_ms < until)
+                && filter.wants_user(line.user.as_deref(), line.member.as_ref());
+            if !is_wanted || lines.iter().any(|known| covers(known, &line)) {
+                continue;
+            }
+            let is_same = |other: &LogLine| {
+                (other.at_ms, &other.user, &other.member, &other.command)
+                    == (line.at_ms, &line.user, &line.member, &line.command)
+                    && (other.change == line.change || other.arguments == line.arguments)
+            };
+            match more.iter_mut().find(|(other, nodes)| is_same(other) && !nodes.contains(&node.as_str())) {
+                Some((other, nodes)) => {
+                    if other.arguments != line.arguments {
+                        other.arguments = vec!["...".to_owned()];
+                    }
+                    other.change.take_if(|change| Some(&*change) != line.change.as_ref());
+                    nodes.push(node.as_str());
+                }
+                None => more.push((line, vec![node.as_str()])),
+            }
+        }
+    }
+    let whole = |(line, nodes): (LogLine, Vec<&str>)| LogLine {
+        count: nodes.len(),
+        nodes: crate::nodes::noderange::fold(nodes),
+        ..line
+    };
+    lines.extend(more.into_iter().map(whole));
+    lines.sort_by_key(|line| line.at_ms);
+}
+
+/// Returns whether a line of the log stands for a change of the history. A folded line has no label, and one of a member that
+/// was renamed since has another name.
+fn covers(known: &LogLine, change: &LogLine) -> bool {
+    let time = known.at_ms.saturating_sub(NEAR_MS)..=known.at_ms + known.after_ms + NEAR_MS;
+    let is_alike = (known.kind, &known.user, &known.command) == (LineKind::Change, &change.user, &change.command);
+    if known.change.is_some() { known.change == change.change } else { is_alike && time.contains(&change.at_ms) }
+}
+
+/// Returns the line for what one command wrote to a node.
+fn line_of(node: &NodeName, values: &[PastValue]) -> Option<LogLine> {
+    let first = values.first()?;
+    let at_ms = ms_of(&first.written_at)?;
+    let word = |written: &PastValue| match (&written.value, written.attribute == History::EXISTS) {
+        (Some(_), true) => "defined".to_owned(),
+        (None, true) => "removed".to_owned(),
+        (Some(value), _) => format!("{}={value}", written.attribute),
+        (None, _) => format!("--clear {}", written.attribute),
+    };
+    Some(LogLine {
+        user: first.user.clone(),
+        member: MemberName::new(&first.written_by).ok(),
+        command: first.command.clone().unwrap_or_else(|| "attrib".to_owned()),
+        arguments: values.iter().map(word).collect(),
+        nodes: node.to_string(),
+        result: "written".to_owned(),
+        change: Some(first.change.clone()),
+        ..LogLine::new(LineKind::Change, at_ms, at_ms)
+    })
+}

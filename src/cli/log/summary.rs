@@ -1,0 +1,142 @@
+//! `log --summary`: the hand-over for the next shift. What was done, what failed, what is off or reserved, and what is wrong.
+
+use serde::Serialize;
+
+use super::table::Table;
+use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::cli::text::Text;
+use crate::cli::watch::judge;
+use crate::nodes::count::count;
+use crate::nodes::name::MemberName;
+use crate::proto::request::{
+    ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, Request, ReservedNodes, Response, STATE_UNKNOWN,
+};
+use crate::proto::time::{WallTime, time_text};
+
+/// The states that the next shift should know of.
+const NOTABLE: [&str; 5] = ["off", "warning", "critical", "failed", STATE_UNKNOWN];
+/// The monitor that knows what is off.
+const POWER: &str = "power";
+
+/// The answer with `-o json`.
+#[derive(Debug, Serialize)]
+struct Summary {
+    /// `collective.summary/1`.
+    schema: &'static str,
+    since: String,
+    /// What was changed, and what happened to members and managers.
+    changes: Vec<LogLine>,
+    /// The actions that succeeded everywhere.
+    actions: Vec<LogLine>,
+    /// What failed, or has no known end.
+    failures: Vec<LogLine>,
+    /// The machines that are off or in trouble now, as far as monitors know.
+    states: Vec<NodesInState>,
+    /// Of how many nodes a monitor knows whether they are on.
+    power_known: usize,
+    reserved: Vec<ReservedNodes>,
+    /// Whether states and reservations were read without quorum.
+    stale: bool,
+    /// The verdict of `check`, and its reasons.
+    check: serde_json::Value,
+    findings: Vec<String>,
+    cut: LogCut,
+    silent: Vec<MemberName>,
+    earlier: Vec<MemberName>,
+}
+
+/// Prints the summary of a log.
+pub(super) fn print(
+    cx: &mut Context<'_, '_>,
+    table: Table<'_>,
+    (log, since_ms): (&Log, u64),
+    nodes: Option<String>,
+) -> Result<(), Failure> {
+    let machines = match cx.ask(&Request::Machines { nodes, each: false }, ANSWER_TIMEOUT) {
+        Ok(Response::Machines(found)) => found,
+        Ok(_) => return Err(unexpected()),
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
+            return Err(refuse(
+                refusal.code,
+                refusal.message,
+                "a summary is about nodes that exist; leave out --summary",
+            ));
+        }
+        Err(failure) => return Err(failure),
+    };
+    let Response::Status(status) = cx.ask(&Request::Status, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let (verdict, findings, _) = judge(&status);
+    let lines =
+        |is_meant: &dyn Fn(&LogLine) -> bool| log.lines.iter().flatten().filter(|it| is_meant(it)).cloned().collect();
+    let states = machines.summary.states;
+    let is_known =
+        |found: &&NodesInState| found.monitor == POWER && found.since.is_some() && found.state != STATE_UNKNOWN;
+    let summary = Summary {
+        schema: "collective.summary/1",
+        since: time_text(WallTime(since_ms)),
+        changes: lines(&|it| it.outcome == Outcome::Done && !matches!(it.kind, LineKind::Action | LineKind::State)),
+        actions: lines(&|it| it.outcome == Outcome::Done && it.kind == LineKind::Action),
+        failures: lines(&|it| it.outcome != Outcome::Done),
+        power_known: states.iter().filter(is_known).map(|found| found.nodes).sum(),
+        states: states.into_iter().filter(|found| NOTABLE.contains(&found.state.as_str())).collect(),
+        reserved: machines.summary.reserved,
+        stale: machines.stale,
+        check: serde_json::to_value(verdict).unwrap_or_default(),
+        findings: sentences(&findings),
+        cut: log.cut.clone(),
+        silent: log.silent.clone(),
+        earlier: log.earlier.clone(),
+    };
+    cx.print_document(&summary, &summary.text(table, since_ms))?;
+    if summary.stale { cx.note_stale(None, "states and reservations may have changed") } else { Ok(()) }
+}
+
+impl Summary {
+    fn text(&self, table: Table<'_>, since_ms: u64) -> String {
+        let (clock, mut text) = (table.clock, Text::default());
+        text.line(format_args!("Since {}; it is {} now.", clock.words(since_ms), clock.words(clock.now_ms())));
+        let mut section = |title: &str, lines: &str| {
+            text.line("");
+            text.line(if lines.is_empty() { format!("{title}: none") } else { format!("{title}:") });
+            lines.lines().for_each(|line| text.line(format_args!("  {line}")));
+        };
+        let plain = Table { has_header: false, ..table };
+        let nodes = |folded: &str, nodes: usize| format!("{} ({})", table.nodes(folded), count(nodes, "node"));
+        section("Changes", &plain.text(&self.changes));
+        section("Actions", &plain.text(&self.actions));
+        let with_nodes = |line: &LogLine| {
+            let failed = (!line.failed.is_empty() && line.details.is_empty() && line.failed != line.nodes)
+                .then(|| format!("on {}", table.nodes(&line.failed)));
+            LogLine { details: line.details.iter().cloned().chain(failed).collect(), ..line.clone() }
+        };
+        section("Failures", &plain.text(&self.failures.iter().map(with_nodes).collect::<Vec<_>>()));
+        let state = |found: &NodesInState| {
+            format!("{} {}: {}", found.monitor, found.words(), nodes(&found.folded, found.nodes))
+        };
+        let known = match self.power_known {
+            0 => "what is off is not known: no monitor has looked; to begin: collective monitor NODERANGE power"
+                .to_owned(),
+            known => format!("monitors know the power of {}", count(known, "node")),
+        };
+        section("Off or in trouble now", &Text::of_lines(self.states.iter().map(state).chain([known])));
+        let reserved = |ReservedNodes { reservation, nodes: number, folded }: &ReservedNodes| {
+            let until = reservation.until.as_ref().map(|until| format!(" until {}", clock.words_for(until)));
+            format!(
+                "{} by {}{}: {}",
+                nodes(folded, *number),
+                reservation.by,
+                until.unwrap_or_default(),
+                reservation.reason
+            )
+        };
+        section("Reserved now", &Text::of_lines(self.reserved.iter().map(reserved)));
+        let verdict = self.check.as_str().unwrap_or_default().to_uppercase();
+        section(&format!("The collective now, {verdict}"), &Text::of_lines(&self.findings));
+        text.finish()
+    }
+}
+
+/// Splits the message of `check` into lines. A finding ends with its hint, which stands in parentheses.
+fn sentences(message: &str) -> Vec<String> {
+    message.split_inclusive("); ").map(|sentence| sentence.trim_end_matches("; ").to_owned()).collect()
+}
