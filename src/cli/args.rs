@@ -265,7 +265,7 @@ pub(super) enum Command {
         #[command(subcommand)]
         action: ActionAction,
     },
-    /// Show what was done to nodes: by whom, through which manager, and how it ended
+    /// Show what was done and changed: by whom, how it ended, and how to undo it
     Log(LogArgs),
     /// Show the actions that are under way on all members
     Jobs,

@@ -250,7 +250,7 @@ fn alive(status: &Status) -> usize {
 /// The states that a Nagios plugin reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-enum Verdict {
+pub(super) enum Verdict {
     Ok = 0,
     Warning = 1,
     Critical = 2,
@@ -287,7 +287,7 @@ pub(super) fn check(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
 }
 
 /// Evaluates a state. Returns the verdict, a sentence and figures.
-fn judge(status: &Status) -> (Verdict, String, String) {
+pub(super) fn judge(status: &Status) -> (Verdict, String, String) {
     let quorum = status.quorum;
     let mut findings = Vec::new();
     let reports = |code: &str| status.health.iter().any(|health| health.code == code);

@@ -309,7 +309,7 @@ fn events_are_filtered_by_kind_and_time() {
     );
     assert_eq!(daemon.run("collective events -o jsonl").out.lines().count(), 2);
     assert_eq!(daemon.run("collective events --kind party").code, 64);
-    assert_eq!(daemon.run("collective events --since yesterday").code, 64);
+    assert_eq!(daemon.run("collective events --since soon").code, 64);
     let answer = Call::new("collective events").variable("COLLECTIVE_SOCKET", &daemon.socket().to_string_lossy());
     assert_eq!(answer.with("--since").with("2h ago").run().out, line);
 }
