@@ -2,12 +2,13 @@
 
 use clap::Args;
 
+use super::context::clock::Clock;
 use super::context::{Context, Failure, refuse, unexpected};
 use super::render::Form;
 use super::shared::{OWN_COPY, PAST_TIMEOUT};
-use super::text::Text;
+use super::text::{Text, shown};
 use crate::nodes::name::GroupName;
-use crate::proto::request::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target};
+use crate::proto::request::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target, Undone, owner_of};
 
 /// Whose history is meant, and of which attributes.
 #[derive(Debug, Args)]
@@ -34,7 +35,8 @@ pub(super) struct HistoryArgs {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 With --change and no node, it undoes everything that the change touched, with a noderange its part
-on these nodes. What was written since stays as it is.")]
+on these nodes. What was written since stays as it is. On a terminal, it asks before it undoes
+the change of somebody else.")]
 pub(super) struct UndoArgs {
     /// The group, instead of a node
     #[arg(long, value_name = "GROUP")]
@@ -45,7 +47,7 @@ pub(super) struct UndoArgs {
     /// Undo this change, as `attrib history` names it, instead of the last one
     #[arg(long, value_name = "CHANGE")]
     change: Option<String>,
-    /// Also remove the nodes and groups that the change defined
+    /// Do not ask, and also remove the nodes and groups that the change defined
     #[arg(short, long)]
     yes: bool,
     /// Only say what would change
@@ -89,7 +91,9 @@ pub(super) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
     for note in &plan.notes {
         cx.note(note)?;
     }
+    let undone = plan.undone.as_ref().map(in_words);
     if args.dry_run {
+        undone.iter().try_for_each(|undone| cx.note(&format!("would be undone: {undone}")))?;
         // The answer about attributes alone says it all.
         if !matches!(plan.requests[..], [Request::SetAttributes { .. }]) {
             cx.print_text(&Text::of_lines([plan.message]))?;
@@ -103,8 +107,14 @@ pub(super) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
     if !args.yes && plan.requests.iter().any(|request| removes(&request)) {
         return Err(refuse(ErrorCode::NeedsForce, plan.message, "look with --dry-run, then insist with --yes"));
     }
-    if !args.yes && plan.nodes > NODES_UNASKED_MAX && !cx.confirm(&format!("{}. Go on?", plan.message))? {
-        return Err(refuse(ErrorCode::NeedsForce, plan.message, "look with --dry-run, then insist with --yes"));
+    let is_of_other = plan.undone.as_ref().is_some_and(|it| owner_of(&author(it)) != owner_of(&cx.signature()));
+    let of_other = undone.as_ref().filter(|_| is_of_other).map(|undone| format!("this is not your change: {undone}"));
+    // Scripts cannot answer, and go on.
+    let asked = of_other.filter(|_| cx.io.stdin_is_terminal && cx.io.is_watched);
+    let reasons: Vec<_> = asked.into_iter().chain((plan.nodes > NODES_UNASKED_MAX).then_some(plan.message)).collect();
+    let reasons = reasons.join("; ");
+    if !args.yes && !reasons.is_empty() && !cx.confirm(&format!("{}. Go on?", shown(&reasons)))? {
+        return Err(refuse(ErrorCode::NeedsForce, reasons, "look with --dry-run, then insist with --yes"));
     }
     // The next undo reads in the history which changes were undone.
     cx.set_command(&format!("{} {}", cx.command, plan.undoes));
@@ -115,7 +125,19 @@ pub(super) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
         };
         cx.change(&request, PAST_TIMEOUT)?;
     }
+    let whose = if is_of_other { " (not your change)" } else { "" };
+    undone.iter().try_for_each(|undone| cx.note(&format!("undone: {undone}{whose}")))?;
     Ok(0)
+}
+
+/// Returns who made a change, as `user@member`.
+fn author(undone: &Undone) -> String {
+    undone.user.as_ref().map_or_else(|| undone.written_by.clone(), |user| format!("{user}@{}", undone.written_by))
+}
+
+/// Returns what a change did, who made it, and when.
+fn in_words(undone: &Undone) -> String {
+    format!("{}, {}, {}", undone.what, author(undone), Clock::new().words_for(&undone.written_at))
 }
 
 /// Returns a request that only says what it would change; none if there is no such form.

@@ -182,6 +182,25 @@ pub struct UndoPlan {
     /// How many nodes get values back, if a whole change is undone.
     #[serde(default)]
     pub nodes: usize,
+    /// Who made the change, when, and what of it is taken back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undone: Option<Undone>,
+}
+
+/// What an undo takes back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Undone {
+    /// What the change did, in few words. Secrets are hidden.
+    pub what: String,
+    /// The user who requested it; none if the member wrote on its own, or an older release did.
+    pub user: Option<String>,
+    /// The member that wrote it.
+    pub written_by: String,
+    /// The time of the write, RFC 3339 UTC.
+    pub written_at: String,
+    /// The run of that member, from which its name is found.
+    #[serde(skip)]
+    pub(crate) actor: Option<crate::proto::document::Actor>,
 }
 
 /// The values that concurrent writers left.

@@ -1,9 +1,11 @@
 //! Undoing a change of a node or group restores what was in force before it. Values that were written since are kept.
 
+mod undone;
 mod whole;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use self::undone::Told;
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
 use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::schema::{self, CANDIDATES, MANAGER};
@@ -182,9 +184,13 @@ impl Undo<'_> {
             undoes: of_change().next().map_or_else(|| full_label(wanted), label_of),
             ..UndoPlan::default()
         };
+        let mut told = Told::default();
+        of_change().filter(|writing| writing.attribute == PRESENT).for_each(|writing| told.add(writing));
+        plan.undone = told.undone(false);
         if presence.is_some()
             && let Some((renamed, to)) = self.renaming(&history, wanted)?
         {
+            plan.undone.iter_mut().for_each(|it| it.what = format!("{} renamed to {}", to.name(), renamed.name()));
             plan.message = format!("{} would be called {} again", renamed.name(), to.name());
             plan.requests.extend(rename(renamed, to));
             return Ok(plan);
@@ -217,6 +223,12 @@ impl Undo<'_> {
         let lists = self.move_back(entity, &moved, &mut back, &mut plan.notes);
         if back.assignments.is_empty() && back.clear.is_empty() && (presence.is_none() || is_there) {
             return Err(back.nothing_left(entity, &plan.notes));
+        }
+        if presence.is_none() {
+            let entries = entries.iter().filter(|entry| entry.writing.change == wanted);
+            let restored = entries.filter(|entry| !back.overwritten.contains(&entry.writing.attribute));
+            restored.for_each(|entry| told.add_edit(&entry.writing, entry.edit));
+            plan.undone = told.undone(false);
         }
         if !back.gone_groups.is_empty() {
             let groups = back.gone_groups.join(", ");

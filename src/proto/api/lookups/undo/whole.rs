@@ -3,7 +3,7 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Restoration, Reverted, Undo, check_kept, is_by_member};
+use super::{Restoration, Reverted, Told, Undo, check_kept, is_by_member};
 use crate::nodes::attributes::{self, Assignment, EVERYTHING, Owner};
 use crate::nodes::count::count;
 use crate::nodes::inventory::Inventory;
@@ -26,6 +26,7 @@ pub(crate) struct Takeback {
     /// The label of the change, which is the same for everything that it wrote.
     label: String,
     notes: Vec<String>,
+    told: Told,
 }
 
 impl Undo<'_> {
@@ -143,6 +144,7 @@ impl Undo<'_> {
             Some(true) => {
                 if is_there {
                     takeback.define(entity);
+                    of_command().filter(|of| of.attribute == PRESENT).for_each(|of| takeback.told.add(of));
                 }
                 return None;
             }
@@ -160,6 +162,11 @@ impl Undo<'_> {
         }
         let overwritten = std::mem::take(&mut back.overwritten);
         if presence == Some(false) || !back.assignments.is_empty() || !back.clear.is_empty() {
+            let is_told = |of: &&Writing| match presence {
+                Some(false) => of.attribute == PRESENT,
+                _ => !schema::is_internal(&of.attribute) && !overwritten.contains(&of.attribute),
+            };
+            of_command().filter(is_told).for_each(|of| takeback.told.add(of));
             takeback.restore(entity, back, presence == Some(false));
         }
         (!overwritten.is_empty()).then_some(Note::Overwritten(overwritten))
@@ -218,6 +225,7 @@ impl Takeback {
             notes: notes.clone(),
             requests,
             nodes: restored.iter().filter(|entity| matches!(entity, Entity::Node(_))).count(),
+            undone: self.told.undone(true),
             ..UndoPlan::default()
         }
     }
