@@ -84,7 +84,9 @@ impl Moment {
                     self.history(past, target, names).map_or_else(Answer::from, Answer::from)
                 }
                 Request::PlanUndo { target, names, change } => {
-                    let plan = self.undo(past, target, names, change.as_deref()).map(Response::UndoPlan);
+                    let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
+                    let plan = self.undo(past, target, names, change.as_deref());
+                    let plan = plan.map(|plan| Response::UndoPlan(plan.with_author(|actor| authors.name(actor))));
                     plan.map_or_else(Answer::from, Answer::from)
                 }
                 Request::PastChanges { after, if_whole, .. } => past_changes(&past, *after, *if_whole).into(),
