@@ -44,11 +44,18 @@ pub(super) struct Api {
     pub(super) access: Access,
     pub(super) streams: Arc<Semaphore>,
     pub(super) counts: Arc<Counts>,
+    pub(super) latest_log: Arc<super::page::log::LatestLog>,
 }
 
 impl Api {
     pub(super) fn new(handler: Arc<dyn Handler>, access: Access, counts: Arc<Counts>) -> Self {
-        Self { handler, access, streams: Arc::new(Semaphore::new(STREAMS_MAX)), counts }
+        Self { handler, access, streams: Arc::new(Semaphore::new(STREAMS_MAX)), counts, latest_log: Arc::default() }
+    }
+
+    /// Answers a request of the page itself, whoever looks at it. The page decides what it may show of the answer.
+    pub(super) async fn ask_as_daemon(&self, request: Request, within: Duration) -> Option<Response> {
+        let answer = self.handler.request(request, RequestOrigin::default(), within);
+        timeout(within + GRACE, answer).await.ok().map(Answer::whole)
     }
 
     /// Answers a request in a task of its own, so that a client that disconnects does not interrupt a change halfway.

@@ -4,6 +4,7 @@
 //! address may read it, so it contains no attributes and no names of users.
 
 mod html;
+pub(super) mod log;
 mod machines;
 
 use std::time::Duration;
@@ -62,6 +63,7 @@ struct Content {
     managers: Managers,
     /// The events of all members that answer, the latest first.
     events: Vec<LoggedEvent>,
+    log: maud::Markup,
     search: Option<Found>,
     /// What is known about the machine that was found.
     machine: Option<MachineStatus>,
@@ -87,6 +89,7 @@ pub(super) async fn page(
         other => return answer(other),
     };
     let mut content = Content { events: events(&api, &caller, &status).await, status, ..Content::default() };
+    content.log = log::section(&api).await;
     if let Response::View(view) = api.ask(Request::View, &caller).await.whole() {
         content.view = view;
     }

@@ -38,6 +38,7 @@ pub(super) fn page(content: &Content) -> String {
                     (findings(&status.health))
                     (search(content))
                     (machines::all(&status.machines))
+                    (content.log)
                     (latest(&content.events))
                     (members(status, &content.view))
                     (nodes(content))
