@@ -15,6 +15,7 @@ mod ipmi;
 mod joining;
 mod lab;
 mod layers;
+mod log;
 mod machines;
 mod manual;
 mod members;
