@@ -4,7 +4,7 @@
 //!   request ──> a draft ── its write begins ──> line, here and on the voters ── reply ──> the line again, with its outcome
 //! ```
 //! Nobody waits for these lines. A request that is refused before anything is written leaves none. Attributes that are set in
-//! quick succession share a line, so a client that writes thousands of them a second costs two lines in that time.
+//! quick succession share a line, so a client that writes thousands of them a second costs four lines in that time.
 
 mod words;
 
@@ -25,7 +25,7 @@ use crate::proto::time::{Instant, Now};
 /// The request that clients send by the thousand.
 const SET: &str = "set-attributes";
 /// How many of them in a row get lines of their own, and how often one more does.
-const OWN_LINES: (u32, Duration) = (50, Duration::from_millis(200));
+const OWN_LINES: (u32, Duration) = (50, Duration::from_secs(1));
 /// A change of more nodes always gets its own.
 const SHARING_NODES_MAX: usize = 100;
 /// How long a shared line waits for more.
