@@ -128,6 +128,10 @@ fn five_people_may_what_their_rights_say_on_every_member() {
     // What is revoked on one member is refused on another at once.
     sites[0].ok(&words("rights revoke 61002"));
     ask(61_002, 2, "power n1 off").refused(77);
+    wait_until("the log has the rights", PATIENCE, || {
+        let log = sites[1].ok(&words("log --grep rights"));
+        log.contains("rights grant group:61002 switch --nodes rack1") && log.contains("rights revoke group:61002")
+    });
 }
 
 /// One member, and the user of the tests with only the rights that they grant.
