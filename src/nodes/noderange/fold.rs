@@ -6,14 +6,15 @@ use crate::nodes::name::natural_cmp;
 /// Returns the short noderange for these names: `n[1:3,5],r1u[01:10]`.
 ///
 /// Names are sorted in natural order. They are combined as long as only one and the same number differs. A bracket
-/// never combines two numbers, so that the result is easy to read. Confluent's `Bracketer` does the same.
+/// never combines two numbers, so that the result is easy to read. Confluent's `Bracketer` does the same, but splits the
+/// first name off each rack: `r2n1,r2n[2:40]`. Here three or more names in a row stay together.
 pub fn fold<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    runs(names).join(",")
+    runs(names, 3).join(",")
 }
 
 /// Returns the shortest noderange for these names. Here a name may have several brackets: `r[1:2]u[01:40]`.
 pub fn fold_blocks<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut parts = runs(names);
+    let mut parts = runs(names, 2);
     let numbers = parts.iter().map(|part| split_spans(part).len()).max().unwrap_or_default();
     for place in (0..numbers).rev() {
         let mut merged: Vec<(Option<String>, Vec<Number>, String)> = Vec::new();
@@ -63,21 +64,52 @@ fn split_spans(part: &str) -> Vec<(usize, usize)> {
     spans
 }
 
-/// Returns the names as runs in which at most one number differs.
-fn runs<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+/// A name, and its shape if it has one.
+type Named<'a> = (&'a str, Option<Shape<'a>>);
+
+/// Returns the names as runs in which at most one number differs. At least `least` names in a row are never split.
+fn runs<'a>(names: impl IntoIterator<Item = &'a str>, least: usize) -> Vec<String> {
     let mut names: Vec<&str> = names.into_iter().collect();
     names.sort_unstable_by(|a, b| natural_cmp(a, b));
     names.dedup();
-    let mut folded: Vec<String> = Vec::new();
+    let names: Vec<Named<'_>> = names.into_iter().map(|name| (name, Shape::of(name))).collect();
+    let mut folded = Vec::new();
+    add_rows(&names, 0, least, &mut folded);
+    folded
+}
+
+/// Adds the rows of names that differ in the number `back` places before their last one, and those between the rows by an
+/// earlier number.
+fn add_rows(names: &[Named<'_>], back: usize, least: usize, folded: &mut Vec<String>) {
+    if names.len() < least || names.iter().flat_map(|(_, shape)| shape).all(|shape| shape.numbers.len() <= back) {
+        return add_runs(names, folded);
+    }
+    let are_in_row = |(_, one): &Named<'_>, (_, next): &Named<'_>| {
+        one.as_ref().zip(next.as_ref()).is_some_and(|(one, next)| one.is_followed_by(next, back))
+    };
+    let (mut done, mut at) = (0, 0);
+    for row in names.chunk_by(are_in_row) {
+        if row.len() >= least {
+            add_rows(&names[done..at], back + 1, least, folded);
+            add_runs(row, folded);
+            done = at + row.len();
+        }
+        at += row.len();
+    }
+    add_rows(&names[done..], back + 1, least, folded);
+}
+
+/// Adds names in natural order, as Confluent folds them.
+fn add_runs(names: &[Named<'_>], folded: &mut Vec<String>) {
     let mut run: Option<Run<'_>> = None;
-    for name in names {
-        let Some(next) = Shape::of(name) else {
+    for (name, shape) in names {
+        let Some(next) = shape else {
             folded.extend(run.take().map(|run| run.text()));
-            folded.push(name.to_owned());
+            folded.push((*name).to_owned());
             continue;
         };
         match &mut run {
-            Some(current) if current.is_like(&next) => {
+            Some(current) if current.is_like(next) => {
                 if let Some(ended) = current.extend(&next.numbers) {
                     folded.push(ended);
                 }
@@ -89,7 +121,6 @@ fn runs<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
         }
     }
     folded.extend(run.map(|run| run.text()));
-    folded
 }
 
 /// A number with its written width.
@@ -140,6 +171,15 @@ impl<'a> Shape<'a> {
             }
         }
         (!numbers.is_empty()).then_some(Self { texts, numbers })
+    }
+
+    /// Returns whether the next name differs only in the number `back` places before the last, and fits into its bracket.
+    fn is_followed_by(&self, next: &Self, back: usize) -> bool {
+        let mut pairs = self.numbers.iter().zip(&next.numbers).rev().enumerate();
+        self.numbers.len() == next.numbers.len()
+            && back < self.numbers.len()
+            && self.texts == next.texts
+            && pairs.all(|(place, (one, next))| if place == back { next.follows(*one) } else { one == next })
     }
 }
 
@@ -194,8 +234,9 @@ struct Run<'a> {
 }
 
 impl<'a> Run<'a> {
-    fn new(shape: Shape<'a>) -> Self {
-        Self { texts: shape.texts, columns: shape.numbers.into_iter().map(Column::new).collect(), varying: None }
+    fn new(shape: &Shape<'a>) -> Self {
+        let columns = shape.numbers.iter().copied().map(Column::new).collect();
+        Self { texts: shape.texts.clone(), columns, varying: None }
     }
 
     fn is_like(&self, shape: &Shape<'_>) -> bool {
@@ -256,6 +297,21 @@ impl<'a> Run<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_rack_is_folded_whole() {
+        for (range, folded, blocks) in [
+            ("r[1:3]n[1:40]", "r1n[1:40],r2n[1:40],r3n[1:40]", "r[1:3]n[1:40]"),
+            ("r1n1,r2n[1:40]", "r1n1,r2n[1:40]", "r1n1,r2n[1:40]"),
+            ("r[1:2]n[01:09].dc2", "r1n[01:09].dc2,r2n[01:09].dc2", "r[1:2]n[01:09].dc2"),
+            ("r[1:4]n7,r5n[1,3,5]", "r[1:4]n7,r5n[1,3,5]", "r[1:4]n7,r5n[1,3,5]"),
+        ] {
+            let names = crate::nodes::noderange::parse(range).and_then(|it| crate::nodes::noderange::expand_names(&it));
+            let names = names.expect("a noderange");
+            assert_eq!(fold(names.iter().map(String::as_str)), folded);
+            assert_eq!(fold_blocks(names.iter().map(String::as_str)), blocks);
+        }
+    }
 
     #[test]
     fn blocks_have_a_bracket_for_each_number() {
