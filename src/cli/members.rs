@@ -144,12 +144,20 @@ pub(super) fn join(cx: &mut Context<'_, '_>, mut args: JoinArgs) -> Result<u8, F
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     let request = Request::Join { server, token, replace: args.replace, wait_ms };
     let code = cx.change(&request, wait.saturating_add(JOIN_TIMEOUT))?;
-    if let Ok(Response::Status(status)) = cx.ask(&Request::Status, ANSWER_TIMEOUT)
-        && status.quorum.expected == 2
-    {
-        cx.note("with two votes, writes stop as soon as one member stops; add a third member: collective invite NAME")?;
-    }
+    note_even_votes(cx)?;
     Ok(code)
+}
+
+/// Returns the warning that the number of votes is even: now, or once these members have left for good. A member of an
+/// older release gives none.
+fn even_votes(cx: &mut Context<'_, '_>, without: Option<String>) -> Option<String> {
+    let Response::Quorum(report) = cx.ask_besides(&Request::Quorum { without }, ANSWER_TIMEOUT)? else { return None };
+    report.even_votes.map(|finding| format!("{}. {}", finding.message, finding.hint))
+}
+
+/// Warns after a change of members if the number of votes is even.
+fn note_even_votes(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    even_votes(cx, None).map_or(Ok(()), |warning| cx.note(&format!("! {warning}")))
 }
 
 /// Returns the server among the words. A word that is a token counts as one, even without `-i`.
@@ -207,12 +215,17 @@ fn token(cx: &mut Context<'_, '_>, given: Option<String>) -> Result<TokenText, F
 
 /// Leaves the collective.
 pub(super) fn leave(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+    let mut warning = None;
     if let Response::Status(status) = cx.ask(&Request::Status, ANSWER_TIMEOUT)?
         && let Some(me) = &status.me
     {
         note_stranded(cx, me)?;
+        // Afterwards this member knows nothing of the others.
+        warning = even_votes(cx, Some(me.to_string()));
     }
-    cx.change(&Request::Leave, EPOCH_TIMEOUT)
+    let code = cx.change(&Request::Leave, EPOCH_TIMEOUT)?;
+    warning.map_or(Ok(()), |warning| cx.note(&format!("! {warning}")))?;
+    Ok(code)
 }
 
 /// Does something to each member that an expression names, one after the other: a name, or as in `collective members`.
@@ -232,9 +245,16 @@ pub(super) fn each(
     Ok(0)
 }
 
-/// Removes a member from the roster.
-pub(super) fn delete(cx: &mut Context<'_, '_>, name: &str, force: bool, dry_run: bool) -> Result<u8, Failure> {
-    cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)
+/// Removes members from the roster.
+pub(super) fn delete(cx: &mut Context<'_, '_>, names: &str, force: bool, dry_run: bool) -> Result<u8, Failure> {
+    let code = each(cx, names, |cx, name| {
+        cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)
+    })?;
+    let when = if dry_run { "afterwards: " } else { "" };
+    if let Some(warning) = even_votes(cx, dry_run.then(|| names.to_owned())) {
+        cx.note(&format!("! {when}{warning}"))?;
+    }
+    Ok(code)
 }
 
 /// Prints the members in Confluent's format.
@@ -277,7 +297,9 @@ pub(super) fn ping(cx: &mut Context<'_, '_>, name: &str, count: u32) -> Result<u
 
 /// Changes a member's role.
 pub(super) fn role(cx: &mut Context<'_, '_>, name: &str, role: Role) -> Result<u8, Failure> {
-    cx.change(&Request::SetRole { member: member(name)?, role }, EPOCH_TIMEOUT)
+    let code = cx.change(&Request::SetRole { member: member(name)?, role }, EPOCH_TIMEOUT)?;
+    note_even_votes(cx)?;
+    Ok(code)
 }
 
 /// Renames a member.
@@ -334,7 +356,12 @@ pub(super) fn voters(
     replace_after: Option<Duration>,
 ) -> Result<u8, Failure> {
     let replace_after_ms = replace_after.map(|after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
-    cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)
+    let code = cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)?;
+    // The answer itself warns of an even wish.
+    if ideal.is_none_or(|ideal| ideal == 0 || !ideal.is_multiple_of(2)) {
+        note_even_votes(cx)?;
+    }
+    Ok(code)
 }
 
 /// Lets a drained member manage nodes again.

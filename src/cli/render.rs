@@ -12,7 +12,7 @@ use crate::nodes::noderange;
 use crate::proto::request::{
     ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, Events, Groups, Health, History,
     Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves, QuorumReport, Response,
-    Show, Standing, Status, View, Votes,
+    Show, Standing, Status, Tolerance, View, Votes,
 };
 
 /// The style of a text.
@@ -183,10 +183,16 @@ fn show(show: &Show) -> String {
     text
 }
 
-/// Formats a vote count.
-pub(super) fn votes(votes: Votes) -> String {
-    let tolerance = if votes.quorate { format!(", can lose {} more", votes.failure_tolerance) } else { String::new() };
-    format!("{} of {}, {} needed{tolerance}", votes.votes, count(votes.expected, "vote"), votes.needed)
+/// Formats a vote count, and how many servers may fail. If it is not known what that means for the nodes, only votes are
+/// spoken of.
+pub(super) fn votes(votes: Votes, tolerance: Option<&Tolerance>) -> String {
+    let may_fail = match (tolerance, votes.failure_tolerance) {
+        _ if !votes.quorate => String::new(),
+        (Some(tolerance), _) => format!(", can lose {} more", tolerance.servers),
+        (None, 0) => ", can lose 0 more".to_owned(),
+        (None, spare) => format!(", {} to spare", count(spare, "vote")),
+    };
+    format!("{} of {}, {} needed{may_fail}", votes.votes, count(votes.expected, "vote"), votes.needed)
 }
 
 /// Returns the first line of the status without quorum.
@@ -195,7 +201,7 @@ fn no_quorum(status: &Status) -> String {
     let silent = status.view.silent.iter().map(|silent| silent.member.as_str());
     let missing = fold_for_people(silent);
     let missing = if missing.is_empty() { missing } else { format!("; no answer from {missing}") };
-    format!("! NO QUORUM{since}: writes and actions are refused{missing}")
+    format!("! NO QUORUM{since}: writes and changes of machines are refused{missing}")
 }
 
 fn status(status: &Status, style: Style) -> String {
@@ -213,11 +219,14 @@ fn status(status: &Status, style: Style) -> String {
     let me = status.me.as_ref().map_or("a member that was removed", |me| me.as_str());
     text.line(format!("collective {}   as seen by {me}   {}", status.collective, clock(&status.time)));
     let word = if status.quorum.quorate { "YES" } else { "NO" };
-    let mut line = format!("Quorum    {word}   {}", votes(status.quorum));
+    let mut line = format!("Quorum    {word}   {}", votes(status.quorum, status.tolerance.as_ref()));
     if status.quorum.quorate && status.quorum.failure_tolerance == 0 && status.quorum.expected > 1 {
         line.push_str("   ! one more failure stops writes");
     }
     text.line(line);
+    if let Some(spots) = status.tolerance.as_ref().and_then(Tolerance::weak_spots) {
+        text.line(format!("Weakest   {spots}"));
+    }
     let agreed = fold_for_people(status.view.agreed_by.iter().chain(&status.me).map(|member| member.as_str()));
     let mut line = format!("View      agreed by {agreed}");
     for silent in &status.view.silent {
@@ -237,6 +246,7 @@ fn status(status: &Status, style: Style) -> String {
     let has_quorum = status.quorum.quorate;
     text.lines(&members_table(&status.members, status.me.as_ref().map(|me| me.as_str()), has_quorum, style));
     findings(&mut text, status.health.iter().filter(|finding| !is_removal(finding)));
+    machines::in_trouble(&mut text, &status.machines);
     text.finish()
 }
 
@@ -362,13 +372,18 @@ fn view_table(view: &View, style: Style) -> String {
 }
 
 fn quorum(report: &QuorumReport, style: Style) -> String {
-    let line = |title: &str, found: Votes| {
-        format!("{title} {}   {}\n", if found.quorate { "YES" } else { "NO" }, votes(found))
+    let line = |title: &str, found: Votes, tolerance: Option<&Tolerance>| {
+        let weakest = tolerance.and_then(Tolerance::weak_spots).map(|spots| format!("  {spots}\n")).unwrap_or_default();
+        format!("{title} {}   {}\n{weakest}", if found.quorate { "YES" } else { "NO" }, votes(found, tolerance))
     };
-    let mut text = line("Quorum:", report.quorum);
+    let mut text = line("Quorum:", report.quorum, report.tolerance.as_ref());
     if let Some(then) = report.then {
         let without = fold_for_people(report.without.iter().map(|member| member.as_str()));
-        text.push_str(&line(&format!("Without {without}:"), then));
+        text.push_str(&line(&format!("Without {without}:"), then, report.tolerance_then.as_ref()));
+        if let Some(nodes) = report.stranded_then.filter(|nodes| *nodes > 0) {
+            let nodes = count(nodes, "node");
+            text.push_str(&format!("! {nodes} would have no manager: collective what-if --lose '{without}'\n"));
+        }
     }
     let rows = report.voters.iter().map(|voter| {
         let granted = if voter.granted { format!("for {}ms", voter.for_ms) } else { "-".to_owned() };

@@ -14,7 +14,7 @@ use super::text::Text;
 use crate::nodes::count::count;
 use crate::nodes::name::MemberName;
 use crate::proto::request::{
-    ErrorCode, EventKind, Events, LoggedEvent, Managers, Refusal, Request, Response, Standing, Status,
+    ErrorCode, EventKind, Events, LoggedEvent, Managers, Refusal, Request, Response, Standing, Status, Tolerance,
 };
 
 /// How often `status -w` reads the state.
@@ -211,7 +211,7 @@ fn exchange(cx: &mut Context<'_, '_>, state: &Response) -> Result<Option<String>
 /// Returns the condition that does not hold yet, if any, as far as the status tells.
 fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
     if args.quorum && !status.quorum.quorate {
-        return Some(format!("no quorum, {}", votes(status.quorum)));
+        return Some(format!("no quorum, {}", votes(status.quorum, None)));
     }
     if let Some(starting) = status.members.iter().find(|member| member.starting)
         && (args.quorum || args.managed.is_some())
@@ -309,11 +309,13 @@ fn judge(status: &Status) -> (Verdict, String, String) {
     findings.sort_by_key(|(verdict, _)| std::cmp::Reverse(*verdict));
     let verdict = findings.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
     let mut message: Vec<_> = findings.into_iter().map(|(_, sentence)| sentence).collect();
-    message.push(votes(quorum));
+    message.push(votes(quorum, status.tolerance.as_ref()));
+    message.extend(status.tolerance.as_ref().and_then(Tolerance::weak_spots));
+    let can_lose = status.tolerance.as_ref().map_or_else(|| "U".to_owned(), |tolerance| tolerance.servers.to_string());
     // Nagios writes `U` for a figure that is not known.
     let managed = if status.unknown_managers > 0 { "U".to_owned() } else { status.managed.to_string() };
     let figures = format!(
-        "votes={};;;0;{} tolerance={} alive={};;;0;{} nodes={} managed={managed}",
+        "votes={};;;0;{} tolerance={} alive={};;;0;{} nodes={} managed={managed} can_lose={can_lose}",
         quorum.votes,
         quorum.expected,
         quorum.failure_tolerance,

@@ -219,10 +219,18 @@ fn nodes_without_a_manager_are_told_with_the_cause_and_a_command_that_helps() {
     site.types(&advice).good();
     wait_until("all nodes are managed", PATIENCE, || site.run(&["check"]).code == 0);
 
-    site.ok(&["attrib", "n2", "collective.managercandidates=mgt9"]);
-    wait_until("one node is not", PATIENCE, || site.run(&["check"]).code == 1);
+    site.ok(&["attrib", "n1", "collective.managercandidates="]);
+    wait_until("one node is parked", PATIENCE, || site.json(&["status"])["unmanaged"]["parked"] == 1);
+    site.ok(&["check"]);
+
+    site.ok(&["node", "define", "n4", "collective.managercandidates=mgt9"]);
     let check = site.run(&["check"]).stdout;
-    assert!(check.starts_with("COLLECTIVE WARNING - 1 of 3 nodes have no manager; n2: "), "{check}");
+    assert!(check.starts_with("COLLECTIVE WARNING - 1 of 4 nodes have no manager; n4: "), "it never had one: {check}");
+
+    site.ok(&["attrib", "n2", "collective.managercandidates=mgt9"]);
+    wait_until("a node has lost its manager", PATIENCE, || site.run(&["check"]).code == 2);
+    let check = site.run(&["check"]).stdout;
+    assert!(check.starts_with("COLLECTIVE CRITICAL - 2 of 4 nodes have no manager; n2: "), "{check}");
     assert!(site.types(&site.advice("unmanaged-nodes")).good().contains("mgt9"));
 }
 

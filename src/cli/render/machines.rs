@@ -46,6 +46,14 @@ pub(super) fn in_status(text: &mut Text, summary: &MachineSummary) {
     }
 }
 
+/// Adds a line for the machines of each state that needs attention, the worst first.
+pub(super) fn in_trouble(text: &mut Text, summary: &MachineSummary) {
+    for found in summary.troubles().into_iter().take(NAMED_MAX) {
+        let (what, which) = (found.sentence(), shortened(&found.folded));
+        text.line(format!("! {what}: {which}. {}", found.command()));
+    }
+}
+
 /// Formats one reservation.
 pub(in crate::cli) fn reserved(found: &ReservedNodes) -> String {
     let (one, nodes) = (&found.reservation, shortened(&found.folded));

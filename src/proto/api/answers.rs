@@ -1,8 +1,12 @@
 //! Answers from this member's own view. They need no quorum, and state the age of every fact.
 
+mod even_votes;
 mod health;
 mod networks;
 mod spread;
+mod tolerance;
+
+use std::collections::BTreeSet;
 
 use crate::nodes::count::count;
 use crate::nodes::name::MemberName;
@@ -70,6 +74,7 @@ impl Parts<'_> {
         let members: Vec<_> = self.cx.roster.members().map(|member| self.member_status(member)).collect();
         let nodes = self.data.documents.nodes().count();
         let managed = self.managed(&members);
+        let (unmanaged, of_nodes) = self.unmanaged(managed);
         Status {
             schema: Default::default(),
             collective: self.cx.roster.cluster.to_string(),
@@ -81,6 +86,8 @@ impl Parts<'_> {
             roster: self.cx.roster.version.to_string(),
             roster_hash: self.cx.roster.hash().to_string(),
             quorum: self.votes(),
+            tolerance: self.tolerance(self.votes(), &BTreeSet::new()).map(|(tolerance, _)| tolerance),
+            lease_ms: self.cx.roster.timing.lease_ms,
             leader: self.membership.leader.clone(),
             no_quorum_for_ms: self.leases.isolated_since.map(|since| millis(self.cx.now.boot.since(since))),
             view: self.view_summary(),
@@ -93,8 +100,9 @@ impl Parts<'_> {
             },
             managed,
             unknown_managers: if self.leases.standing == Standing::Seated { 0 } else { nodes - managed },
+            unmanaged,
             health: self
-                .with_missing_address(self.health(&members, managed).into_iter().chain(self.not_joined()).collect()),
+                .with_missing_address(self.health(&members, of_nodes).into_iter().chain(self.not_joined()).collect()),
             members,
             machines: Default::default(),
         }
@@ -259,12 +267,18 @@ impl Parts<'_> {
         let lost = without.iter().filter_map(|name| self.cx.roster.by_name(name)).map(|member| member.id).collect();
         let grants = self.leases.holder.under(&self.cx.roster);
         let carrying = self.leases.carrying(self.cx, self.peers);
+        let then = (!without.is_empty())
+            .then(|| votes(Quorum::what_if(self.cx.roster.voters(), &carrying, &lost), self.cx.removed.is_none()));
+        let (tolerance_then, stranded_then) = then.and_then(|then| self.tolerance(then, &lost)).unzip();
         QuorumReport {
             schema: Default::default(),
             quorum: self.votes(),
             without: without.to_vec(),
-            then: (!without.is_empty())
-                .then(|| votes(Quorum::what_if(self.cx.roster.voters(), &carrying, &lost), self.cx.removed.is_none())),
+            then,
+            tolerance: self.tolerance(self.votes(), &BTreeSet::new()).map(|(tolerance, _)| tolerance),
+            tolerance_then,
+            stranded_then,
+            even_votes: self.even_votes(&lost).filter(|_| self.cx.removed.is_none()),
             voters: self
                 .cx
                 .roster

@@ -22,7 +22,12 @@ impl Parts<'_> {
             replace_after: seconds.map_or(wish.replace_after, |after| (after > 0).then(|| Duration::from_secs(after))),
         };
         let notes = if wish.ideal > 1 && wish.ideal.is_multiple_of(2) {
-            vec![format!("{} voters survive no more failures than {}", wish.ideal, wish.ideal - 1)]
+            let (fewer, half, more) = (wish.ideal - 1, wish.ideal / 2, wish.ideal + 1);
+            vec![format!(
+                "{} voters survive no more failures than {fewer}, and a cut into {half} and {half} stops both sides. \
+                 Want an odd number: collective voters --ideal {more}",
+                wish.ideal
+            )]
         } else {
             Vec::new()
         };

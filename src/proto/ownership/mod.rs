@@ -5,6 +5,7 @@ pub(crate) mod actions;
 pub(crate) mod balance;
 pub(crate) mod candidates;
 mod claims;
+pub(crate) mod cover;
 pub(crate) mod failback;
 mod keeping;
 pub(crate) mod managers;
@@ -26,6 +27,7 @@ use crate::proto::election::{Candidates, Expressions, FencingToken};
 use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
 use crate::proto::ownership::claims::{ClaimState, Claims, claims_at_once};
+use crate::proto::ownership::cover::Cover;
 use crate::proto::ownership::failback::FailBacks;
 use crate::proto::ownership::returning::{Due, Returning};
 use crate::proto::ownership::services::Services;
@@ -66,6 +68,7 @@ pub(crate) struct Ownership {
     /// Until when hooks may wait that were started by a takeover of nodes.
     hooks_until: Instant,
     fail_backs: FailBacks,
+    cover: Cover,
     returning: Returning,
     services: Services,
     expressions: Expressions,
@@ -98,6 +101,7 @@ impl Ownership {
             look_for_lapsed_at: Instant::ZERO,
             hooks_until: Instant::ZERO,
             fail_backs: FailBacks::default(),
+            cover: Cover::default(),
             returning: Returning::default(),
             services: Services::default(),
             expressions: Expressions::default(),
@@ -117,6 +121,11 @@ impl Ownership {
     /// Returns when to check for lapsed claims again. The check runs with the first event after that.
     pub(crate) fn next_lapse_check(&self) -> Instant {
         self.look_for_lapsed_at
+    }
+
+    /// Returns who may manage the nodes that were elected so far; none if all are still to be elected again.
+    pub(crate) fn cover(&self) -> Option<&Cover> {
+        (!self.all_dirty).then_some(&self.cover)
     }
 
     pub(crate) fn elections(&self) -> u64 {
@@ -178,6 +187,7 @@ impl Ownership {
         if std::mem::take(&mut cx.changed.all) {
             self.electorate = None;
             self.all_dirty = true;
+            self.cover = Cover::default();
             self.look_again = true;
             self.fail_backs.on_news(cx.now.boot);
         }
@@ -278,6 +288,11 @@ impl Ownership {
         }
         self.review_services(cx, data, node);
         self.fail_backs.on_review(node, verdict.as_ref(), here.is_some(), cx.now.boot);
+        let mut cover = std::mem::take(&mut self.cover);
+        let ranked = || self.verdict(cx, leases, data, node, electorate, expressions);
+        let allowed = verdict.map(|verdict| cover.read(&verdict, ranked, (electorate, data.documents.values(), node)));
+        cover.set(node, allowed);
+        self.cover = cover;
     }
 
     pub(crate) fn next_due(&self, cx: &Context) -> Option<Instant> {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::refusal::{ErrorCode, Refusal};
 use super::shapes::MachinesSchema;
+use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
 
 /// The state of a machine that does not answer, or whose monitor fails.
@@ -100,6 +101,13 @@ impl MachineSummary {
     pub fn is_empty(&self) -> bool {
         self.states.is_empty() && self.reserved.is_empty()
     }
+
+    /// Returns the states that need attention and are known to hold, the critical ones first.
+    pub fn troubles(&self) -> Vec<&NodesInState> {
+        let mut troubles: Vec<_> = self.states.iter().filter(|it| it.watched && it.severity().is_some()).collect();
+        troubles.sort_by_key(|found| (found.severity() != Some("critical"), found.state != "warning"));
+        troubles
+    }
 }
 
 /// The machines that a monitor found in one state.
@@ -117,9 +125,44 @@ pub struct NodesInState {
     pub nodes: usize,
     /// Their names, as a noderange.
     pub folded: String,
+    /// What the monitor said besides about the first of them, as `NODE: DETAIL`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub details: Vec<String>,
+}
+
+/// Returns `critical` or `warning` for a state that needs attention.
+pub fn severity_of_state(state: &str) -> Option<&'static str> {
+    match state {
+        "critical" | "failed" => Some("critical"),
+        "warning" | "no_ping" | STATE_UNKNOWN => Some("warning"),
+        _ => None,
+    }
 }
 
 impl NodesInState {
+    /// Returns `critical` or `warning` if the state needs attention.
+    pub fn severity(&self) -> Option<&'static str> {
+        severity_of_state(&self.state)
+    }
+
+    /// Returns a sentence that says how many machines are in the state.
+    pub fn sentence(&self) -> String {
+        let (machines, monitor) = (count(self.nodes, "machine"), &self.monitor);
+        let (is, does) = if self.nodes == 1 { ("is", "does") } else { ("are", "do") };
+        match (&**monitor, &*self.state) {
+            ("power", "on" | "off") => format!("{machines} {is} {}", self.state),
+            ("health", "critical") => format!("{machines} {is} in critical health"),
+            (_, "no_ping") => format!("{machines} {does} not answer on the network"),
+            (_, STATE_UNKNOWN) => format!("{machines} gave no usable answer to {monitor}"),
+            (_, state) => format!("{monitor} says {state} for {machines}"),
+        }
+    }
+
+    /// Returns the command that lists the machines with their details.
+    pub fn command(&self) -> String {
+        format!("collective node list -l --state {}={}", self.monitor, self.state)
+    }
+
     /// Returns the state, and that it may be out of date if nobody looks.
     pub fn words(&self) -> String {
         match self.since {

@@ -1,11 +1,19 @@
 //! The JSON formats of responses, which scripts rely on. Each begins with the `schema` key that identifies it.
 
+mod tolerance;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
 use super::*;
+
+/// The code of the finding that the number of votes is even.
+pub const EVEN_VOTES: &str = "even-votes";
+/// The token of an action that only read, on a member without quorum. It is lower than that of every manager.
+pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
 
 /// Defines a `schema` value that only deserializes from itself, which distinguishes the untagged responses.
 macro_rules! schema {
@@ -120,6 +128,12 @@ pub struct Status {
     pub roster_hash: String,
     /// The vote count.
     pub quorum: Votes,
+    /// How many servers may fail, in view of votes and managers; none while this member does not know.
+    #[serde(default)]
+    pub tolerance: Option<Tolerance>,
+    /// The length of a lease, in milliseconds; 0 from an older release.
+    #[serde(default)]
+    pub lease_ms: u32,
     /// The live voter with the lowest name; none without quorum.
     pub leader: Option<MemberName>,
     /// How long quorum has been lost, in milliseconds; none while it is held.
@@ -133,6 +147,9 @@ pub struct Status {
     /// The number of nodes of which this member does not know whether they have a manager, because it has no quorum.
     #[serde(default)]
     pub unknown_managers: usize,
+    /// The nodes without a manager, by cause.
+    #[serde(default)]
+    pub unmanaged: Unmanaged,
     /// The members in natural order.
     pub members: Vec<MemberStatus>,
     /// Conditions that need attention.
@@ -330,6 +347,18 @@ pub struct QuorumReport {
     pub without: Vec<MemberName>,
     /// The count without them.
     pub then: Option<Votes>,
+    /// How many servers may fail now, in view of votes and managers; none while this member does not know.
+    #[serde(default)]
+    pub tolerance: Option<Tolerance>,
+    /// The same without those members.
+    #[serde(default)]
+    pub tolerance_then: Option<Tolerance>,
+    /// How many nodes lose their last possible manager with those members; none if `tolerance_then` is.
+    #[serde(default)]
+    pub stranded_then: Option<usize>,
+    /// The finding that the number of votes is even: now, or once those members have left for good.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub even_votes: Option<Health>,
     /// The voters, and whether each has granted.
     pub voters: Vec<VoterReport>,
 }
@@ -498,7 +527,7 @@ pub struct ActionResult {
     pub node: NodeName,
     /// The member that ran it.
     pub manager: Option<MemberName>,
-    /// The fencing token it ran under.
+    /// The fencing token it ran under; [`TOKEN_WITHOUT_QUORUM`] if a member without quorum looked by itself.
     pub token: Option<String>,
     /// The command's exit status; none when it did not run or was killed.
     pub status: Option<i32>,
@@ -521,6 +550,11 @@ impl ActionResult {
     /// Creates the result of an action that did not run, or whose end is not known.
     pub fn not_run(node: NodeName, manager: Option<MemberName>, error: Refusal) -> Self {
         Self { error: Some(error), ..Self::new(node, manager) }
+    }
+
+    /// Returns whether a member without quorum asked the machine, by attributes that may be old.
+    pub fn is_without_quorum(&self) -> bool {
+        self.token.as_deref() == Some(TOKEN_WITHOUT_QUORUM)
     }
 
     /// Returns the lines that came from standard output, or those from standard error.

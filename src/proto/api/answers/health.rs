@@ -1,32 +1,26 @@
 //! Health findings: problems that need attention, each with its cause and the next command to type.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::nodes::{attributes, noderange};
-use crate::proto::election::Expressions;
+use crate::nodes::name::MemberName;
+use crate::nodes::noderange;
 use crate::proto::facts;
 use crate::proto::identity::MemberId;
 use crate::proto::liveness::Liveness;
 use crate::proto::ownership::candidates::can_store;
 use crate::proto::parts::Parts;
 use crate::proto::peers::publish::state_of_letter;
-use crate::proto::request::{EventKind, Health, MemberStatus, Standing, Votes};
+use crate::proto::request::{EventKind, Health, MemberStatus, Votes};
 use crate::proto::roster::Member;
 use crate::proto::time::{WallTime, millis, time_text};
 
 /// How long the documents of two members may differ before that is reported. A large import takes time.
 const DIFFERS_FOR: Duration = Duration::from_secs(15);
-/// Maximum number of nodes that are searched for one without a manager. The cost of a status request must not grow with
-/// the database.
-const NODES_LOOKED_AT: usize = 1_000;
-/// Maximum number of nodes without a manager that are examined for the cause.
-const UNMANAGED_LOOKED_AT: usize = 50;
 /// Maximum number of members that are listed as the way to another one.
 const WAYS_NAMED: usize = 3;
 
-const CRITICAL: &str = "critical";
+pub(super) const CRITICAL: &str = "critical";
 pub(super) const WARNING: &str = "warning";
 pub(super) const INFO: &str = "info";
 
@@ -35,12 +29,13 @@ pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hi
 }
 
 impl Parts<'_> {
-    pub(crate) fn health(&self, members: &[MemberStatus], managed: usize) -> Vec<Health> {
+    /// Returns all findings, the worst first. `unmanaged` is that about nodes without a manager.
+    pub(crate) fn health(&self, members: &[MemberStatus], unmanaged: Option<Health>) -> Vec<Health> {
         if let Some(removed) = self.removal() {
             return vec![removed];
         }
         let votes = self.votes();
-        let mut health = Vec::new();
+        let mut health = Vec::from_iter(unmanaged);
         health.extend(self.health_of_quorum(votes));
         if let Some(reason) = &self.cx.out.disk_trouble {
             let message = format!("the store takes no writes: {reason}");
@@ -67,7 +62,6 @@ impl Parts<'_> {
         health.extend(self.network_of_controllers());
         health.extend(self.awaited_votes(votes));
         health.extend(self.duplicate_identities());
-        health.extend(self.unmanaged(managed));
         // A member that cannot store changes differs from the others. The finding above already reports the cause.
         if self.cx.out.disk_trouble.is_none() {
             health.extend(self.differing_data());
@@ -96,6 +90,9 @@ impl Parts<'_> {
                 format!("{} members vote, and each decision waits for {} of them", votes.expected, votes.needed);
             health.push(finding("many-voters", INFO, message, "collective voters --ideal 5"));
         }
+        // Two votes are at risk all the time, which is a finding of its own.
+        health.extend(self.even_votes(&BTreeSet::new()).filter(|_| votes.expected > 2));
+        health.sort_by_key(|finding| (finding.severity != CRITICAL, finding.severity != WARNING));
         health
     }
 
@@ -305,55 +302,6 @@ impl Parts<'_> {
             finding("duplicate-identity", CRITICAL, message, format!("Stop one, then: collective invite {name}"))
         };
         self.leases.voter.duplicate_sessions(self.cx.now.boot).into_iter().map(report).collect()
-    }
-
-    /// Returns a finding with the number of nodes without a manager, and the cause for one of them.
-    fn unmanaged(&self, managed: usize) -> Option<Health> {
-        let nodes = self.data.documents.nodes().count();
-        if managed >= nodes || self.leases.standing != Standing::Seated || !self.is_quorate(self.cx.now.boot) {
-            return None;
-        }
-        let electorate = self.ownership.electorate(self.cx, self.data);
-        let mut expressions = Expressions::default();
-        // A blank value says that no member should manage the node.
-        let is_on_purpose = |node: &&NodeName| {
-            let of = |name| attributes::effective(&self.data.documents, node, name).map(|found| found.value);
-            of(CANDIDATES) == Some("") && of(MANAGER).is_none_or(str::is_empty)
-        };
-        let without =
-            || self.data.documents.nodes().take(NODES_LOOKED_AT).filter(|node| self.manager_of(node).is_none());
-        if without().next().is_some() && without().all(|node| is_on_purpose(&node)) {
-            return None;
-        }
-        let mut unmanaged = without().filter(|node| !is_on_purpose(node));
-        let looked_at = unmanaged.by_ref().take(UNMANAGED_LOOKED_AT);
-        let status = looked_at
-            .map(|node| self.manager_status(node, false, &electorate, &mut expressions))
-            .find(|status| status.desired.is_none());
-        let (cause, hint) = match status {
-            None => ("a manager is elected and takes them over".to_owned(), "collective managers".to_owned()),
-            Some(status) => {
-                let is_set = [MANAGER, CANDIDATES]
-                    .iter()
-                    .any(|name| attributes::effective(&self.data.documents, &status.node, name).is_some());
-                let members = noderange::fold(self.cx.roster.members().map(|member| member.name.as_str()));
-                let hint = if is_set {
-                    format!("collective managers {} --why", status.node)
-                } else {
-                    format!("collective attrib --group everything collective.managercandidates='{members}'")
-                };
-                (format!("{}: {}", status.node, status.reason), hint)
-            }
-        };
-        Some(match nodes - managed {
-            missing if missing == nodes => {
-                finding("unmanaged-nodes", CRITICAL, format!("0 of {nodes} nodes are managed; {cause}"), hint)
-            }
-            missing => {
-                let message = format!("{missing} of {nodes} nodes have no manager; {cause}");
-                finding("unmanaged-nodes", WARNING, message, hint)
-            }
-        })
     }
 
     /// Returns findings for members whose documents still differ from this member's after repeated comparisons.

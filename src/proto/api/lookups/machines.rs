@@ -13,6 +13,9 @@ use crate::proto::request::{
 };
 use crate::proto::time::{WallTime, millis, time_text};
 
+/// For how many machines in one state the summary has the details.
+const DETAILS_MAX: usize = 3;
+
 impl Moment {
     /// Answers [`Request::Machines`](crate::proto::request::Request::Machines).
     pub(super) fn machines(&self, nodes: Option<&str>, each: bool) -> Result<Machines, Refusal> {
@@ -47,25 +50,30 @@ impl Moment {
 }
 
 fn summary(machines: Vec<MachineStatus>) -> MachineSummary {
-    let mut states: BTreeMap<_, (Option<String>, Vec<NodeName>)> = BTreeMap::new();
+    let mut states: BTreeMap<_, (Option<String>, Vec<NodeName>, Vec<String>)> = BTreeMap::new();
     let mut reserved: BTreeMap<Reservation, Vec<NodeName>> = BTreeMap::new();
     for machine in machines {
         let is_on = |(monitor, _): &(String, _)| machine.monitors.get(monitor) != Some(&0);
-        for (monitor, KnownState { state, since, .. }) in machine.states.into_iter().filter(is_on) {
-            let (latest, nodes) = states.entry((monitor, machine.manager.is_none(), state)).or_default();
+        for (monitor, KnownState { state, since, detail }) in machine.states.into_iter().filter(is_on) {
+            let (latest, nodes, details) = states.entry((monitor, machine.manager.is_none(), state)).or_default();
             *latest = since.max(latest.take());
             nodes.push(machine.node.clone());
+            if !detail.is_empty() && details.len() < DETAILS_MAX {
+                details.push(format!("{}: {detail}", machine.node));
+            }
         }
         machine.reserved.into_iter().for_each(|one| reserved.entry(one).or_default().push(machine.node.clone()));
     }
-    let in_state = |((monitor, is_unwatched, state), (since, nodes)): ((_, bool, _), (_, Vec<_>))| NodesInState {
-        monitor,
-        state,
-        watched: !is_unwatched,
-        since,
-        nodes: nodes.len(),
-        folded: fold(&nodes),
-    };
+    let in_state =
+        |((monitor, is_unwatched, state), (since, nodes, details)): ((_, bool, _), (_, Vec<_>, _))| NodesInState {
+            monitor,
+            state,
+            watched: !is_unwatched,
+            since,
+            nodes: nodes.len(),
+            folded: fold(&nodes),
+            details,
+        };
     let of =
         |(reservation, nodes): (_, Vec<_>)| ReservedNodes { reservation, nodes: nodes.len(), folded: fold(&nodes) };
     MachineSummary {

@@ -1,0 +1,74 @@
+//! The finding that the number of votes is even: half of them are no majority, so a cut in the middle stops both sides.
+
+use std::collections::BTreeSet;
+
+use super::health::{INFO, finding};
+use super::tolerance::folded;
+use crate::proto::identity::MemberId;
+use crate::proto::membership::voters::VoterSettings;
+use crate::proto::ownership::cover::Allowed;
+use crate::proto::parts::Parts;
+use crate::proto::request::{EVEN_VOTES, Health};
+use crate::proto::roster::{Member, Role};
+
+impl Parts<'_> {
+    /// Returns the finding for the votes that there will be once these members are gone for good, and once those that
+    /// wait for a vote have it.
+    pub(crate) fn even_votes(&self, gone: &BTreeSet<MemberId>) -> Option<Health> {
+        let settings = VoterSettings(&self.data.documents);
+        let members = || self.cx.roster.members().filter(|member| !gone.contains(&member.id));
+        let will_vote = |member: &&Member| {
+            let is_next = member.learner || settings.is_standby(member.id);
+            member.is_voter() || (is_next && settings.volunteers(member.id) && self.is_live(member.id))
+        };
+        let (ideal, voters): (_, Vec<_>) = (settings.policy().ideal, members().filter(will_vote).collect());
+        let is_chosen = ideal > 0 && voters.len() >= ideal;
+        let votes = if is_chosen { ideal } else { voters.len() };
+        // Of four or more that fall short of the wanted number, the collective takes one away by itself.
+        if votes == 0 || !votes.is_multiple_of(2) || (ideal > 0 && !is_chosen && votes > 2) {
+            return None;
+        }
+        let half = votes / 2;
+        let danger = match self.half_apart(&voters).filter(|_| voters.len() == votes) {
+            _ if votes == 2 => "with two votes, writes stop as soon as one member stops".to_owned(),
+            Some([one, other]) => format!(
+                "{one} and {other} have {half} votes each: if the line between them is cut, or one side fails, both stop"
+            ),
+            None => format!(
+                "{votes} votes survive no more failures than {}, and a cut into {half} and {half} stops both sides",
+                votes - 1
+            ),
+        };
+        let spare = members().find(|member| member.role == Role::Nonvoting && self.is_live(member.id));
+        let more = match spare {
+            Some(spare) => format!("Give one more member a vote: collective role {} voter", spare.name),
+            None => "Add a vote at a third place: collective invite NAME --witness".to_owned(),
+        };
+        let least_missed = voters.iter().max_by_key(|member| (!self.is_live(member.id), member.role != Role::Witness));
+        let hint = match least_missed {
+            _ if is_chosen => format!("Want an odd number: collective voters --ideal {}", ideal + 1),
+            Some(member) if votes > 2 => format!("{more}; or take one away: collective role {} nonvoting", member.name),
+            _ => more,
+        };
+        Some(finding(EVEN_VOTES, INFO, danger, hint))
+    }
+
+    /// Returns the two halves of the voters if one of them shares no nodes with the other. That is how sites show.
+    fn half_apart(&self, voters: &[&Member]) -> Option<[String; 2]> {
+        let mut sites: Vec<BTreeSet<MemberId>> = Vec::new();
+        for (allowed, _) in self.ownership.cover()?.kinds() {
+            let Allowed::Members(members) = allowed else { continue };
+            let mut joined = sites.extract_if(.., |site| members.iter().any(|id| site.contains(id)));
+            let mut site = joined.next().unwrap_or_default();
+            site.extend(joined.flatten().chain(members.iter().copied()));
+            sites.push(site);
+        }
+        let halves = sites.iter().filter_map(|site| {
+            let (inside, outside): (Vec<_>, Vec<_>) = voters.iter().map(|it| it.id).partition(|id| site.contains(id));
+            let mut halves = [self.names_of(inside), self.names_of(outside)];
+            halves.sort();
+            (halves[0].len() == halves[1].len()).then_some(halves)
+        });
+        halves.min().map(|halves| halves.map(|half| folded(&half)))
+    }
+}

@@ -1,0 +1,160 @@
+//! How many servers may fail, and which nodes have no manager. The work grows with the number of different choices of
+//! candidates, not with that of the nodes.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::health::{CRITICAL, WARNING, finding};
+use crate::nodes::name::{MemberName, NodeName};
+use crate::nodes::schema::{CANDIDATES, MANAGER};
+use crate::nodes::{attributes, noderange};
+use crate::proto::election::Expressions;
+use crate::proto::identity::MemberId;
+use crate::proto::ownership::candidates::is_draining;
+use crate::proto::ownership::cover::Allowed;
+use crate::proto::parts::Parts;
+use crate::proto::request::{Health, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
+
+/// How many sets of members are named whose loss hurts.
+const WEAK_NAMED: usize = 3;
+/// How long a takeover may last. It usually takes one or two leases.
+const TAKEOVER_WITHIN: Duration = Duration::from_secs(30);
+
+impl Parts<'_> {
+    /// Returns whether this member elects, and so knows who can manage nodes.
+    fn elects(&self) -> bool {
+        self.leases.standing == Standing::Seated && self.is_quorate(self.cx.now.boot)
+    }
+
+    /// Returns the members that can manage nodes now.
+    fn able_members(&self) -> BTreeSet<MemberId> {
+        let electorate = self.ownership.electorate(self.cx, self.data);
+        electorate.available().filter_map(|name| Some(electorate.candidate(name)?.id)).collect()
+    }
+
+    /// Returns how many servers may fail besides those that are `lost`, which leave these votes, and how many nodes lose
+    /// their last manager with those. None without quorum, and until all nodes were elected.
+    pub(super) fn tolerance(&self, votes: Votes, lost: &BTreeSet<MemberId>) -> Option<(Tolerance, usize)> {
+        let cover = self.ownership.cover()?;
+        if !(self.elects() && votes.quorate) || cover.nodes() != self.data.documents.nodes().count() {
+            return None;
+        }
+        let able = self.able_members();
+        let (mut servers, mut stranded) = (votes.failure_tolerance, 0);
+        // Nodes lose their manager with a smallest set only if it is just theirs.
+        let mut smallest: BTreeMap<Vec<MemberId>, usize> = BTreeMap::new();
+        for (allowed, nodes) in cover.kinds() {
+            let Allowed::Members(members) = allowed else { continue };
+            let now = || members.iter().copied().filter(|id| able.contains(id));
+            let left: Vec<_> = now().filter(|id| !lost.contains(id)).collect();
+            match left.len().checked_sub(1) {
+                None => stranded += now().next().map_or(0, |_| nodes),
+                Some(spare) if spare < servers => (servers, smallest) = (spare, BTreeMap::from([(left, nodes)])),
+                Some(spare) if spare == servers && spare < votes.failure_tolerance => {
+                    *smallest.entry(left).or_default() += nodes;
+                }
+                Some(_) => {}
+            }
+        }
+        let spot = |(members, nodes): (Vec<_>, _)| WeakSpot { members: self.names_of(members), nodes };
+        let mut weakest: Vec<_> = smallest.into_iter().map(spot).collect();
+        weakest.sort_by(|a, b| b.nodes.cmp(&a.nodes).then_with(|| a.members.cmp(&b.members)));
+        let more_weak = weakest.len().saturating_sub(WEAK_NAMED);
+        weakest.truncate(WEAK_NAMED);
+        Some((Tolerance { servers, weakest, more_weak }, stranded))
+    }
+
+    /// Returns the names of members, in natural order.
+    pub(super) fn names_of(&self, ids: impl IntoIterator<Item = MemberId>) -> Vec<MemberName> {
+        let mut names: Vec<_> = ids.into_iter().map(|id| self.cx.name_of(id)).collect();
+        names.sort();
+        names
+    }
+
+    /// Returns why nodes have no manager, if `managed` have one, and the finding for that.
+    pub(super) fn unmanaged(&self, managed: usize) -> (Unmanaged, Option<Health>) {
+        let nodes = self.data.documents.nodes().count();
+        if managed >= nodes || !self.elects() {
+            return Default::default();
+        }
+        let (able, cover) = (self.able_members(), self.ownership.cover());
+        let mut found = Unmanaged::default();
+        let mut causes = Vec::new();
+        for (allowed, count) in cover.iter().flat_map(|cover| cover.kinds()) {
+            match allowed {
+                Allowed::Members(members) if members.iter().any(|id| able.contains(id)) => continue,
+                Allowed::Members(_) | Allowed::NoLonger => found.stranded += count,
+                Allowed::NotYet => found.unassigned += count,
+                Allowed::Parked => found.parked += count,
+            }
+            causes.extend((*allowed != Allowed::Parked).then_some((allowed, count)));
+        }
+        // The numbers that other members publish may be older than the elections here.
+        found.moving = nodes - managed;
+        for count in [&mut found.parked, &mut found.unassigned, &mut found.stranded] {
+            *count = found.moving.min(*count);
+            found.moving -= *count;
+        }
+        let missing = nodes - managed - found.parked;
+        if missing == 0 {
+            return (found, None);
+        }
+        let is_overdue =
+            self.ownership.last_news() + TAKEOVER_WITHIN <= self.cx.now.boot && !self.ownership.is_behind();
+        if is_overdue {
+            found.stranded += std::mem::take(&mut found.moving);
+        }
+        let worst = causes.into_iter().min_by_key(|(allowed, count)| (**allowed == Allowed::NotYet, Reverse(*count)));
+        let (cause, hint) = match worst.and_then(|(allowed, count)| Some((allowed, count, cover?.example(allowed)?))) {
+            Some((Allowed::Members(members), count, node)) => self.awaited_members(members, count, node),
+            Some((.., node)) => self.lack_of_candidates(node),
+            None if cover.is_none_or(|cover| cover.nodes() < nodes) => {
+                ("this member is finding out who can manage them".into(), "collective managers".into())
+            }
+            None if is_overdue => ("the elected managers do not take them over".into(), "collective managers".into()),
+            None => ("a manager is elected and takes them over".into(), "collective managers".into()),
+        };
+        let is_critical = found.stranded > 0 || found.unassigned == nodes;
+        let message = if missing == nodes {
+            format!("0 of {nodes} nodes are managed; {cause}")
+        } else {
+            format!("{missing} of {nodes} nodes have no manager; {cause}")
+        };
+        (found, Some(finding("unmanaged-nodes", if is_critical { CRITICAL } else { WARNING }, message, hint)))
+    }
+
+    /// Returns cause and hint for `count` nodes like this one, whose members are all away.
+    fn awaited_members(&self, members: &[MemberId], count: usize, node: &NodeName) -> (String, String) {
+        let names = folded(&self.names_of(members.iter().copied()));
+        let which = if count == 1 { node.to_string() } else { format!("{count} of them, such as {node}") };
+        let is_drained = |id: &&MemberId| self.is_live(**id) && is_draining(&self.data.documents, **id);
+        let hint = match members.iter().filter(is_drained).map(|id| self.cx.name_of(*id)).min() {
+            Some(drained) => format!("collective undrain {drained}"),
+            None => format!(
+                "Bring {}{names} back; or let others manage them: collective attrib NODERANGE {CANDIDATES}=MEMBERS",
+                if members.len() > 1 { "one of " } else { "" }
+            ),
+        };
+        (format!("only {names} may manage {which}"), hint)
+    }
+
+    /// Returns cause and hint for a node that none of the members may manage.
+    fn lack_of_candidates(&self, node: &NodeName) -> (String, String) {
+        let electorate = self.ownership.electorate(self.cx, self.data);
+        let reason = self.manager_status(node, false, &electorate, &mut Expressions::default()).reason;
+        let is_set = |name| attributes::effective(&self.data.documents, node, name).is_some();
+        let hint = if is_set(MANAGER) || is_set(CANDIDATES) {
+            format!("collective managers {node} --why")
+        } else {
+            let members = noderange::fold(self.cx.roster.members().map(|member| member.name.as_str()));
+            format!("collective attrib --group everything {CANDIDATES}='{members}'")
+        };
+        (format!("{node}: {reason}"), hint)
+    }
+}
+
+/// Returns members as people write them: `mgt[1-2]`.
+pub(super) fn folded(names: &[MemberName]) -> String {
+    noderange::fold(names.iter().map(MemberName::as_str)).replace(':', "-")
+}

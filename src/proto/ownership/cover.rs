@@ -1,0 +1,113 @@
+//! Which members may manage how many nodes. It follows the elections, so that a status needs no look at each node.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::nodes::attributes;
+use crate::nodes::name::NodeName;
+use crate::nodes::schema::{CANDIDATES, MANAGER};
+use crate::proto::data::records::record_of;
+use crate::proto::document::Values;
+use crate::proto::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
+use crate::proto::identity::MemberId;
+
+/// How many expansions of candidates are kept. When there are more, all are forgotten.
+const EXPRESSIONS_MAX: usize = 4_096;
+
+/// Who may manage a node, whether available or not.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Allowed {
+    /// These members, of which there is at least one.
+    Members(Vec<MemberId>),
+    /// None of the members, although the node has had a manager.
+    NoLonger,
+    /// None of the members, and the node has never had a manager.
+    NotYet,
+    /// None, because blank attributes say so.
+    Parked,
+}
+
+impl Allowed {
+    /// Reads an election that has its ranking.
+    fn of(verdict: &ElectionResult, electorate: &Candidates, values: &Values, node: &NodeName) -> Self {
+        let may_manage = |ranked: &&Ranked| !matches!(ranked.ruled_out, Some(Exclusion::Witness));
+        // A holder may keep a node although it is not among the candidates.
+        let names = verdict.ranked.iter().filter(may_manage).map(|ranked| &ranked.member).chain(&verdict.desired);
+        let mut members: Vec<_> = names.filter_map(|name| Some(electorate.candidate(name)?.id)).collect();
+        members.sort_unstable();
+        members.dedup();
+        let value = |name| attributes::effective(values, node, name).map(|found| found.value);
+        if !members.is_empty() {
+            Self::Members(members)
+        } else if value(CANDIDATES) == Some("") && value(MANAGER).is_none_or(str::is_empty) {
+            Self::Parked
+        } else if record_of(values, node).is_some() {
+            Self::NoLonger
+        } else {
+            Self::NotYet
+        }
+    }
+}
+
+/// Who may manage the nodes that were elected since the members or the groups last changed.
+#[derive(Debug, Default)]
+pub(crate) struct Cover {
+    by_node: BTreeMap<NodeName, Arc<Allowed>>,
+    counts: BTreeMap<Arc<Allowed>, usize>,
+    by_expression: BTreeMap<Arc<str>, Arc<Allowed>>,
+}
+
+impl Cover {
+    /// Returns who may manage a node after its election. `ranked` repeats one that has left out the ranking.
+    pub(super) fn read(
+        &mut self,
+        verdict: &ElectionResult,
+        ranked: impl FnOnce() -> ElectionResult,
+        (electorate, values, node): (&Candidates, &Values, &NodeName),
+    ) -> Arc<Allowed> {
+        let (Some(Home::Any(text)), []) = (&verdict.home, &verdict.ranked[..]) else {
+            return Arc::new(Allowed::of(verdict, electorate, values, node));
+        };
+        if self.by_expression.len() >= EXPRESSIONS_MAX {
+            self.by_expression.clear();
+        }
+        let known = self.by_expression.entry(Arc::clone(text));
+        Arc::clone(known.or_insert_with(|| Arc::new(Allowed::of(&ranked(), electorate, values, node))))
+    }
+
+    /// Records who may manage a node; none if it is gone.
+    pub(super) fn set(&mut self, node: &NodeName, allowed: Option<Arc<Allowed>>) {
+        let old = match allowed {
+            Some(allowed) => {
+                let entry = self.counts.entry(allowed);
+                let shared = Arc::clone(entry.key());
+                *entry.or_default() += 1;
+                self.by_node.insert(node.clone(), shared)
+            }
+            None => self.by_node.remove(node),
+        };
+        if let Some(old) = old
+            && let Some(count) = self.counts.get_mut(&old)
+        {
+            *count -= 1;
+            if *count == 0 {
+                self.counts.remove(&old);
+            }
+        }
+    }
+
+    /// Returns the number of nodes that it knows.
+    pub(crate) fn nodes(&self) -> usize {
+        self.by_node.len()
+    }
+
+    /// Returns each choice of members with the number of its nodes.
+    pub(crate) fn kinds(&self) -> impl Iterator<Item = (&Allowed, usize)> {
+        self.counts.iter().map(|(allowed, count)| (&**allowed, *count))
+    }
+
+    /// Returns the first node of one of [`Self::kinds`].
+    pub(crate) fn example(&self, kind: &Allowed) -> Option<&NodeName> {
+        self.by_node.iter().find(|(_, allowed)| std::ptr::eq(Arc::as_ptr(allowed), kind)).map(|(node, _)| node)
+    }
+}

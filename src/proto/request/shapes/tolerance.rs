@@ -1,0 +1,56 @@
+//! The JSON formats of how many servers may fail, and of why nodes have no manager.
+
+use serde::{Deserialize, Serialize};
+
+use crate::nodes::count::count;
+use crate::nodes::name::MemberName;
+use crate::nodes::noderange;
+
+/// How many servers may fail, in view of their votes and of the nodes that they may manage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tolerance {
+    /// How many may fail, whichever they are, so that quorum stays and no further node is left without a manager.
+    pub servers: usize,
+    /// The smallest sets of members whose loss leaves nodes without a manager, the costliest first. Empty unless fewer
+    /// servers may fail than the votes allow.
+    pub weakest: Vec<WeakSpot>,
+    /// How many more such sets there are.
+    pub more_weak: usize,
+}
+
+/// Members that are the only ones left to manage some nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WeakSpot {
+    /// The members.
+    pub members: Vec<MemberName>,
+    /// How many nodes have no manager without them.
+    pub nodes: usize,
+}
+
+impl Tolerance {
+    /// Returns whose loss hurts, and how much; none if only the votes limit how many servers may fail.
+    pub fn weak_spots(&self) -> Option<String> {
+        let (first, others) = self.weakest.split_first()?;
+        let lost = |spot: &WeakSpot| match &spot.members[..] {
+            [one, other] => format!("{one} and {other}"),
+            members => noderange::fold(members.iter().map(MemberName::as_str)).replace(':', "-"),
+        };
+        let mut text = format!("losing {} leaves {} without a manager", lost(first), count(first.nodes, "node"));
+        text.extend(others.iter().map(|spot| format!(", losing {} leaves {}", lost(spot), spot.nodes)));
+        text.extend((self.more_weak > 0).then(|| format!(", and {} like these", count(self.more_weak, "more case"))));
+        Some(text)
+    }
+}
+
+/// The nodes without a manager, by cause. All are 0 without quorum, because the member does not know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unmanaged {
+    /// They have lost their manager, and no member can take them over, or none has done so for long.
+    pub stranded: usize,
+    /// A member is about to take them over.
+    pub moving: usize,
+    /// They never had a manager, and their attributes allow none of the members.
+    pub unassigned: usize,
+    /// Blank attributes say that no member should manage them.
+    pub parked: usize,
+}
