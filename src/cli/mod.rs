@@ -185,9 +185,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Invites { action: Some(InvitesAction::Revoke { name }) } => members::revoke(cx, &name),
         Command::Join(args) => members::join(cx, args),
         Command::Leave => members::leave(cx),
-        Command::Delete { member, force, dry_run } => {
-            members::each(cx, &member, |cx, name| members::delete(cx, name, force, dry_run))
-        }
+        Command::Delete { member, force, dry_run } => members::delete(cx, &member, force, dry_run),
         Command::Recover(args) => members::recover(cx, args),
         Command::Show => members::show(cx),
         Command::Status { watch } => watch::status(cx, watch),

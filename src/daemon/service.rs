@@ -154,7 +154,8 @@ pub(super) async fn tell_status(service: Arc<Service>, requests: mpsc::Sender<As
     loop {
         let Some(response) = ask(&requests, Request::Quorum { without: None }, LOOK).await else { return };
         if let Response::Quorum(report) = response {
-            service.change(|told| told.votes = Some(report.quorum));
+            let failure_tolerance = report.tolerance.map_or(0, |tolerance| tolerance.servers);
+            service.change(|told| told.votes = Some(Votes { failure_tolerance, ..report.quorum }));
         }
         tokio::time::sleep(LOOK).await;
     }

@@ -365,7 +365,7 @@ fn an_order_that_depends_on_what_is_stored_waits_for_a_majority_and_a_plain_one_
 
 /// Returns what this member reports about old disks.
 fn old_disks(core: &Core) -> Vec<String> {
-    let found = core.parts().health(&[], 0).into_iter().filter(|finding| finding.code == "old-disk");
+    let found = core.parts().health(&[], None).into_iter().filter(|finding| finding.code == "old-disk");
     found.map(|finding| format!("{}; {}", finding.message, finding.hint)).collect()
 }
 

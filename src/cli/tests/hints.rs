@@ -153,11 +153,13 @@ fn more_nodes_than_allowed_need_a_word() {
 
 #[test]
 fn a_joiner_learns_what_two_votes_are_worth() {
-    for (expected, is_told) in [(2, true), (3, false)] {
-        let mut status = sample_status();
-        status.quorum.expected = expected;
+    for is_told in [true, false] {
+        let message = "with two votes, writes stop".to_owned();
+        let even_votes = is_told.then(|| Health { message, ..sample_status().health.remove(0) });
         let daemon = Daemon::start(move |request| match request {
-            Request::Status => Response::Status(Box::new(status.clone())),
+            Request::Quorum { .. } => {
+                Response::Quorum(QuorumReport { even_votes: even_votes.clone(), ..QuorumReport::default() })
+            }
             _ => done("Success"),
         });
         let answer = daemon.run("collective join -i x");

@@ -27,7 +27,8 @@ fn quorum_answers_by_exit_code() {
 #[test]
 fn check_answers_as_a_nagios_plugin() {
     let tolerance = |failure_tolerance| Votes { quorate: true, votes: 3, expected: 3, needed: 2, failure_tolerance };
-    let fine = Status { quorum: tolerance(1), health: vec![], ..sample_status() };
+    let one = Some(Tolerance { servers: 1, ..Default::default() });
+    let fine = Status { quorum: tolerance(1), tolerance: one, health: vec![], ..sample_status() };
     let lost = Status { quorum: Votes { quorate: false, ..tolerance(0) }, ..sample_status() };
     for (status, code, words) in [
         (fine, 0, "COLLECTIVE OK - 3 of 3 votes, 2 needed, can lose 1 more | votes=3;;;0;3 tolerance=1 alive=2;;;0;3"),

@@ -59,7 +59,10 @@ fn a_view_without_quorum_says_so_first() {
     let quorum = Votes { quorate: false, votes: 1, expected: 3, needed: 2, failure_tolerance: 0 };
     let status = Status { standing: Standing::Isolated, quorum, no_quorum_for_ms: Some(61_000), ..sample_status() };
     let text = status_daemon(status).run("collective status").out;
-    assert!(text.starts_with("! NO QUORUM for 1m1s: writes and actions are refused; no answer from mgt3\n"), "{text}");
+    assert!(
+        text.starts_with("! NO QUORUM for 1m1s: writes and changes of machines are refused; no answer from mgt3\n"),
+        "{text}"
+    );
     assert!(text.contains("Quorum    NO   1 of 3 votes, 2 needed\n"), "{text}");
 
     let daemon = Daemon::start(|_| Response::Members(Members::default()));
@@ -96,7 +99,7 @@ fn without_quorum_the_managers_are_unknown_and_not_missing() {
         assert!(text.contains(line), "{text}");
         assert!(text.lines().any(|line| line.starts_with("mgt3    down   4m12s  no    - ")), "{text}");
         let check = daemon.run("collective check").out;
-        assert!(check.ends_with(" nodes=412 managed=U\n"), "{check}");
+        assert!(check.ends_with(" nodes=412 managed=U can_lose=U\n"), "{check}");
     }
 }
 
