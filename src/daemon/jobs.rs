@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
 use super::consoles::Consoles;
+use super::looks::Look;
 use super::machine::{Done, Jobs, TellService};
 use super::monitoring::Monitors;
 use super::notes::Notes;
@@ -269,6 +270,11 @@ impl Jobs for Commands {
         Some(self.consoles.clone())
     }
 
+    fn look(&self, action: &str, arguments: &[String]) -> Option<Look> {
+        let action = Actions::find(&self.actions_dir, &self.shared, action).ok()?;
+        Look::new(action, arguments, &self.runner, &self.counts, self.socket.to_string_lossy().into_owned())
+    }
+
     fn forget(&mut self, id: JobId) {
         self.running.remove(&id);
     }
@@ -339,9 +345,14 @@ fn listed(job: Job, member: MemberName, actions: &Actions) -> ActionResult {
     ActionResult { status: Some(0), output, ..result_of(job, member) }
 }
 
-/// Answers with what keeps an action from running. What is wrong with the files of a member is told with its name: others
-/// may have the right ones.
+/// Answers with what keeps an action from running.
 fn refused(job: Job, member: MemberName, error: &ActionError) -> ActionResult {
+    ActionResult { error: Some(refusal_of(&member, error)), ..result_of(job, member) }
+}
+
+/// Returns what keeps an action from running. What is wrong with the files of a member is told with its name: others may
+/// have the right ones.
+pub(super) fn refusal_of(member: &MemberName, error: &ActionError) -> Refusal {
     let here = format!("on {member}: {error}");
     let (code, message, hint) = match error {
         ActionError::Unknown { .. } => {
@@ -357,12 +368,12 @@ fn refused(job: Job, member: MemberName, error: &ActionError) -> ActionResult {
         }
         _ => (ErrorCode::Configuration, here, format!("correct it on {member}, then try again")),
     };
-    ActionResult { error: Some(Refusal::new(code, message, hint)), ..result_of(job, member) }
+    Refusal::new(code, message, hint)
 }
 
 /// Why an action was cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
+pub(super) enum Cause {
     /// The member was stopped.
     MemberStopped,
     /// The requester was interrupted, or its time was over.
@@ -373,7 +384,7 @@ enum Cause {
 
 /// Returns the exit status of an action, and what ended it if it did not end by itself. `cause` counts if it was
 /// cancelled.
-fn judge(outcome: &Outcome, member: &MemberName, cause: Cause) -> (Option<i32>, Option<Refusal>) {
+pub(super) fn judge(outcome: &Outcome, member: &MemberName, cause: Cause) -> (Option<i32>, Option<Refusal>) {
     let status = match outcome.status {
         Status::Exited(code) => Some(code),
         Status::Signaled(_) | Status::NotStarted(_) | Status::Unkillable => None,

@@ -14,11 +14,12 @@ use self::keyboard::{Key, Keys, RawTerminal};
 use super::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node, refuse, unexpected};
 use super::options::Format;
 use super::render::Form;
-use super::shared::{live_members, own_number};
+use super::shared::own_number;
 use crate::admin::Client;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::request::{
-    CONSOLE_ACTION, ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, Ran, Refusal, Refused, Request, Response,
+    CONSOLE_ACTION, ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, MemberStatus, Ran, Refusal, Refused, Request,
+    Response,
 };
 
 /// How long one request keeps a console open. Another one follows.
@@ -199,10 +200,13 @@ impl Visit<'_> {
                     if let Some(manager) = node.manager {
                         return Ok(manager);
                     }
-                    let (message, hint) = (
-                        format!("no member manages {}", self.node),
-                        format!("collective managers {} --why", self.node),
-                    );
+                    let node = &self.node;
+                    let (message, hint) = if found.stale {
+                        let hint = format!("what was recorded can be read: collective console {node} --log");
+                        (format!("without quorum, this member cannot open the console of {node}"), hint)
+                    } else {
+                        (format!("no member manages {node}"), format!("collective managers {node} --why"))
+                    };
                     Refusal::new(ErrorCode::TryAgain, message, hint)
                 }
                 // The node does not exist.
@@ -521,7 +525,18 @@ fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last
     let since = since.map(|text| moment(text, "--since")).transpose()?;
     let since = since.map(|since| humantime::format_rfc3339_millis(since).to_string()).unwrap_or_default();
     let mut log = ConsoleLog::default();
-    for member in live_members(cx)?.into_iter().flatten() {
+    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
+        return Err(unexpected());
+    };
+    if !found.quorum {
+        cx.note_stale(None, "this is what the members within reach have recorded")?;
+    }
+    for MemberStatus { name: member, state, .. } in found.members {
+        if state != "alive" {
+            cx.note(&format!("{member} does not answer; what only it recorded is missing"))?;
+            log.silent.push(member);
+            continue;
+        }
         let question = Request::ConsoleLog { node: node.clone(), since: since.clone(), last };
         let question = Request::At { member: member.clone(), question: Box::new(question) };
         match cx.ask(&question, ANSWER_TIMEOUT) {
@@ -549,7 +564,7 @@ fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last
             return Err(is_group(&node));
         }
     }
-    if log.lines.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
+    if log.lines.is_empty() && log.silent.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
         cx.note(&format!(
             "nothing was recorded; a console is recorded while somebody has it open: collective console {node}"
         ))?;

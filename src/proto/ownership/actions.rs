@@ -35,6 +35,8 @@ use crate::proto::peers::Peers;
 use crate::proto::request::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
 use crate::proto::time::Instant;
 
+pub(crate) use starting::attributes_for_job;
+
 /// The hint for an action that may have done part of its work.
 const SEE_HOW_FAR: &str = "see what the action has done before you run it again: collective log NODERANGE";
 

@@ -1,14 +1,16 @@
 //! Starts the actions that wait on this member: a few in each turn, while there is room, the lease is renewed on time, and
 //! the user still waits.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ActionInputs, Actions, Batch};
 use crate::nodes::name::NodeName;
+use crate::nodes::secrets::Keyring;
 use crate::nodes::{attributes, schema};
 use crate::proto::calls::words::{self, Task};
 use crate::proto::calls::{Arrived, Asker};
 use crate::proto::context::Context;
+use crate::proto::document::Values;
 use crate::proto::event::{Effect, Job, JobId, Work};
 use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
@@ -160,17 +162,9 @@ impl Actions {
     ) {
         let Some(Batch { lane, weight, .. }) = self.batches.get(&key) else { return };
         let id = JobId(cx.next_number());
-        let mut keyring = None;
-        let attributes = attributes::all_of(&parts.data.documents, &node).into_iter().filter_map(|(name, shown)| {
-            let value = shown.value.ok()?;
-            if !schema::is_sealed(name) || value.is_empty() {
-                return Some((name.to_owned(), value.into_owned()));
-            }
-            let ring = keyring.get_or_insert_with(|| parts.data.keyring(cx.me));
-            Some((name.to_owned(), ring.read(name, &value)?))
-        });
+        let attributes = attributes_for_job(parts.data.documents.values(), &node, || parts.data.keyring(cx.me));
         let token = parts.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
-        let job = Job { token, attributes: attributes.collect(), node: node.clone(), work };
+        let job = Job { token, attributes, node: node.clone(), work };
         self.jobs.insert(id, Running { batch: key, node: node.clone(), lane: *lane, weight: *weight, until });
         self.note_begin(cx, id, key, node);
         cx.out.push(Effect::Run { id, job, until });
@@ -207,6 +201,23 @@ impl Actions {
             }
         }
     }
+}
+
+/// Returns the effective attributes of a node, with its secrets in clear. `keyring` is called only if it has any.
+pub(crate) fn attributes_for_job(
+    values: &Values,
+    node: &NodeName,
+    keyring: impl Fn() -> Keyring,
+) -> BTreeMap<String, String> {
+    let mut ring = None;
+    let attributes = attributes::all_of(values, node).into_iter().filter_map(|(name, shown)| {
+        let value = shown.value.ok()?;
+        if !schema::is_sealed(name) || value.is_empty() {
+            return Some((name.to_owned(), value.into_owned()));
+        }
+        Some((name.to_owned(), ring.get_or_insert_with(&keyring).read(name, &value)?))
+    });
+    attributes.collect()
 }
 
 fn not_managed(cx: &Context, node: &NodeName) -> Refusal {

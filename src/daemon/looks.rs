@@ -1,0 +1,115 @@
+//! Runs actions that only read, on a member without quorum. The core decides for which nodes: `proto/api/looks.rs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use tokio::sync::oneshot;
+
+use super::jobs::{Cause, judge, refusal_of};
+use crate::actions::{self, Action, Authority, Runner, Stop, Stream};
+use crate::admin::Counts;
+use crate::nodes::name::{MemberName, NodeName};
+use crate::proto::core::{Answer, OwnCopy};
+use crate::proto::request::{ActionResult, ErrorCode, Ran, Refusal, Response, TOKEN_WITHOUT_QUORUM};
+use crate::proto::time::Instant;
+
+/// At how many machines one request looks at a time.
+const AT_ONCE: usize = 64;
+
+/// An action that only reads, with its arguments.
+#[derive(Debug)]
+pub struct Look {
+    action: Action,
+    arguments: Vec<String>,
+    runner: Runner,
+    counts: Arc<Counts>,
+    /// The member's socket, for the action's own questions.
+    socket: String,
+}
+
+impl Look {
+    /// Creates a look; none if the action may change anything with these arguments.
+    pub(super) fn new(
+        action: Action,
+        arguments: &[String],
+        runner: &Runner,
+        counts: &Arc<Counts>,
+        socket: String,
+    ) -> Option<Self> {
+        // The light counts as no change, but is one. A console takes the keyboard from whoever has it.
+        let is_harmless = action.name != "identify" && !action.terminal;
+        // A program may skip an empty argument, and take the next one for its order.
+        let hides_order = action.changes && arguments.len() > 1 && arguments[0].is_empty();
+        let only_reads = is_harmless && !hides_order && !action.changes_with(arguments);
+        let (arguments, runner, counts) = (arguments.to_vec(), runner.clone(), Arc::clone(counts));
+        only_reads.then_some(Self { action, arguments, runner, counts, socket })
+    }
+
+    /// Looks at the nodes of a noderange beside the loop, and answers. It ends when nobody waits any more.
+    pub(super) fn begin(self, copy: OwnCopy, nodes: String, within: Duration, mut answer: oneshot::Sender<Answer>) {
+        let until = actions::now() + within;
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = answer.closed() => {}
+                ran = self.at_all(copy, nodes, until) => drop(answer.send(ran.unwrap_or_else(Response::from).into())),
+            }
+        });
+    }
+
+    async fn at_all(&self, mut copy: OwnCopy, nodes: String, until: Instant) -> Result<Response, Refusal> {
+        let member = copy.member.clone();
+        // That takes long for thousands of nodes.
+        let read = tokio::task::spawn_blocking(move || {
+            let nodes = copy.nodes(&nodes)?.into_iter();
+            Ok::<Vec<_>, Refusal>(nodes.map(|node| (copy.attributes(&node), node)).collect())
+        });
+        let nodes = read.await.map_err(|error| Refusal::new(ErrorCode::Internal, error.to_string(), ""))??;
+        tracing::info!(action = self.action.name, nodes = nodes.len(), "looking at machines without quorum");
+        let looks = stream::iter(nodes).map(|(attributes, node)| self.at_one(&member, node, attributes, until));
+        let mut results: Vec<_> = looks.buffer_unordered(AT_ONCE).collect().await;
+        results.sort_by(|a, b| a.node.cmp(&b.node));
+        Ok(Response::Ran(Ran { results, ..Ran::default() }))
+    }
+
+    async fn at_one(
+        &self,
+        member: &MemberName,
+        node: NodeName,
+        attributes: Result<BTreeMap<String, String>, Refusal>,
+        deadline: Instant,
+    ) -> ActionResult {
+        let attributes = match attributes {
+            Ok(attributes) => attributes,
+            Err(refusal) => return ActionResult::not_run(node, None, refusal),
+        };
+        let authority = Authority { member: member.clone(), token: TOKEN_WITHOUT_QUORUM.to_owned(), deadline };
+        let command = self.action.prepare(&node, &self.arguments, &authority, &|name| attributes.get(name).cloned());
+        let mut result = ActionResult { token: Some(authority.token), ..ActionResult::new(node, Some(member.clone())) };
+        let mut command = match command {
+            Ok(command) => command,
+            Err(error) => return ActionResult { error: Some(refusal_of(member, &error)), ..result },
+        };
+        // No claim on the node extends or ends it.
+        command.node = None;
+        command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.clone());
+        let on_line = |stream, line: &str| {
+            result.stderr.extend((stream == Stream::Stderr).then_some(result.output.len()));
+            result.output.push(line.to_owned());
+        };
+        let outcome = self.runner.run(command, on_line).await;
+        (result.status, result.error) = match outcome {
+            Ok(outcome) if outcome.stopped == Some(Stop::Deadline) => {
+                (None, Some(Refusal::new(ErrorCode::TimedOut, "no answer in time", "wait longer with --timeout")))
+            }
+            Ok(outcome) => judge(&outcome, member, Cause::MemberStopped),
+            Err(busy) => (None, Some(Refusal::new(ErrorCode::TryAgain, busy.to_string(), "try again in a moment"))),
+        };
+        // Counted only now, because a look that is dropped has no end.
+        self.counts.action_begins();
+        self.counts.action_ended(&self.action.name, result.status == Some(0));
+        result
+    }
+}

@@ -1,0 +1,74 @@
+//! What a member without quorum may ask of machines.
+//!
+//! Leases keep two members from changing one machine. To read from it needs none, so a member that has no quorum looks by
+//! itself, with its own copy of the attributes. It does so only for nodes that it may manage: from another site the same
+//! address may be another machine.
+
+use std::collections::BTreeMap;
+
+use crate::nodes::name::{MemberName, NodeName};
+use crate::nodes::secrets::Keyring;
+use crate::nodes::{attributes, noderange};
+use crate::proto::api::refusals::refuse_range;
+use crate::proto::document::Values;
+use crate::proto::election::{Exclusion, Expressions};
+use crate::proto::ownership::actions::attributes_for_job;
+use crate::proto::ownership::candidates::ElectionSnapshot;
+use crate::proto::parts::Parts;
+use crate::proto::request::{ErrorCode, Refusal};
+
+/// What a member without quorum knows about machines. It is used outside the core.
+#[derive(Debug)]
+pub struct OwnCopy {
+    /// The member.
+    pub member: MemberName,
+    values: Values,
+    keyring: Keyring,
+    election: ElectionSnapshot,
+    expressions: Expressions,
+}
+
+impl Parts<'_> {
+    /// Returns the copy from which this member looks at machines; none if it has quorum, was removed, or stops.
+    pub fn own_copy_without_quorum(&self) -> Option<OwnCopy> {
+        let is_running = self.cx.removed.is_none() && self.cx.stopping.is_none();
+        let is_cut_off = !self.is_quorate(self.cx.now.boot) && self.leases.changing_over.is_none();
+        Some(OwnCopy {
+            member: self.cx.name.clone().filter(|_| is_running && is_cut_off)?,
+            values: self.data.documents.values().clone(),
+            keyring: self.data.keyring(self.cx.me),
+            election: self.ownership.election_snapshot(self.cx, self.data),
+            expressions: Expressions::default(),
+        })
+    }
+}
+
+impl OwnCopy {
+    /// Returns the nodes of a noderange.
+    ///
+    /// # Errors
+    /// A refusal that shows which part cannot be parsed or names no node.
+    pub fn nodes(&self, expression: &str) -> Result<Vec<NodeName>, Refusal> {
+        let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
+        attributes::Nodes::new(&self.values).select(&parsed).map_err(|error| refuse_range(&error))
+    }
+
+    /// Returns the attributes of a node for an action, including secrets.
+    ///
+    /// # Errors
+    /// A refusal that names the members to ask, if this one may not manage the node.
+    pub fn attributes(&mut self, node: &NodeName) -> Result<BTreeMap<String, String>, Refusal> {
+        let ranked = self.election.elect(&self.values, node, || None, &mut self.expressions).ranked;
+        let allowed = ranked.iter().filter(|ranked| ranked.ruled_out != Some(Exclusion::Witness));
+        let allowed: Vec<_> = allowed.map(|ranked| ranked.member.as_str()).collect();
+        if allowed.contains(&self.member.as_str()) {
+            return Ok(attributes_for_job(&self.values, node, || self.keyring.clone()));
+        }
+        let message = format!("without quorum, {} looks only at the machines that it may manage", self.member);
+        let hint = match &allowed[..] {
+            [] => format!("collective managers {node} --why"),
+            _ => format!("give the command on {}", noderange::fold(allowed).replace(':', "-")),
+        };
+        Err(Refusal::new(ErrorCode::NoQuorum, message, hint))
+    }
+}
