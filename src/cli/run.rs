@@ -289,6 +289,9 @@ impl Run {
         if ran.results.is_empty() {
             return Err(refuse(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));
         }
+        if ran.results.iter().any(ActionResult::is_without_quorum) {
+            cx.note_stale(None, "this member asked the machines itself, by attributes that may be old")?;
+        }
         if !matches!(cx.format, Format::Table | Format::Wide) {
             return Ok(if is_verdict { verdict(ran) } else { exit_code(ran) });
         }

@@ -200,6 +200,11 @@ pub trait Jobs: fmt::Debug + Send + Sync {
         None
     }
 
+    /// Returns an action as a member without quorum runs it; none unless it only reads with these arguments.
+    fn look(&self, _action: &str, _arguments: &[String]) -> Option<super::looks::Look> {
+        None
+    }
+
     /// Extends the time of an action or service, because the right to act for its node was renewed.
     fn extend(&self, id: JobId, until: Instant);
 

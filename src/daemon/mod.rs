@@ -16,6 +16,7 @@ mod handler;
 mod imports;
 mod jobs;
 mod last_resort;
+mod looks;
 pub mod machine;
 mod monitoring;
 mod notes;

@@ -43,6 +43,7 @@ use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng, SeedableRng};
 
 use crate::nodes::name::{MemberName, NodeName};
+pub use crate::proto::api::looks::OwnCopy;
 pub use crate::proto::api::lookups::{Answer, AnswerStream, members_of};
 pub use crate::proto::api::stored::Stored;
 use crate::proto::calls::questions::Questions;

@@ -35,6 +35,8 @@ fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> 
     }
     let nodes = match nodes_of(cx, &order.nodes) {
         Ok(nodes) if nodes.len() > manner.maxnodes.unwrap_or(1) => nodes,
+        // What only reads runs without quorum, too, and needs no question.
+        Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => return Ok(None),
         // A member that cannot tell the nodes now may run the action a moment later, without any question.
         Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::NotFound => return Err(refusal.into()),
         // What is wrong with the noderange, the answer to the action says.

@@ -98,6 +98,13 @@ impl Driver {
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
             }
+            Request::Run { ref nodes, ref action, ref arguments, .. } => {
+                let copy = self.core.parts().own_copy_without_quorum();
+                match copy.and_then(|copy| Some((self.jobs.look(action, arguments)?, copy))) {
+                    Some((look, copy)) => look.begin(copy, nodes.clone(), within, answer),
+                    None => self.pass_on(Asked { request, by, within, answer }),
+                }
+            }
             request => self.pass_on(Asked { request, by, within, answer }),
         }
     }

@@ -3,6 +3,7 @@
 
 pub(crate) mod answers;
 mod hooks;
+pub(crate) mod looks;
 pub(crate) mod lookups;
 pub(crate) mod plans;
 pub(crate) mod refusals;
