@@ -1,4 +1,4 @@
-//! Man pages that do not describe a command: the configuration, section 5, and noderanges, section 7.
+//! Man pages that do not describe a command: `bmc`, the configuration, section 5, and noderanges, section 7.
 
 use std::fmt::Write;
 
@@ -35,6 +35,16 @@ pub(super) fn configuration(files: &str, environment: &str) -> String {
 pub(super) fn noderange(topic: &str) -> String {
     let page = title("noderange", 7, "names of many nodes at once, as collective reads them");
     page + &verbatim("DESCRIPTION", topic) + ".SH SEE ALSO\n\\fBcollective\\fR(1)\n"
+}
+
+/// Creates the man page of the program `bmc`.
+pub(super) fn bmc() -> String {
+    let mut page = title("bmc", 1, "speak to the management controller of one machine, over IPMI or Redfish");
+    for section in include_str!("bmc.txt").split("# ").skip(1) {
+        let (heading, text) = section.split_once('\n').unwrap_or((section, ""));
+        page += &verbatim(heading, text);
+    }
+    page + ".SH SEE ALSO\n\\fBcollective\\fR(1), \\fBcollectived\\fR(8)\n"
 }
 
 fn title(name: &str, section: u8, about: &str) -> String {
