@@ -106,6 +106,7 @@ pub(super) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8
             daemon.render(&mut page).and_then(|()| std::fs::write(dir.join("collectived.8"), page)).map_err(failed)?;
             let configuration = pages::configuration(topics::FILES, topics::ENVIRONMENT);
             std::fs::write(dir.join("collective.toml.5"), configuration).map_err(failed)?;
+            std::fs::write(dir.join("bmc.1"), pages::bmc()).map_err(failed)?;
             std::fs::write(dir.join("noderange.7"), pages::noderange(topics::NODERANGE)).map_err(failed)?;
         }
         GenAction::Links { dir } => {
