@@ -56,6 +56,9 @@ enum Command {
         /// Print everything that happens, on stderr
         #[arg(long)]
         story: bool,
+        /// Try a write on each member every second, and add the results and the managers to the JSON report; level core
+        #[arg(long, conflicts_with = "level")]
+        probe: bool,
         /// Where the shipped programs are, for level netns; the directory of this program by default
         #[arg(long, value_name = "DIR")]
         bin_dir: Option<PathBuf>,
@@ -285,11 +288,11 @@ pub fn main() -> ExitCode {
 
 fn carry_out(command: Command) -> anyhow::Result<u8> {
     match command {
-        Command::Run { which, seed, output, level, until, story, bin_dir } => {
+        Command::Run { which, seed, output, level, until, story, probe, bin_dir } => {
             let is_traced = matches!(output, Output::Jsonl | Output::Html);
             let until_ms = until.map(|until| until / fault::MS);
             let report = match level {
-                Level::Core => run_with(&which.find()?, seed, &Options { story, trace: is_traced, until_ms }),
+                Level::Core => run_with(&which.find()?, seed, &Options { story, trace: is_traced, probe, until_ms }),
                 Level::Quic if is_traced || until.is_some() => {
                     bail!("level quic tells text and JSON, and runs to the end");
                 }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::check::{Rule, Violation};
 use crate::fault::MS;
+use crate::runner::probes::Probe;
 use crate::runner::run::Run;
 use crate::runner::{Options, Platform as _, Runner};
 use crate::scenario::{Members, Scenario};
@@ -50,6 +51,9 @@ pub(crate) struct Report {
     pub(crate) events: u64,
     /// How often each observation was made.
     pub(crate) coverage: BTreeMap<Cow<'static, str>, u64>,
+    /// With `--probe`, what users could do in each second since load and faults began.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) probes: Vec<Probe>,
     #[serde(skip)]
     pub(crate) story: Vec<String>,
     #[serde(skip)]
@@ -77,6 +81,7 @@ impl Report {
             converged_after_ms: converged.map(|time| time / MS),
             events: run.events,
             coverage: run.coverage.iter().map(|(what, count)| ((*what).into(), *count)).collect(),
+            probes: std::mem::take(&mut run.probes),
             story: std::mem::take(&mut run.story),
             trace: None,
             took_s: 0.0,
@@ -108,6 +113,7 @@ pub(crate) fn run_with(scenario: &Scenario, seed: u64, options: &Options) -> Rep
     let spent = Spent::new();
     let scenario = &scenario.expanded(seed);
     let cores = Cores::new(scenario, seed, options);
+    cores.lock().is_probed = options.probe;
     let converged = cores.run(Runner(cores.clone()).play(scenario, options.until_ms));
     let mut world = cores.lock();
     let time = world.time;

@@ -11,6 +11,7 @@ mod faults;
 mod foresight;
 mod joins;
 mod load;
+pub(crate) mod probes;
 mod quiet;
 pub(crate) mod run;
 pub(crate) mod services;
@@ -225,6 +226,8 @@ impl<P: Platform> Runner<P> {
             self.start_admin(scenario.joined());
         }
         self.start_load(scenario.workload, end);
+        let (runner, members, is_probed) = (self.clone(), scenario.joined(), self.lock().is_probed);
+        let probing = is_probed.then(|| tokio::spawn(async move { runner.probe(members, begin, end).await }));
         for step in scenario.steps.iter().filter(|step| step.at_ms <= window_ms) {
             self.sleep_until(begin + step.at_ms * MS).await;
             if self.is_over() {
@@ -237,6 +240,9 @@ impl<P: Platform> Runner<P> {
         self.sleep_until(end).await;
         if until_ms.is_some_and(|until| until <= scenario.workload.window_ms) {
             return None;
+        }
+        if let Some(probing) = probing {
+            let _ = probing.await;
         }
         self.converge(scenario.expect.converge_ms, faults).await
     }
@@ -435,6 +441,8 @@ pub(crate) struct Options {
     pub(crate) story: bool,
     /// Whether to record the trace, which contains what is visible from outside.
     pub(crate) trace: bool,
+    /// Whether to try each second what users can do.
+    pub(crate) probe: bool,
     /// When to stop, in true milliseconds after load and faults begin; by default after convergence.
     pub(crate) until_ms: Option<u64>,
 }

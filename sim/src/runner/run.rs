@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
 use super::joins::PendingCrash;
+use super::probes::Probe;
 use super::quiet::Quiet;
 use super::shared::Shared;
 use super::watch::Watched;
@@ -82,6 +83,9 @@ pub(crate) struct Run {
     /// The hash of everything that happened, and the number of events.
     pub(crate) hash: Hash,
     pub(crate) events: u64,
+    /// Whether what users can do is tried each second, and the results so far.
+    pub(crate) is_probed: bool,
+    pub(crate) probes: Vec<Probe>,
     /// Whether a story is printed, and its lines so far.
     pub(crate) has_story: bool,
     pub(crate) story: Vec<String>,

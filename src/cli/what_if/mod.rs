@@ -1,5 +1,7 @@
 //! `what-if`: what happens if servers fail, on the live collective.
 
+mod losses;
+mod model;
 mod simulate;
 
 use std::path::PathBuf;
@@ -13,14 +15,16 @@ use super::render::{Form, shortened};
 use super::text::Text;
 use crate::nodes::count::count;
 use crate::nodes::name::MemberName;
-use crate::proto::request::{Forecast, Request, Response};
+use crate::proto::request::{Forecast, Request, Response, Tolerance};
 
 /// What `collective what-if` is told.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-With --simulate, the simulator plays the faults of a scenario file on as many members and up to 200
-nodes with the same candidates, called n0, n1 and so on. Members that are down stay down. The file
-has no [mesh], and names your members; a step says what must hold:
+With --simulate, the simulator plays the faults of a scenario file on members with the votes and the
+timing of yours, and on up to 200 nodes with the same candidates, called n0, n1 and so on. Members
+that are down stay down. It tries a write on each member every second, and says what users lose and
+for how long; -v adds the simulator's own report. The file has no [mesh], and names your members; a
+step says what else must hold:
 
 [[fault]]
 at = \"10s\"
@@ -31,8 +35,9 @@ split = [[\"mgt1\"], [\"mgt2\", \"mgt3\"]]
 at = \"20s\"
 quorate = [\"mgt2\"]
 
-Exit codes with --simulate: 0 all of it held; 3 a step or a time limit did not; 2 or 4 the collective
-broke a promise; 65 the file has a mistake.")]
+Exit codes with --simulate: 0 nothing is lost; 1 for a while no server can write, or nodes wait for a
+manager longer than a takeover; 3 a step did not hold; 2 or 4 the collective broke a promise; 65 the
+file has a mistake.")]
 #[group(required = true, multiple = false)]
 pub(super) struct WhatIfArgs {
     /// The members, as in `collective members`
@@ -55,7 +60,11 @@ pub(super) fn what_if(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8,
     let forecast = forecast(cx, lost)?;
     let is_good = forecast.quorum.is_none_or(|then| then.quorate) && forecast.stranded.is_empty();
     if matches!(cx.format, Format::Table | Format::Wide) {
-        cx.print_text(&text(&forecast))?;
+        let tolerance = match cx.ask_besides(&Request::Quorum { without: Some(lose.to_owned()) }, ANSWER_TIMEOUT) {
+            Some(Response::Quorum(report)) => report.tolerance_then,
+            _ => None,
+        };
+        cx.print_text(&text(&forecast, tolerance.as_ref()))?;
     } else {
         cx.print(&Response::Forecast(forecast), Form::Plain)?;
     }
@@ -76,14 +85,19 @@ fn forecast(cx: &mut Context<'_, '_>, lose: Vec<MemberName>) -> Result<Forecast,
     }
 }
 
-fn text(forecast: &Forecast) -> String {
+fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {
     let mut text = Text::default();
     if let Some(then) = forecast.quorum {
         let votes = format!("{} of {}, {} needed", then.votes, count(then.expected, "vote"), then.needed);
-        text.line(match (then.quorate, then.failure_tolerance) {
+        let weak = tolerance.and_then(Tolerance::weak_spots).map(|spots| format!("; {spots}")).unwrap_or_default();
+        text.line(match (then.quorate, tolerance.map(|tolerance| tolerance.servers)) {
             (false, _) => format!("Writing and managing stop: {votes}."),
-            (true, 0) => format!("Writing goes on: {votes}. No further server may fail."),
-            (true, more) => format!("Writing goes on: {votes}. {} more may fail.", count(more, "server")),
+            (true, _) if then.failure_tolerance == 0 => {
+                format!("Writing goes on: {votes}. No further server may fail.")
+            }
+            (true, None) => format!("Writing goes on: {votes}."),
+            (true, Some(0)) => format!("Writing goes on: {votes}. Not every further server may fail{weak}."),
+            (true, Some(more)) => format!("Writing goes on: {votes}. {} more may fail{weak}.", count(more, "server")),
         });
         if !then.quorate {
             return text.finish();

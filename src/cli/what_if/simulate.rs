@@ -1,16 +1,22 @@
 //! Plays faults of the user's on the members and nodes as they are now, with the simulator.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::losses::{Notice, Probe, notices};
+use super::model::Model;
+use crate::cli::context::{Context, Failure, refuse};
+use crate::cli::format::fold_for_people;
 use crate::cli::options::Format;
-use crate::nodes::name::MemberName;
-use crate::proto::request::{ErrorCode, MemberStatus, Request, Response};
+use crate::cli::text::Text;
+use crate::nodes::count::count;
+use crate::proto::request::ErrorCode;
 
 /// The program that plays them.
 const SIMULATOR: &str = "collective-sim";
@@ -18,15 +24,26 @@ const SIMULATOR: &str = "collective-sim";
 const STDIN: &str = "/dev/stdin";
 /// Its exit code for a file that is wrong.
 const WRONG_FILE: i32 = 1;
+/// Its exit code if a step did not hold, and its name of the rule that all is well again at the end.
+const STEP_FAILED: u8 = 3;
+const CONVERGENCE: &str = "I4 convergence";
 /// How long the workload lasts unless the file says so, and how long it goes on after the last fault.
 const WORKLOAD: Duration = Duration::from_secs(20);
 const AFTERWARDS: Duration = Duration::from_secs(10);
 /// The maximum size of a file with faults, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// How many nodes are simulated. More behave alike, and take longer.
-const NODES_MAX: usize = 200;
 
-/// Plays a scenario without members and nodes of its own, and returns the exit code of the simulator.
+/// What is read of the simulator's report.
+#[derive(Debug, Deserialize)]
+struct Report {
+    exit: u8,
+    violations: Vec<String>,
+    #[serde(default)]
+    probes: Vec<Probe>,
+}
+
+/// Plays a scenario without members and nodes of its own, and says what users lose. The exit code is 1 if they lose
+/// anything, unless the simulator has one of its own.
 pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path) -> Result<u8, Failure> {
     let text = cx.read_file(faults, FILE_BYTES_MAX)?;
     let wrong = |message: String| refuse(ErrorCode::BadData, message, "collective help what-if");
@@ -55,33 +72,89 @@ pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path) -> Result<u8, Fa
     if workload.is_none() {
         let _ = write!(played, "\n[workload]\nfor = \"{}s\"\n", (ends + AFTERWARDS).max(WORKLOAD).as_secs());
     }
-    played.push_str(&mesh(cx)?);
-    let mut command = Command::new(simulator());
-    command.args(["run", STDIN]).stdin(Stdio::piped()).stderr(Stdio::piped());
-    match cx.format {
-        Format::Json => drop(command.args(["-o", "json"])),
-        Format::Jsonl => drop(command.args(["-o", "jsonl"])),
-        _ => {}
-    }
-    let mut child = command.spawn().map_err(|error| {
-        let message = format!("{SIMULATOR} cannot be started: {error}");
-        refuse(ErrorCode::NotFound, message, "it is in the packages; or cargo build --release -p collective-sim")
-    })?;
-    if let Some(mut input) = child.stdin.take() {
-        input.write_all(played.as_bytes())?;
-    }
-    let output = child.wait_with_output()?;
+    let model = Model::read(cx)?;
+    played.push_str(&model.mesh());
+    let output = play(&played, "json")?;
     let name = faults.display().to_string();
     for line in String::from_utf8_lossy(&output.stderr).lines() {
         writeln!(cx.io.stderr, "{}", with_own_place(line, &name, added))?;
     }
-    if output.status.success() && !scenario.contains_key("step") {
-        cx.note("only what a collective promises was checked; a [[step]] says what else must hold, such as quorate")?;
+    if output.status.code() == Some(WRONG_FILE) {
+        return Ok(ErrorCode::BadData.exit());
     }
-    Ok(match output.status.code() {
-        Some(WRONG_FILE) => ErrorCode::BadData.exit(),
-        code => code.and_then(|code| u8::try_from(code).ok()).unwrap_or_else(|| ErrorCode::Failure.exit()),
-    })
+    let unread = |error: serde_json::Error| {
+        let message = format!("{SIMULATOR} gave no report ({}): {error}", output.status);
+        refuse(ErrorCode::Failure, message, "it must be of the same release as collective")
+    };
+    let mut document: Value = serde_json::from_slice(&output.stdout).map_err(unread)?;
+    let mut report = Report::deserialize(&document).map_err(unread)?;
+    let notices = notices(&model, &report.probes);
+    // Nobody promises that all is well again while a fault lasts.
+    if (has_endless_fault(&scenario) || !model.has_quorum)
+        && notices.iter().any(|notice| notice.to_s.is_none())
+        && report.violations.iter().all(|violation| violation.contains(CONVERGENCE))
+    {
+        (report.exit, report.violations) = (0, Vec::new());
+    }
+    match (cx.format, document.as_object_mut()) {
+        (Format::Jsonl, _) => cx.io.stdout.write_all(&play(&played, "jsonl")?.stdout)?,
+        (Format::Json, Some(keys)) => {
+            keys.remove("probes");
+            keys.insert("notices".to_owned(), json!(notices));
+            cx.print_document(&document, "")?;
+        }
+        _ => {
+            if cx.verbose {
+                cx.io.stdout.write_all(&play(&played, "text")?.stdout)?;
+            }
+            cx.print_text(&words(&model, &notices, &report))?;
+        }
+    }
+    Ok(if report.exit == 0 { u8::from(notices.iter().any(|notice| notice.is_loss)) } else { report.exit })
+}
+
+/// Runs the simulator. The same scenario gives the same run in each format.
+fn play(scenario: &str, format: &str) -> Result<Output, Failure> {
+    let mut command = Command::new(simulator());
+    command.args(["run", STDIN, "--probe", "-o", format]);
+    let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
+    let mut child = child.map_err(|error| {
+        let message = format!("{SIMULATOR} cannot be started: {error}");
+        refuse(ErrorCode::NotFound, message, "it is in the packages; or cargo build --release -p collective-sim")
+    })?;
+    if let Some(mut input) = child.stdin.take() {
+        input.write_all(scenario.as_bytes())?;
+    }
+    Ok(child.wait_with_output()?)
+}
+
+/// Tells what was simulated, what users notice, and what did not hold.
+fn words(model: &Model, notices: &[Notice], report: &Report) -> String {
+    let mut text = Text::default();
+    if !model.down.is_empty() {
+        text.line(format!("down now, and throughout: {}", fold_for_people(model.down.iter().map(|it| it.as_str()))));
+    }
+    if model.left_out > 0 {
+        text.line(format!("left out, because no server can manage them now: {}", count(model.left_out, "node")));
+    }
+    notices.iter().for_each(|notice| text.line(&notice.message));
+    for violation in &report.violations {
+        let what = violation.split_once(": ").map_or(&**violation, |(_, what)| what);
+        text.line(if report.exit == STEP_FAILED {
+            format!("! what the file expects did not hold, so the simulation ended there: {what}")
+        } else {
+            format!("! the collective broke a promise, so the simulation ended there: {what}; more with -v")
+        });
+    }
+    if report.violations.is_empty() && !notices.iter().any(|notice| notice.is_loss) {
+        text.line("nothing is lost: some server can write all the time, and no node waits longer than a takeover");
+    }
+    text.finish()
+}
+
+fn has_endless_fault(scenario: &toml::Table) -> bool {
+    let mut faults = scenario.get("fault").and_then(toml::Value::as_array).into_iter().flatten();
+    faults.any(|fault| fault.get("forever").and_then(toml::Value::as_bool) == Some(true))
 }
 
 /// Names the user's file and line in a message about what was passed on, which has more lines before it.
@@ -106,44 +179,6 @@ fn last_moment(scenario: &toml::Table) -> Duration {
 
 fn duration(value: &toml::Value) -> Option<Duration> {
     humantime::parse_duration(value.as_str()?).ok()
-}
-
-/// Describes the members and the nodes, with the members that may manage each.
-fn mesh(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
-    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
-    let is_down = |member: &MemberStatus| member.state != "alive";
-    let down: Vec<_> =
-        found.members.iter().filter(|member| is_down(member)).map(|member| member.name.clone()).collect();
-    let members: Vec<_> = found.members.into_iter().map(|member| member.name).collect();
-    let request = Request::Managers { nodes: None, why: false };
-    let Response::Managers(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    let mut candidates: BTreeMap<Vec<MemberName>, usize> = BTreeMap::new();
-    for node in found.nodes.into_iter().filter(|node| !node.candidates.is_empty()) {
-        *candidates.entry(node.candidates).or_default() += 1;
-    }
-    let all: usize = candidates.values().sum();
-    let mut lists = Vec::new();
-    for (names, count) in candidates {
-        // Each kind of node is there at least once.
-        let share = if all > NODES_MAX { (count * NODES_MAX / all).max(1) } else { count };
-        lists.extend(std::iter::repeat_n(list(&names), share));
-    }
-    let nodes = lists.len();
-    let mut mesh = format!("\n[mesh]\nmembers = {}\nnodes = {nodes}\n", list(&members));
-    if nodes > 0 {
-        let _ = writeln!(mesh, "candidates = [{}]", lists.join(", "));
-    }
-    for member in down {
-        let _ = write!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nstop = {:?}\n", member.as_str());
-    }
-    Ok(mesh)
-}
-
-fn list(names: &[MemberName]) -> String {
-    let names: Vec<_> = names.iter().map(|name| format!("{:?}", name.as_str())).collect();
-    format!("[{}]", names.join(", "))
 }
 
 /// Returns the simulator beside this program, or else its name, for the search in PATH.
