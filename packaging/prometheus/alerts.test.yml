@@ -48,7 +48,9 @@ tests:
       - { series: 'collective_nodes{job="collective", instance="mgt1"}', values: "10x10" }
       - { series: 'collective_nodes_managed{job="collective", instance="mgt1"}', values: "9x10" }
       - { series: 'collective_nodes_managed{job="collective", instance="mgt2"}', values: "2x10" }
-      - { series: 'collective_nodes_unmanaged{job="collective", instance="mgt1"}', values: "4x10" }
+      - { series: 'collective_nodes_stranded{job="collective", instance="mgt1"}', values: "4x10" }
+      - { series: 'collective_finding{job="collective", instance="mgt1", code="unmanaged-nodes", severity="critical"}', values: "1x10" }
+      - { series: 'collective_finding{job="collective", instance="mgt5", code="removed", severity="critical"}', values: "1x10" }
     alert_rule_test:
       - eval_time: 3m
         alertname: CollectiveFinding
@@ -64,13 +66,29 @@ tests:
             exp_annotations:
               summary: Members manage more nodes than there are
               action: Run `collective managers` on each member, and report what differs
-      - eval_time: 6m
+      - eval_time: 1m
         alertname: CollectiveNodesUnmanaged
         exp_alerts:
-          - exp_labels: { job: collective, severity: warning }
+          - exp_labels: { job: collective, severity: critical }
             exp_annotations:
-              summary: 4 nodes have no manager
-              action: Run `collective managers --by-member`, then `collective managers NODE --why`
+              summary: 4 nodes have no manager, so nobody can switch them
+              action: Run `collective status`, which names the servers that they wait for
+  - interval: 1m
+    name: a takeover, a hot machine, and a server that has left and knows no states
+    input_series:
+      - { series: 'collective_nodes_unmanaged{job="collective", instance="mgt1"}', values: "0 100 0x20" }
+      - { series: 'collective_finding{job="collective", instance="mgt1", code="unmanaged-nodes", severity="warning"}', values: "_ 1 stale" }
+      - { series: 'collective_writable{job="collective", instance="mgt1"}', values: "1x20" }
+      - { series: 'collective_machines{job="collective", instance="mgt1", monitor="health", state="critical"}', values: "1x20" }
+      - { series: 'collective_writable{job="collective", instance="mgt5"}', values: "0x20" }
+      - { series: 'collective_machines{job="collective", instance="mgt5", monitor="health", state="unknown"}', values: "400x20" }
+      - { series: 'collective_finding{job="collective", instance="mgt5", code="removed", severity="critical"}', values: "1x20" }
+    promql_expr_test:
+      - expr: count by (alertname, severity) (last_over_time(ALERTS{alertstate="firing"}[15m]))
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="CollectiveMachinesCritical", severity="critical"}', value: 1 }
+          - { labels: '{alertname="CollectiveMemberRemoved", severity="warning"}', value: 1 }
   - interval: 1m
     name: nodes that never rest, a slow and full disk, and an action that fails
     input_series:

@@ -17,7 +17,10 @@ groups:
           summary: No member answers Prometheus
           action: Run `collective status` on a member, or `systemctl status collectived`
       - alert: CollectiveFinding
-        expr: max by (job, code) (collective_finding{severity="critical"}) == 1
+        # A server that has left, and nodes that have lost their manager, have alerts of their own.
+        expr: >-
+          max by (job, code) (collective_finding{severity="critical", code!="removed"}
+          unless (collective_finding{code="unmanaged-nodes"} and on (job, instance) collective_nodes_stranded > 0)) == 1
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -31,12 +34,41 @@ groups:
           summary: Members manage more nodes than there are
           action: Run `collective managers` on each member, and report what differs
       - alert: CollectiveNodesUnmanaged
-        expr: max by (job) (collective_nodes_unmanaged) > 0
+        expr: max by (job) (collective_nodes_stranded) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} nodes have no manager, so nobody can switch them"
+          action: Run `collective status`, which names the servers that they wait for
+      - alert: CollectiveNodesUnassigned
+        expr: max by (job) (collective_finding{code="unmanaged-nodes", severity="warning"}) == 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} nodes have no manager"
+          summary: Some nodes have not got a manager
           action: Run `collective managers --by-member`, then `collective managers NODE --why`
+      - alert: CollectiveMachinesCritical
+        # A member without quorum calls all states unknown.
+        expr: max by (job, monitor, state) (collective_machines{state=~"critical|failed"} and on (job, instance) collective_writable == 1) > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.monitor }} says {{ $labels.state }} for {{ $value }} machines"
+          action: Run `collective node list -l --state {{ $labels.monitor }}={{ $labels.state }}`
+      - alert: CollectiveMachinesInDoubt
+        expr: max by (job, monitor, state) (collective_machines{state=~"warning|unknown|no_ping"} and on (job, instance) collective_writable == 1) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.monitor }} says {{ $labels.state }} for {{ $value }} machines"
+          action: Run `collective node list -l --state {{ $labels.monitor }}={{ $labels.state }}`
+      - alert: CollectiveMemberRemoved
+        expr: max by (job, instance) (collective_finding{code="removed"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is no member any more"
+          action: Take it from the targets of Prometheus, or let it join again
       - alert: CollectiveMemberSilent
         expr: up{job="collective"} == 0
         for: 5m

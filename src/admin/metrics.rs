@@ -59,6 +59,16 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     families.one("votes_connected", "The votes that this member has", status.quorum.votes as f64);
     families.one("votes_needed", "The votes that are needed for quorum", status.quorum.needed as f64);
     families.one("failure_tolerance", "How many more voters may fail", status.quorum.failure_tolerance as f64);
+    // What this member does not know has no series.
+    if let Some(tolerance) = &status.tolerance {
+        let help = "How many servers may fail without loss of quorum or of a manager";
+        families.one("servers_may_fail", help, tolerance.servers as f64);
+    }
+    let spots = status.tolerance.iter().flat_map(|tolerance| &tolerance.weakest).map(|spot| {
+        let members: Vec<_> = spot.members.iter().map(|member| member.as_str()).collect();
+        (vec![("members", members.join(","))], spot.nodes as f64)
+    });
+    families.each("nodes_at_risk", "The nodes that have no manager if just these members fail", spots);
     let states = status.members.iter().map(|member| (vec![("state", member.state.clone())], 1.0));
     families.each("members", "The members by state", states);
     let rtts = status.members.iter().filter_map(|member| {
@@ -75,6 +85,8 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     families.one("nodes_managed", "The nodes that this member manages", own.map_or(0, |own| own.manages) as f64);
     let unmanaged = status.data.nodes.saturating_sub(status.managed + status.unknown_managers);
     families.one("nodes_unmanaged", "The nodes without a manager", unmanaged as f64);
+    let stranded = status.unmanaged.stranded as f64;
+    families.one("nodes_stranded", "The nodes that have lost their manager and get no other", stranded);
     let states = status.machines.states.iter().map(|found| {
         // Own monitors may print anything, and each value of a label is a series.
         let is_usual = USUAL_STATES.contains(&&*found.state);

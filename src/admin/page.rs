@@ -1,10 +1,12 @@
 //! `GET /`: one page that says whether anything is wrong, and what to type.
 //!
 //! It shows the answers that the command line gets, changes nothing, and works without JavaScript. Whoever reaches the
-//! address may read it, so it contains no attributes and no names of users.
+//! address may read it, so it contains no names of users, and of the attributes only the place and note of found nodes.
 
 mod html;
 mod machines;
+mod problems;
+mod search;
 
 use std::time::Duration;
 
@@ -15,13 +17,12 @@ use axum::response::{Html, IntoResponse, Response as HttpResponse};
 use futures_util::future::join_all;
 use serde::Deserialize;
 
+use self::search::Found;
 use super::api::Api;
 use super::caller::Caller;
 use super::server::answer;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{
-    EventKind, LoggedEvent, MachineStatus, ManagerStatus, Managers, Request, Response, Status, View,
-};
+use crate::nodes::name::MemberName;
+use crate::proto::request::{EventKind, LoggedEvent, Managers, Request, Response, Status, View};
 
 /// How long the page waits for the events of other members. One that is about to fail would hold it up.
 const EVENTS_WITHIN: Duration = Duration::from_millis(60);
@@ -63,16 +64,8 @@ struct Content {
     /// The events of all members that answer, the latest first.
     events: Vec<LoggedEvent>,
     search: Option<Found>,
-    /// What is known about the machine that was found.
-    machine: Option<MachineStatus>,
-}
-
-/// The result of a search.
-#[derive(Debug)]
-struct Found {
-    /// What was typed.
-    text: String,
-    node: Option<ManagerStatus>,
+    /// Whether the states of machines are missing, because they could not be read.
+    lacks_machines: bool,
 }
 
 /// `GET /`.
@@ -83,10 +76,14 @@ pub(super) async fn page(
 ) -> HttpResponse {
     let text = search.map(|Query(search)| search.node.trim().to_owned()).unwrap_or_default();
     let status = match api.ask(Request::Status, &caller).await.whole() {
-        Response::Status(status) => Status { machines: api.machines(&caller).await, ..*status },
+        Response::Status(status) => *status,
         other => return answer(other),
     };
     let mut content = Content { events: events(&api, &caller, &status).await, status, ..Content::default() };
+    match api.ask(Request::Machines { nodes: None, each: false }, &caller).await.whole() {
+        Response::Machines(found) => content.status.machines = found.summary,
+        _ => content.lacks_machines = true,
+    }
     if let Response::View(view) = api.ask(Request::View, &caller).await.whole() {
         content.view = view;
     }
@@ -94,14 +91,7 @@ pub(super) async fn page(
         content.managers = found;
     }
     if !text.is_empty() {
-        let node = node(&api, &caller, &text).await;
-        let each = Request::Machines { nodes: Some(text.clone()), each: true };
-        if node.is_some()
-            && let Response::Machines(found) = api.ask(each, &caller).await.whole()
-        {
-            content.machine = found.nodes.into_iter().next();
-        }
-        content.search = Some(Found { node, text });
+        content.search = Some(search::find(&api, &caller, text, &content.managers).await);
     }
     let headers = [(CACHE_CONTROL, "no-store"), (CONTENT_SECURITY_POLICY, POLICY), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
     (headers, Html(html::page(&content))).into_response()
@@ -115,16 +105,6 @@ pub(super) async fn style() -> HttpResponse {
 /// `GET /page.js`.
 pub(super) async fn script() -> HttpResponse {
     ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], include_str!("page/page.js")).into_response()
-}
-
-/// Returns the manager of one node; none if there is no such node. A noderange could select nodes by their attributes, and
-/// so tell them.
-async fn node(api: &Api, caller: &Caller, text: &str) -> Option<ManagerStatus> {
-    let nodes = Some(NodeName::new(text).ok()?.to_string());
-    match api.ask(Request::Managers { nodes, why: true }, caller).await.whole() {
-        Response::Managers(found) => found.nodes.into_iter().find(|node| node.node.as_str() == text),
-        _ => None,
-    }
 }
 
 /// Returns what happened lately on all members that answer soon, the latest first.

@@ -92,7 +92,7 @@ fn alerts_fire_for_the_faults_that_they_name() {
     let fired = |running: &[&Site], silent: &[&str]| alerts(running, silent).into_iter().collect::<Vec<_>>();
     assert_eq!(fired(&[&sites[0], &sites[1], &sites[2]], &[]), [""; 0]);
     sites[0].ok(&["attrib", "n4", "collective.managercandidates=mgt9"]);
-    wait_until("n4 has no manager", PATIENCE, || get(&sites[0], "/metrics").contains("collective_nodes_unmanaged 1"));
+    wait_until("n4 has no manager", PATIENCE, || get(&sites[0], "/metrics").contains("collective_nodes_stranded 1"));
     assert_eq!(fired(&[&sites[0]], &[]), ["CollectiveNodesUnmanaged"]);
     sites[0].ok(&["attrib", "n4", "-c", "collective.managercandidates"]);
     sites[2].kill();
@@ -124,7 +124,10 @@ fn alerts_and_dashboard_use_metrics_that_there_are() {
     let found = names(&text);
     for file in ["alerts.yml", "dashboard.json"] {
         let wanted = packaged(file);
-        let missing: Vec<_> = names(&wanted).into_iter().filter(|name| !found.contains(name)).collect();
+        // These have series only with watched machines, and with more servers: `states.rs` and `tolerance.rs`.
+        let is_missing =
+            |name: &&str| !found.contains(name) && !["collective_machines", "collective_nodes_at_risk"].contains(name);
+        let missing: Vec<_> = names(&wanted).into_iter().filter(is_missing).collect();
         assert_eq!(missing, [""; 0], "{file}: {text}");
     }
     assert!(text.contains("collective_actions_total{action=\"nothing\",result=\"ok\"} 1\n"), "{text}");
@@ -154,6 +157,15 @@ fn the_page_says_what_status_says_and_finds_a_node() {
     let manager = sites[0].json(&["managers", "n3"])["nodes"][0]["manager"].as_str().expect("it has one").to_owned();
     let page = get(&sites[0], "/?node=n3");
     assert!(page.contains(&format!("<strong>n3</strong> is managed by <strong>{manager}</strong>")), "{page}");
+    let values = ["bmc=10.0.1.{n1}", "id.serial=J3{n1}X", "net.eth0.hwaddr=52:54:00:ab:cd:0{n1}", "location.rack=R7"];
+    sites[0].ok(&[&["attrib", "n[1-4]", "info.note=<water>"][..], &values].concat());
+    for typed in ["N3", "10.0.1.3", "j33x", "52-54-00-AB-CD-03"] {
+        let page = get(&sites[0], &format!("/?node={typed}"));
+        let facts = ["<strong>n3</strong> is managed", "rack R7", "&lt;water&gt;", "its state is not known"];
+        assert!(facts.iter().all(|fact| page.contains(fact)), "{typed}: {page}");
+    }
+    assert!(get(&sites[0], "/?node=EveryThing").contains("4 nodes, found by group: n[1:4]"));
+    assert!(get(&sites[0], "/?node=Anna").contains("There is no node"), "other attributes are not searched");
     assert!(get(&sites[0], "/?node=custom.owner%3DAnna").contains("There is no node"), "attributes select nothing");
     let user = std::env::var("USER").unwrap_or_else(|_| "root@".to_owned());
     assert!(!page.contains("Anna") && !page.contains(&format!("{user}@")), "{page}");

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use maud::{DOCTYPE, Markup, html};
 
-use super::{Content, MOVES, machines};
+use super::search::{Found, FoundNode};
+use super::{Content, MOVES, machines, problems};
 use crate::nodes::count::count;
 use crate::nodes::noderange;
-use crate::proto::request::{EventKind, Health, LoggedEvent, ManagerStatus, MemberStatus, Status, View};
+use crate::proto::request::{EventKind, LoggedEvent, MemberStatus, Status, View};
 
 /// How many lines of events are shown.
 const EVENTS_SHOWN: usize = 10;
@@ -17,7 +18,7 @@ const RANGE_CHARS_MAX: usize = 600;
 /// Returns the whole page.
 pub(super) fn page(content: &Content) -> String {
     let status = &content.status;
-    let (tone, sentence) = headline(status);
+    let (tone, sentence) = problems::headline(status);
     let me = status.me.as_ref().map_or("a member that was removed", |me| me.as_str());
     let page = html! {
         (DOCTYPE)
@@ -35,9 +36,9 @@ pub(super) fn page(content: &Content) -> String {
                 main {
                     header { "Collective as seen by " (me) ", " (clock(&status.time)) " UTC" }
                     h1 class=(tone) { (sentence) }
-                    (findings(&status.health))
+                    (problems::list(status))
                     (search(content))
-                    (machines::all(&status.machines))
+                    (machines::all(content))
                     (latest(&content.events))
                     (members(status, &content.view))
                     (nodes(content))
@@ -49,91 +50,83 @@ pub(super) fn page(content: &Content) -> String {
     page.into_string()
 }
 
-/// Returns the one sentence that answers whether anything is wrong, and its tone.
-fn headline(status: &Status) -> (&'static str, String) {
-    let urgent = status.health.iter().filter(|finding| finding.severity != "info").count();
-    if urgent > 0 {
-        let is_critical = status.health.iter().any(|finding| finding.severity == "critical");
-        let verb = if urgent == 1 { "needs" } else { "need" };
-        return (if is_critical { "critical" } else { "warning" }, format!("{} {verb} you", count(urgent, "thing")));
-    }
-    let nodes = match status.data.nodes {
-        0 => "No nodes are defined yet".to_owned(),
-        1 => "The only node has a manager".to_owned(),
-        _ if status.managed < status.data.nodes => {
-            format!("{} of {} have a manager", status.managed, count(status.data.nodes, "node"))
-        }
-        nodes => format!("All {} have a manager", count(nodes, "node")),
-    };
-    let may_fail = match status.quorum.failure_tolerance {
-        0 => "No server may fail".to_owned(),
-        1 => "One more server may fail".to_owned(),
-        more => format!("{more} more servers may fail"),
-    };
-    match machines::trouble(&status.machines) {
-        Some((tone, trouble)) => (tone, format!("The {trouble}. {nodes}.")),
-        None => ("good", format!("{nodes}. {may_fail}.")),
-    }
-}
-
-fn findings(health: &[Health]) -> Markup {
-    html! {
-        @if !health.is_empty() {
-            ul .findings {
-                @for finding in health {
-                    li class=(finding.severity) {
-                        strong { (finding.severity) ": " }
-                        span { (finding.message) }
-                        @if !finding.hint.is_empty() { span .hint { (hint(&finding.hint)) } }
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// Shows the command in a hint as something to copy.
-fn hint(text: &str) -> Markup {
-    match text.find("collective ") {
-        Some(at) => html! { (text[..at]) code { (text[at..]) } },
-        None => html! { (text) },
-    }
-}
-
 fn search(content: &Content) -> Markup {
     let found = content.search.as_ref();
     let text = found.map_or("", |found| &found.text);
     html! {
-        h2 { label for="node" { "Find a node" } }
-        form method="get" action="./" {
-            input #node name="node" type="search" value=(text) autocapitalize="none" autocomplete="off" spellcheck="false";
+        h2 #find { label for="node" { "Find a node" } }
+        form method="get" action="./#find" {
+            input #node name="node" type="search" value=(text) placeholder="name, group, address, MAC, serial"
+                autocapitalize="none" autocomplete="off" spellcheck="false";
             button { "Find" }
         }
         @if let Some(found) = found {
-            @match &found.node {
-                Some(node) => (story(node, content)),
-                None => p { "There is no node " strong { (found.text) } "." },
+            @match (&found.failure, &found.nodes[..]) {
+                (Some(failure), _) => p .warning { "The search did not come to an end: " (failure) },
+                (None, []) => p {
+                    "There is no node with " strong { (found.text) }
+                    " as its name, group, rack, address, MAC address or serial number."
+                },
+                (None, [node]) => {
+                    @if !found.by.is_empty() { p .soft { "Found by " (found.by) "." } }
+                    (story(node, content))
+                }
+                (None, _) => (several(found, content)),
             }
+            @if content.managers.stale { p .warning { "Without quorum, this is what this server last knew." } }
         }
     }
 }
 
-/// Tells about one node what a search is made for: who manages it, and why.
-fn story(node: &ManagerStatus, content: &Content) -> Markup {
+/// Lists the nodes that a search has found.
+fn several(found: &Found, content: &Content) -> Markup {
+    let range = noderange::fold(found.names.iter().map(|node| node.as_str()));
+    html! {
+        p {
+            (count(found.names.len(), "node")) @if !found.by.is_empty() { ", found by " (found.by) } ": "
+            (shortened(&range, "collective node list"))
+        }
+        table .stacks {
+            tr { th { "node" } th { "state" } th { "place and note" } th { "manager" } }
+            @for FoundNode { status, place, note, machine } in &found.nodes {
+                tr {
+                    td { a href={ "?node=" (status.node) "#find" } { (status.node) } }
+                    td { (machines::briefly(machine.as_ref())) }
+                    td .long { (place) @if let Some(note) = note { span .detail { (note) } } }
+                    td .word data-label="manager" {
+                        @match &status.manager {
+                            Some(manager) => (manager),
+                            None if content.managers.stale => "not known",
+                            None => span .critical { "none" },
+                        }
+                    }
+                }
+            }
+        }
+        @if found.nodes.len() < found.names.len() { p .soft { "These are the first " (found.nodes.len()) "." } }
+    }
+}
+
+/// Tells about one node where it stands, how it is, and who manages it.
+fn story(found: &FoundNode, content: &Content) -> Markup {
+    let node = &found.status;
     let own: Vec<_> = content.events.iter().filter(|event| event.node.as_ref() == Some(&node.node)).cloned().collect();
     html! {
         p {
             strong { (node.node) }
             @match &node.manager {
-                Some(manager) => { " is managed by " strong { (manager) } },
-                None if content.managers.stale => { " may have a manager" },
-                None => { " has " strong .critical { "no manager" } },
+                Some(manager) => { " is managed by " strong { (manager) } "." },
+                None if content.managers.stale => { ": its manager is not known." },
+                None => { " has " strong .critical { "no manager" } ": " (node.reason) "." },
             }
-            ": " (node.reason) "."
         }
-        @if let Some(machine) = &content.machine { (machines::one(machine)) }
-        @if !node.ruled_out.is_empty() {
-            ul { @for out in &node.ruled_out { li { "not " (out.member) ": " (out.reason) } } }
+        ul {
+            li { @if found.place.is_empty() { span .soft { "its rack is not set" } } @else { (found.place) } }
+            @if let Some(note) = &found.note { li { "note: " strong { (note) } } }
+            (machines::one(found.machine.as_ref(), &node.node))
+            @if !content.managers.stale {
+                @for out in &node.ruled_out { li { (out.member) " cannot manage it: " (out.reason) } }
+            }
         }
         ul .events { @for line in lines(&own) { li { time { (line.time) } " " (line.member) ": " (line.text) } } }
         p { "What was done to it: " code { "collective log " (node.node) } }
@@ -182,10 +175,12 @@ fn lines(events: &[LoggedEvent]) -> Vec<Line> {
             }
             _ => {
                 // Most is seen by all members within moments.
-                let is_same = |line: &&mut Line| line.text == event.message && time.get(..16) == line.time.get(..16);
+                let text = for_people(event);
+                let is_same = |line: &&mut Line| line.text == text && time.get(..16) == line.time.get(..16);
                 match lines.iter_mut().find(is_same) {
+                    Some(line) if line.member.split(", ").any(|known| known == member) => {}
                     Some(line) => line.member = format!("{member}, {}", line.member),
-                    None => lines.push(Line { time, member, text: event.message.clone() }),
+                    None => lines.push(Line { time, member, text }),
                 }
             }
         }
@@ -193,12 +188,29 @@ fn lines(events: &[LoggedEvent]) -> Vec<Line> {
     for ((.., ceased), (line, nodes)) in moved {
         // Not all of more nodes than that were asked for.
         let least = if nodes.len() >= MOVES { "at least " } else { "" };
-        let what = if ceased { "ceased to manage" } else { "manages" };
+        let what = if ceased { "no longer manages" } else { "manages" };
         let names = noderange::fold(nodes.iter().copied());
         let names = if names.len() > 60 { String::new() } else { format!(": {names}") };
         lines[line].text = format!("{what} {least}{}{names}", count(nodes.len(), "node"));
     }
+    for line in &mut lines {
+        line.member = noderange::fold(line.member.split(", ")).replace(':', "-");
+    }
     lines
+}
+
+/// Returns an event without what only explains the protocol. Members of all releases send their own words.
+fn for_people(event: &LoggedEvent) -> String {
+    match (event.kind, &event.member, event.message.split_once(" is in force: ")) {
+        (EventKind::MemberAlive, Some(member), _) => format!("{member} answers"),
+        (EventKind::MemberDown, Some(member), _) => format!("lost contact with {member}"),
+        (EventKind::QuorumLost, ..) => event.message.split("; ").next().unwrap_or_default().to_owned(),
+        (EventKind::MemberDeleted, Some(member), _) => format!("{member} is no member any more"),
+        (EventKind::EpochDecided, _, Some((_, sizes))) => {
+            format!("the collective has {}", sizes.replace("member", "server").replace("voter", "vote"))
+        }
+        _ => event.message.clone(),
+    }
 }
 
 fn members(status: &Status, view: &View) -> Markup {
@@ -213,11 +225,15 @@ fn members(status: &Status, view: &View) -> Markup {
                         (state(member))
                         @for blind in unseen_by(view, member) { br; "not seen by " (blind) }
                         @for at in member.addresses.iter().filter(|at| at.down) {
-                            br; span .warning { "not heard at " (at.address) }
+                            br; span .warning { "does not answer at " (at.address) }
                         }
                     }
-                    td { (member.vote()) }
-                    td .number { (member.manages) }
+                    td { @if member.learner { "soon" } @else { (member.vote()) } }
+                    // Without quorum, a server that does not answer may manage any number of them.
+                    td .number {
+                        @if status.quorum.quorate || matches!(&*member.state, "alive" | "left") { (member.manages) }
+                        @else { "not known" }
+                    }
                 }
             }
         }
@@ -232,9 +248,9 @@ fn troubled_first(members: &[MemberStatus]) -> Vec<&MemberStatus> {
 
 fn state(member: &MemberStatus) -> Markup {
     let (tone, word) = match &*member.state {
-        "alive" => ("good", "alive"),
+        "alive" => ("good", "running"),
         "left" => ("warning", "stopped"),
-        "suspect" => ("warning", "suspect"),
+        "suspect" => ("warning", "may be down"),
         other => ("critical", other),
     };
     html! { span class=(tone) { (word) } @if member.draining { ", draining" } }
@@ -259,13 +275,13 @@ fn nodes(content: &Content) -> Markup {
     html! {
         @if !by_manager.is_empty() {
             h2 { "Nodes by manager" }
-            table {
+            table .stacks {
                 tr { th { "manager" } th { "nodes" } th { "which" } }
                 @for (manager, nodes) in by_manager {
                     tr {
-                        td { @match manager { Some(name) => (name), None => span .critical { (nobody) } } }
-                        td .number { (nodes.len()) }
-                        td { (shortened(&noderange::fold(nodes), "collective managers")) }
+                        td .word { @match manager { Some(name) => (name), None => span .critical { (nobody) } } }
+                        td .number data-label="nodes" { (nodes.len()) }
+                        td .long { (shortened(&noderange::fold(nodes), "collective managers")) }
                     }
                 }
             }
@@ -274,10 +290,10 @@ fn nodes(content: &Content) -> Markup {
 }
 
 /// Ends a noderange that is too long after a name, with the command that shows all of it.
-pub(super) fn shortened(range: &str, command: &str) -> String {
-    let Some((end, _)) = range.char_indices().nth(RANGE_CHARS_MAX) else { return range.to_owned() };
+pub(super) fn shortened(range: &str, command: &str) -> Markup {
+    let Some((end, _)) = range.char_indices().nth(RANGE_CHARS_MAX) else { return html! { (range) } };
     let end = range[..end].rfind(',').unwrap_or(end);
-    format!("{}, … (all: {command})", &range[..end])
+    html! { (range[..end]) ", … (all: " code { (command) } ")" }
 }
 
 /// Returns date and time of day.
@@ -291,9 +307,8 @@ pub(super) fn clock(time: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::admin::page::Found;
     use crate::nodes::name::{MemberName, NodeName};
-    use crate::proto::request::{DataSummary, Managers, Votes};
+    use crate::proto::request::{Health, ManagerStatus, Managers};
 
     fn moved(second: u8, node: &str, message: &str) -> LoggedEvent {
         LoggedEvent {
@@ -318,21 +333,22 @@ mod tests {
             message: "<script>alert(1)</script>".to_owned(),
             hint: "Then: collective attrib '<b>'".to_owned(),
         };
-        let search = Some(Found { text: "\"><img src=x>".to_owned(), node: None });
+        let search = Some(Found { text: "\"><img src=x>".to_owned(), ..Found::default() });
         let content =
             Content { status: Status { health: vec![finding], ..Status::default() }, search, ..Content::default() };
         let page = page(&content);
         assert!(!page.contains("<script>a") && !page.contains("<img") && !page.contains("<b>"), "{page}");
-        assert!(page.contains("<h1 class=\"critical\">1 thing needs you</h1>"), "{page}");
+        assert!(page.contains("<h1 class=\"critical\">&lt;script&gt;alert(1)&lt;/script&gt;.</h1>"), "{page}");
         assert!(page.contains("Then: <code>collective attrib"), "{page}");
     }
 
     #[test]
-    fn one_sentence_says_that_all_is_well() {
-        let data = DataSummary { nodes: 4_012, ..DataSummary::default() };
-        let quorum = Votes { quorate: true, failure_tolerance: 1, ..Votes::default() };
-        let status = Status { data, quorum, managed: 4_012, ..Status::default() };
-        assert_eq!(headline(&status), ("good", "All 4012 nodes have a manager. One more server may fail.".to_owned()));
+    fn events_are_told_without_the_protocol() {
+        let member = MemberName::new("mgt5").ok();
+        let alive = LoggedEvent { kind: EventKind::MemberAlive, member, ..moved(1, "", "mgt5 answers: it was heard") };
+        let epoch = moved(0, "", "roster 0.12 is in force: 5 members, 1 voter");
+        let told = lines(&[alive, LoggedEvent { kind: EventKind::EpochDecided, ..epoch }]);
+        assert_eq!([&*told[0].text, &*told[1].text], ["mgt5 answers", "the collective has 5 servers, 1 vote"]);
     }
 
     #[test]
@@ -345,7 +361,7 @@ mod tests {
         ];
         let told: Vec<_> =
             lines(&events).into_iter().map(|line| format!("{} {}", &line.time[17..], line.text)).collect();
-        assert_eq!(told, ["04 manages 2 nodes: n[1,3]", "04 ceased to manage 1 node: n2", "03 manages 1 node: n2"]);
+        assert_eq!(told, ["04 manages 2 nodes: n[1,3]", "04 no longer manages 1 node: n2", "03 manages 1 node: n2"]);
     }
 
     #[test]
@@ -364,6 +380,6 @@ mod tests {
         };
         let managers = Managers { nodes: (0..10_000).map(node).collect(), ..Managers::default() };
         let page = page(&Content { managers, ..Content::default() });
-        assert!(page.len() < 100_000 && page.contains("<td class=\"number\">2000</td>"), "{}", page.len());
+        assert!(page.len() < 100_000 && page.contains(">2000</td>"), "{}", page.len());
     }
 }
