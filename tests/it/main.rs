@@ -37,6 +37,7 @@ mod streams;
 mod switching;
 mod takeover;
 mod templates;
+mod tolerance;
 mod tools;
 mod traces;
 mod watch;
