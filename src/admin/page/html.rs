@@ -56,7 +56,7 @@ fn search(content: &Content) -> Markup {
     html! {
         h2 #find { label for="node" { "Find a node" } }
         form method="get" action="./#find" {
-            input #node name="node" type="search" value=(text) placeholder="name, group, address, MAC, serial"
+            input #node name="node" type="search" value=(text) placeholder="name, address, MAC, serial"
                 autocapitalize="none" autocomplete="off" spellcheck="false";
             button { "Find" }
         }
