@@ -278,7 +278,7 @@ impl Parts<'_> {
             tolerance: self.tolerance(self.votes(), &BTreeSet::new()).map(|(tolerance, _)| tolerance),
             tolerance_then,
             stranded_then,
-            even_votes: self.even_votes(&lost).filter(|_| self.cx.removed.is_none()),
+            even_votes: self.even_votes(&lost).filter(|_| self.cx.removed.is_none()).map(Box::new),
             voters: self
                 .cx
                 .roster

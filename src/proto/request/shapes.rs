@@ -358,7 +358,7 @@ pub struct QuorumReport {
     pub stranded_then: Option<usize>,
     /// The finding that the number of votes is even: now, or once those members have left for good.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub even_votes: Option<Health>,
+    pub even_votes: Option<Box<Health>>,
     /// The voters, and whether each has granted.
     pub voters: Vec<VoterReport>,
 }
