@@ -155,7 +155,7 @@ fn more_nodes_than_allowed_need_a_word() {
 fn a_joiner_learns_what_two_votes_are_worth() {
     for is_told in [true, false] {
         let message = "with two votes, writes stop".to_owned();
-        let even_votes = is_told.then(|| Health { message, ..sample_status().health.remove(0) });
+        let even_votes = is_told.then(|| Box::new(Health { message, ..sample_status().health.remove(0) }));
         let daemon = Daemon::start(move |request| match request {
             Request::Quorum { .. } => {
                 Response::Quorum(QuorumReport { even_votes: even_votes.clone(), ..QuorumReport::default() })
