@@ -14,7 +14,7 @@ use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environmen
 use crate::nodes::count::count;
 use crate::nodes::name::{AttributeName, NodeName};
 use crate::nodes::schema;
-use crate::proto::request::CONSOLE_ACTION;
+use crate::proto::request::{CONSOLE_ACTION, only_read};
 
 /// The longest timeout that a definition may set.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
@@ -279,7 +279,7 @@ impl Actions {
 impl Action {
     /// Returns whether it may change the machine when it is run with these arguments. With wrong ones it does not run.
     pub fn changes_with(&self, arguments: &[String]) -> bool {
-        let reads = |arguments: &[String]| self.reads.contains(arguments.first().unwrap_or(&String::new()));
+        let reads = |arguments: &[String]| only_read(&self.reads, arguments);
         self.changes && !reads(arguments) && self.complete(arguments).is_ok_and(|complete| !reads(&complete))
     }
 

@@ -56,6 +56,12 @@ mod tests {
     }
 
     #[test]
+    fn an_empty_argument_hides_no_order() {
+        let setboot = all().find(|action| action.name == "setboot").expect("shipped");
+        assert!(!setboot.changes_with(&[]) && setboot.changes_with(&[String::new(), "network".to_owned()]));
+    }
+
+    #[test]
     fn every_shipped_definition_is_correct() {
         for (name, text) in SHIPPED {
             assert!(parse(name, text).is_ok_and(|action| !action.description.is_empty()), "{name}");

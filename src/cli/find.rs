@@ -1,7 +1,6 @@
 //! `node find`: the node of which somebody knows only an address, a serial number or the like.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
 
 use serde::Serialize;
 
@@ -10,10 +9,10 @@ use super::options::Format;
 use super::render::Form;
 use super::shared::{MANY_TIMEOUT, OWN_COPY};
 use crate::nodes::attributes::EVERYTHING;
-use crate::nodes::inventory::hardware_address;
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
-use crate::nodes::schema::{self, CONTROLLER, address};
+use crate::nodes::schema::{self, CONTROLLER};
+use crate::nodes::sought::Sought;
 use crate::proto::request::{Attributes, EntityAttributes, ErrorCode, Nodes, Request, Response, Target};
 
 /// The attributes that tell one machine from all others. The rest is only read if these do not have the text.
@@ -44,52 +43,12 @@ struct Hit {
     note: Option<String>,
 }
 
-/// A text in the one form in which it is compared.
-#[derive(Debug, PartialEq, Eq)]
-enum Key {
-    /// An IP address, without prefix length, port or URL.
-    Address(IpAddr),
-    /// A MAC address, with colons.
-    Card(String),
-    /// Anything else, in lowercase.
-    Text(String),
-}
-
-impl Key {
-    fn of(text: &str) -> Self {
-        let text = text.trim();
-        let host = address::without_url(text);
-        let with_port = || host.parse().ok().map(|both: SocketAddr| both.ip());
-        let address = address::read(&address::without_zeros(host.trim_matches(['[', ']']))).or_else(with_port);
-        let card = || hardware_address(text).map(Self::Card);
-        address.map(Self::Address).or_else(card).unwrap_or_else(|| Self::Text(host.to_lowercase()))
-    }
-
-    /// Returns whether a value, or an item of its list, means the same.
-    fn is(&self, value: &str) -> bool {
-        Self::of(value) == *self || value.contains(',') && value.split(',').any(|item| Self::of(item) == *self)
-    }
-
-    /// Returns whether a value contains it. `10.0.1.1` is no part of `10.0.1.10`: that is another machine.
-    fn is_in(&self, value: &str) -> bool {
-        let Self::Text(text) = self else { return value.split_whitespace().any(|word| self.is(word)) };
-        value.to_lowercase().contains(text)
-    }
-
-    /// Returns whether it is the name of a node, perhaps with a domain that only one of the two has.
-    fn is_name(&self, node: &str) -> bool {
-        let Self::Text(text) = self else { return self.is(node) };
-        let node = node.to_lowercase();
-        *text == node || text.split('.').next() == Some(&node) || node.split('.').next() == Some(text)
-    }
-}
-
 /// Prints the nodes that have a text as their name or among their values.
 pub(super) fn find(cx: &mut Context<'_, '_>, text: &str, stale: bool) -> Result<u8, Failure> {
     if text.trim().is_empty() {
         return Err(refuse(ErrorCode::Usage, "there is nothing to look for", "collective node find 10.0.1.1"));
     }
-    let key = Key::of(text);
+    let key = Sought::of(text);
     let equal = |attribute: &str, value: &str| if attribute == NAME { key.is_name(value) } else { key.is(value) };
     let mut all =
         read(cx, IDENTIFYING.iter().chain(&[RACK, UNIT, NOTE]).map(|name| (*name).to_owned()).collect(), stale)?;
@@ -161,32 +120,5 @@ fn print(cx: &mut Context<'_, '_>, found: &Found) -> Result<(), Failure> {
             };
             cx.print_table(&["NODE", "FOUND IN", "VALUE", "RACK", "U", "NOTE"], found.found.iter().map(row).collect())
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_value_is_found_however_it_is_written() {
-        for (text, value) in [
-            ("10.0.1.1", "10.0.1.1/24"),
-            ("10.0.1.1", "https://10.0.1.1:8443/redfish/v1"),
-            ("10.0.1.1:623", "10.0.1.1"),
-            ("010.000.001.001", "10.0.1.1"),
-            ("FD00:0::1", "ipmi://[fd00::1]"),
-            ("AA-BB-CC-00-00-01", "aa:bb:cc:00:00:01"),
-            ("aabb.cc00.0001", "AA:BB:CC:00:00:01"),
-            (" j300101x0", "J300101X0"),
-            ("b", "a, B"),
-        ] {
-            assert!(Key::of(text).is(value), "{text} is {value}");
-        }
-        for (text, value) in [("10.0.1.1", "10.0.1.10"), ("10.0.1.1", "110.0.1.1"), ("j3", "K3")] {
-            assert!(!Key::of(text).is(value) && !Key::of(text).is_in(value), "{text} is not {value}");
-        }
-        assert!(Key::of("N1.example.org").is_name("n1") && Key::of("n1").is_name("N1.example.org"));
-        assert!(!Key::of("n1.a.org").is_name("n1.b.org"));
     }
 }

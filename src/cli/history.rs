@@ -125,8 +125,13 @@ pub(super) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
         };
         match (cx.change(&request, PAST_TIMEOUT), request) {
             // A definition names secrets and addresses. If the daemon takes them from the history, that needs no right to them.
-            (Err(Failure::Refused(refusal)), Request::DefineNodes { nodes, .. }) if refusal.code == ErrorCode::Permission => {
-                cx.change(&Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false }, PAST_TIMEOUT)
+            (Err(Failure::Refused(refusal)), Request::DefineNodes { nodes, .. })
+                if refusal.code == ErrorCode::Permission =>
+            {
+                cx.change(
+                    &Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false },
+                    PAST_TIMEOUT,
+                )
             }
             (done, _) => done,
         }?;

@@ -30,7 +30,7 @@ use super::shared::{SIGNALED, interrupted};
 use super::text::shown;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{
-    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response,
+    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, only_read,
 };
 
 /// How long the command may take. Each action has a deadline of its own.
@@ -162,9 +162,8 @@ impl Order {
 
     /// Returns whether it changes machines, if its action is among the known ones.
     fn changes(&self, known: &[ActionSummary]) -> Option<bool> {
-        let first = self.arguments.first().map_or("", String::as_str);
         let known = known.iter().find(|known| known.action == self.action);
-        known.map(|known| known.changes && !known.reads.iter().any(|word| word == first))
+        known.map(|known| known.changes && !only_read(&known.reads, &self.arguments))
     }
 }
 
@@ -302,6 +301,9 @@ impl Run {
         let meant = &self.meant;
         if ran.results.is_empty() {
             return Err(refuse(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));
+        }
+        if ran.results.iter().any(ActionResult::is_without_quorum) {
+            cx.note_stale(None, "this member asked the machines itself, by attributes that may be old")?;
         }
         if !matches!(cx.format, Format::Table | Format::Wide) {
             return Ok(if is_verdict { verdict(ran) } else { exit_code(ran) });

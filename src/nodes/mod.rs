@@ -13,3 +13,4 @@ pub mod noderange;
 mod parsing;
 pub mod schema;
 pub mod secrets;
+pub mod sought;

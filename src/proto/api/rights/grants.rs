@@ -122,7 +122,7 @@ impl Parts<'_> {
             };
             match typed.parse::<Grantee>() {
                 Ok(to) if known.contains(&to) => {
-                    notes.push(format!("{to} has or had rights here, and is left as it is"))
+                    notes.push(format!("{to} has or had rights here, and is left as it is"));
                 }
                 Ok(to) => match self.plan_grant(&to, rights, None) {
                     Ok(plan) => {

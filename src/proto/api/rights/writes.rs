@@ -74,8 +74,8 @@ impl<'a, S: Source> Edit<'a, S> {
 
     /// Returns the nodes that may have other values afterwards.
     fn affected(&self) -> Vec<&NodeName> {
-        let node = |owner| if let &Owner::Node(ref node) = owner { Some(node) } else { None };
-        let nodes: Option<Vec<_>> = self.written.keys().map(node).collect();
+        let nodes = self.written.keys().map(|owner| if let Owner::Node(node) = owner { Some(node) } else { None });
+        let nodes: Option<Vec<_>> = nodes.collect();
         nodes.unwrap_or_else(|| self.after.nodes().collect())
     }
 }

@@ -1,0 +1,74 @@
+//! What somebody looks for a node by: an address, a serial number or a name, however it is written.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::inventory::hardware_address;
+use super::schema::address;
+
+/// A text in the one form in which it is compared.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Sought {
+    /// An IP address, without prefix length, port or URL.
+    Address(IpAddr),
+    /// A MAC address, with colons.
+    Card(String),
+    /// Anything else, in lowercase.
+    Text(String),
+}
+
+impl Sought {
+    /// Reads a text as somebody typed it, or as it is stored.
+    pub fn of(text: &str) -> Self {
+        let text = text.trim();
+        let host = address::without_url(text);
+        let with_port = || host.parse().ok().map(|both: SocketAddr| both.ip());
+        let address = address::read(&address::without_zeros(host.trim_matches(['[', ']']))).or_else(with_port);
+        let card = || hardware_address(text).map(Self::Card);
+        address.map(Self::Address).or_else(card).unwrap_or_else(|| Self::Text(host.to_lowercase()))
+    }
+
+    /// Returns whether a value, or an item of its list, means the same.
+    pub fn is(&self, value: &str) -> bool {
+        Self::of(value) == *self || value.contains(',') && value.split(',').any(|item| Self::of(item) == *self)
+    }
+
+    /// Returns whether a value contains it. `10.0.1.1` is no part of `10.0.1.10`: that is another machine.
+    pub fn is_in(&self, value: &str) -> bool {
+        let Self::Text(text) = self else { return value.split_whitespace().any(|word| self.is(word)) };
+        value.to_lowercase().contains(text)
+    }
+
+    /// Returns whether it is the name of a node, perhaps with a domain that only one of the two has.
+    pub fn is_name(&self, node: &str) -> bool {
+        let Self::Text(text) = self else { return self.is(node) };
+        let node = node.to_lowercase();
+        *text == node || text.split('.').next() == Some(&node) || node.split('.').next() == Some(text)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_is_found_however_it_is_written() {
+        for (text, value) in [
+            ("10.0.1.1", "10.0.1.1/24"),
+            ("10.0.1.1", "https://10.0.1.1:8443/redfish/v1"),
+            ("10.0.1.1:623", "10.0.1.1"),
+            ("010.000.001.001", "10.0.1.1"),
+            ("FD00:0::1", "ipmi://[fd00::1]"),
+            ("AA-BB-CC-00-00-01", "aa:bb:cc:00:00:01"),
+            ("aabb.cc00.0001", "AA:BB:CC:00:00:01"),
+            (" j300101x0", "J300101X0"),
+            ("b", "a, B"),
+        ] {
+            assert!(Sought::of(text).is(value), "{text} is {value}");
+        }
+        for (text, value) in [("10.0.1.1", "10.0.1.10"), ("10.0.1.1", "110.0.1.1"), ("j3", "K3")] {
+            assert!(!Sought::of(text).is(value) && !Sought::of(text).is_in(value), "{text} is not {value}");
+        }
+        assert!(Sought::of("N1.example.org").is_name("n1") && Sought::of("n1").is_name("N1.example.org"));
+        assert!(!Sought::of("n1.a.org").is_name("n1.b.org"));
+    }
+}
