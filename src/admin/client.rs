@@ -280,8 +280,11 @@ async fn socket_beside(path: &Path, denied: PathBuf) -> Result<(UnixStream, bool
     if path.file_name().is_none_or(|name| name != ADMIN_SOCKET) {
         return Err(ClientError::Permission(denied));
     }
-    if let Ok(stream) = dial(&path.with_file_name(USERS_SOCKET)).await {
-        return Ok((stream, false));
+    match dial(&path.with_file_name(USERS_SOCKET)).await {
+        Ok(stream) => return Ok((stream, false)),
+        // No right would help.
+        Err(dead @ ClientError::Refused(_)) => return Err(dead),
+        Err(_) => {}
     }
     // Whatever is wrong with the status socket, the user must know about the permissions of the admin socket.
     let stream = dial(&path.with_file_name(STATUS_SOCKET)).await;

@@ -118,26 +118,26 @@ pub(super) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
     }
     // The next undo reads in the history which changes were undone.
     cx.set_command(&format!("{} {}", cx.command, plan.undoes));
+    let mut is_idle = true;
     for request in plan.requests {
         let request = match request {
             Request::RemoveNodes { nodes, dry_run, .. } => Request::RemoveNodes { nodes, dry_run, yes: true },
             request => request,
         };
-        match (cx.change(&request, PAST_TIMEOUT), request) {
+        let response = match (cx.ask(&request, PAST_TIMEOUT), request) {
             // A definition names secrets and addresses. If the daemon takes them from the history, that needs no right to them.
             (Err(Failure::Refused(refusal)), Request::DefineNodes { nodes, .. })
                 if refusal.code == ErrorCode::Permission =>
             {
-                cx.change(
-                    &Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false },
-                    PAST_TIMEOUT,
-                )
+                cx.ask(&Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false }, PAST_TIMEOUT)
             }
-            (done, _) => done,
+            (answer, _) => answer,
         }?;
+        is_idle &= matches!(&response, Response::Done(done) if done.message.starts_with("nothing changed"));
+        cx.print_change(&response)?;
     }
     let whose = if is_of_other { " (not your change)" } else { "" };
-    undone.iter().try_for_each(|undone| cx.note(&format!("undone: {undone}{whose}")))?;
+    undone.iter().filter(|_| !is_idle).try_for_each(|undone| cx.note(&format!("undone: {undone}{whose}")))?;
     Ok(0)
 }
 

@@ -17,7 +17,8 @@ use super::options::Format;
 use super::render::Form;
 use crate::nodes::count::count;
 use crate::nodes::name::MemberName;
-use crate::proto::request::{ErrorCode, Log, LogFilter, Request, Response};
+use crate::nodes::schema;
+use crate::proto::request::{ErrorCode, Log, LogFilter, Outcome, Request, Response};
 
 /// How long the members may take to read their receipts.
 const ASK_WITHIN: Duration = Duration::from_secs(12);
@@ -47,7 +48,7 @@ pub(super) struct LogArgs {
     /// Only what this user asked for; USER@MEMBER for one member
     #[arg(long, value_name = "USER")]
     user: Option<String>,
-    /// Only commands and arguments that contain this text, in any case; may be repeated
+    /// Only commands and arguments that contain this text, in any case; if repeated, all of them
     #[arg(long, value_name = "TEXT")]
     grep: Vec<String>,
     /// Only what failed, or has no known end
@@ -79,10 +80,12 @@ pub(super) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
     let filter = LogFilter {
         until_ms,
         user: args.user.clone(),
-        words: args.grep.clone(),
+        // The log has the full names of attributes.
+        words: args.grep.iter().map(|word| schema::canonical(word).to_owned()).collect(),
         failed: args.failed,
         lines_only: is_text || args.summary,
         details: is_wide,
+        ..LogFilter::default()
     };
     // Most entries have two lines, and managers have one.
     let last = Some(args.limit.saturating_mul(3).max(if since.is_some() { LINES_MIN.1 } else { LINES_MIN.0 }));
@@ -95,7 +98,10 @@ pub(super) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
         let unread_ms = log.cut.unread_until.as_deref().and_then(ms_of).map_or(0, |at_ms| at_ms + 1_000);
         history::complete(cx, lines, nodes, since_ms.max(unread_ms), &filter);
     }
+    // A hand-over leaves out no failure.
+    let failures: Vec<_> = lines.extract_if(.., |line| args.summary && line.outcome != Outcome::Done).collect();
     log.cut.lines = keep_latest(lines, args.limit);
+    lines.extend(failures);
     let table = Table { clock: &clock, is_wide, has_header: cx.header };
     let mut notes = missing(cx.format, &clock, &log, args.limit);
     if args.summary {

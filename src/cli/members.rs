@@ -251,7 +251,9 @@ pub(super) fn delete(cx: &mut Context<'_, '_>, names: &str, force: bool, dry_run
         cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)
     })?;
     let when = if dry_run { "afterwards: " } else { "" };
-    if let Some(warning) = even_votes(cx, dry_run.then(|| names.to_owned())) {
+    // This member may not have the new roster yet.
+    let is_listed = cx.ask_besides(&Request::Members { expression: Some(names.to_owned()) }, ANSWER_TIMEOUT).is_some();
+    if let Some(warning) = even_votes(cx, is_listed.then(|| names.to_owned())) {
         cx.note(&format!("! {when}{warning}"))?;
     }
     Ok(code)

@@ -385,7 +385,7 @@ impl Driver {
                 Effect::WakeAt(at) => self.wake = self.machine.moment(at),
                 Effect::Publish(facts) => drop(self.facts.send_replace(facts)),
                 Effect::DialNow(peer) => self.net.dial_now(peer),
-                Effect::Reply { id, response: Response::Log(log) } => {
+                Effect::Reply { id, response: Response::Log(log) } if !log.is_to_copy() => {
                     if let Some(answer) = self.replies.remove(&id) {
                         tokio::task::spawn_blocking(move || drop(answer.send(log.joined().into())));
                     }

@@ -9,6 +9,7 @@ pub mod clock;
 mod consoles;
 mod demo;
 mod driver;
+mod earlier_log;
 mod enrol;
 mod files;
 mod first_process;
@@ -122,6 +123,7 @@ async fn serve(
     });
     monitoring::start(inner.clone(), monitors);
     recording::start(inner.clone());
+    earlier_log::start(inner.clone(), config.state_dir.clone());
     tidying::start(inner.clone(), config.state_dir.clone());
     seeds::start(config, &state, inner, joining.clone());
     let admin = ServerThread::start(sockets, handler)?;

@@ -15,6 +15,8 @@ use crate::proto::request::{ReceiptLine, ReceiptQuery, ReceiptSearch};
 const DIRECTORY: &str = "receipts";
 /// The directory for the lines about attributes that were set. A busy client must not push the other lines out.
 const VALUES_DIRECTORY: &str = "receipts-values";
+/// The directory for the lines that others wrote before this member joined, and the file in it that names their collective.
+const COPIED_DIRECTORY: (&str, &str) = ("receipts-copied", "collective");
 /// The end of the files' names. Before it stands a number, which rises.
 const ENDING: &str = ".jsonl";
 /// A file of this size gets no more lines.
@@ -42,13 +44,14 @@ impl Default for ReceiptLimits {
 pub struct Receipts {
     values: Series,
     others: Series,
+    copied: Series,
 }
 
 impl Receipts {
     /// Names the directories of a member's receipts. Each is created with its first line.
     pub fn in_state_dir(state_dir: &Path, limits: ReceiptLimits) -> Self {
         let series = |name| Series { dir: state_dir.join(name), limits, file: None };
-        Self { values: series(VALUES_DIRECTORY), others: series(DIRECTORY) }
+        Self { values: series(VALUES_DIRECTORY), others: series(DIRECTORY), copied: series(COPIED_DIRECTORY.0) }
     }
 
     /// Appends lines, and returns once they are on disk.
@@ -60,10 +63,28 @@ impl Receipts {
         self.others.append(&others).and(self.values.append(&values))
     }
 
+    /// Returns whether the lines of a collective were copied. Deletes copies that have become too old.
+    pub fn has_copied(&self, collective: &str) -> bool {
+        self.copied.files().into_iter().for_each(|files| self.copied.drop_old(files));
+        std::fs::read_to_string(self.copied.dir.join(COPIED_DIRECTORY.1)).is_ok_and(|found| found == collective)
+    }
+
+    /// Keeps the lines that others wrote before this member joined a collective, the oldest first.
+    ///
+    /// # Errors
+    /// When the disk is full or fails. It does no harm to copy the same lines again.
+    pub fn keep_copy(&mut self, collective: &str, lines: &[String]) -> io::Result<()> {
+        dir::make_dir(&self.copied.dir, rustix::process::geteuid().as_raw()).map_err(io::Error::other)?;
+        lines.chunks(1_000).try_for_each(|lines| self.copied.append(&Vec::from_iter(lines)))?;
+        let mark = dir::open_private(&self.copied.dir.join(COPIED_DIRECTORY.1), Make::IfMissing);
+        let mut mark = mark.map_err(io::Error::other)?.ok_or(io::ErrorKind::NotFound)?;
+        mark.set_len(0).and_then(|()| mark.write_all(collective.as_bytes()))
+    }
+
     /// Returns the same receipts, to read them while others append.
     pub fn reader(&self) -> Self {
         let closed = |series: &Series| Series { dir: series.dir.clone(), limits: series.limits, file: None };
-        Self { values: closed(&self.values), others: closed(&self.others) }
+        Self { values: closed(&self.values), others: closed(&self.others), copied: closed(&self.copied) }
     }
 
     /// Returns the lines that are wanted, and those that say what is left out.
@@ -74,6 +95,7 @@ impl Receipts {
         let mut lines = self.others.read(query)?;
         if query.collective.is_some() {
             lines.extend(self.values.read(query)?);
+            lines.extend(self.copied.read(query)?);
         }
         Ok(lines)
     }

@@ -143,7 +143,11 @@ fn events_tell_what_happened_in_order() {
 fn documents_have_the_shapes_that_others_script_against() {
     let sites = three();
     sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
-    wait_until("the node is managed", PATIENCE, || sites[1].json(&["managers"])["nodes"][0]["manager"] == "mgt1");
+    // The claim may be known before the record with its token.
+    wait_until("the node is managed", PATIENCE, || {
+        let node = &sites[1].json(&["managers"])["nodes"][0];
+        node["manager"] == "mgt1" && node["token"].is_string()
+    });
 
     let status = sites[1].json(&["status"]);
     assert_eq!(status["schema"], "collective.status/1");

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use serde_json::Value;
 
 use crate::metrics::get;
-use crate::site::{COLLECTIVE, Output, PATIENCE, Site, clean, run, three, wait_for, wait_until};
+use crate::site::{COLLECTIVE, Output, PATIENCE, Site, assemble, clean, run, three, wait_for, wait_until};
 
 /// Returns the lines of the log that begin with a command.
 fn lines(site: &Site, words: &[&str], command: &str) -> Vec<Value> {
@@ -126,6 +126,36 @@ fn changes_of_members_and_votes_are_listed_once() {
         assert!(told.iter().all(|text| table.matches(text).count() == 1), "{table}");
         assert!(table.lines().any(|line| line.contains("@mgt3") && line.contains("mgt3 is no member")), "{table}");
     }
+}
+
+#[test]
+fn the_log_outlives_the_server_that_wrote_it() {
+    let sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    share_light(&sites[0]);
+    sites[0].ok(&["node", "define", "n[10-12]"]);
+    sites[0].ok(&["wait", "--managed"]);
+    sites[0].ok(&["run", "n[10-12]", "light", "off"]);
+    sites[0].ok(&["attrib", "n10", "info.note=old"]);
+    let told = ["node define n[10-12]", "light off n[10:12] (3 nodes)", "attrib n10 info.note=old"];
+    table_with(&sites[0], &[], &told);
+    assemble(&sites);
+    wait_until("mgt2 has copied", PATIENCE, || sites[1].log().contains("copied the log"));
+    sites[0].ok(&["leave"]);
+    let table = table_with(&sites[1], &[], &["mgt1 is no member"]);
+    assert!(told.iter().all(|text| table.matches(text).count() == 1) && !table.contains("unknown"), "{table}");
+}
+
+#[test]
+fn the_last_line_about_a_node_is_what_was_done_to_it_last() {
+    let site = Site::on_loopback("mgt1");
+    share_light(&site);
+    site.ok(&["node", "define", "n[10-11]"]);
+    site.ok(&["wait", "--managed"]);
+    for (node, word) in [("n10", "on"), ("n11", "off"), ("n11", "on")] {
+        site.ok(&["run", node, "light", word]);
+    }
+    let table = table_with(&site, &[], &["light on n11"]);
+    assert!(table.lines().last().is_some_and(|line| line.contains("light on n11")), "{table}");
 }
 
 #[test]

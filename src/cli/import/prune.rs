@@ -88,6 +88,8 @@ pub(super) fn remove(cx: &mut Context<'_, '_>, nodes: &[NodeName], dry_run: bool
         return Ok(None);
     }
     let nodes = crate::nodes::noderange::fold(nodes.iter().map(NodeName::as_str));
+    // So the log and the history say what this part of the import does.
+    cx.set_command("node import --prune: remove");
     let Response::Done(mut done) = cx.ask(&Request::RemoveNodes { nodes, dry_run, yes: true }, IMPORT_TIMEOUT)? else {
         return Err(unexpected());
     };

@@ -95,13 +95,19 @@ impl Summary {
     fn text(&self, table: Table<'_>, since_ms: u64) -> String {
         let (clock, mut text) = (table.clock, Text::default());
         text.line(format_args!("Since {}; it is {} now.", clock.words(since_ms), clock.words(clock.now_ms())));
+        if self.cut.lines > 0 || self.cut.unread_until.is_some() {
+            text.line("! Older lines of this time are left out, also where it says none.");
+        }
         let mut section = |title: &str, lines: &str| {
             text.line("");
             text.line(if lines.is_empty() { format!("{title}: none") } else { format!("{title}:") });
             lines.lines().for_each(|line| text.line(format_args!("  {line}")));
         };
         let plain = Table { has_header: false, ..table };
-        let nodes = |folded: &str, nodes: usize| format!("{} ({})", table.nodes(folded), count(nodes, "node"));
+        let nodes = |folded: &str, nodes: usize| {
+            let short = table.nodes(folded);
+            format!("{short} ({}{})", count(nodes, "node"), if short == folded { "" } else { "; all with -v" })
+        };
         section("Changes", &plain.text(&self.changes));
         section("Actions", &plain.text(&self.actions));
         let with_nodes = |line: &LogLine| {

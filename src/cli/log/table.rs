@@ -56,7 +56,7 @@ impl Table<'_> {
         let arguments: Vec<_> = line.arguments.iter().map(|argument| quoted(argument)).collect();
         let arguments = self.cut(&arguments.join(" "), ARGUMENTS_CHARS_MAX);
         let nodes = match line.total {
-            Some(total) if line.target.is_empty() => Some(format!("{} of {total} nodes", line.count)),
+            Some(total) if line.target.is_empty() && line.count > 0 => Some(format!("{} of {total} nodes", line.count)),
             Some(total) => Some(count(total, "node")),
             None => (line.count > 1 || (line.count == 1 && *subject != line.nodes)).then(|| count(line.count, "node")),
         };

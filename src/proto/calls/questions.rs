@@ -219,7 +219,10 @@ fn log_of(cx: &Context, query: ReceiptQuery, mut results: Vec<ActionResult>, unk
             log.silent.push(name);
         }
     }
-    Response::Log(Log { gathered: Some(Box::new(Gathered { query, answers, unknown })), ..log })
+    Response::Log(Log {
+        gathered: Some(Box::new(Gathered { query, answers, asker: cx.name_of(cx.me), unknown })),
+        ..log
+    })
 }
 
 impl Question {

@@ -44,8 +44,8 @@ pub(crate) struct ChangeLog {
     shared: Vec<ChangeLine>,
     /// When those are written; none if no line is shared or about to be.
     due: Option<Instant>,
-    /// Runs ahead of the time with each line of its own that a setting of attributes gets.
-    spent_until: Instant,
+    /// For each user, runs ahead of the time with each line of its own that a setting of attributes gets.
+    spent_until: BTreeMap<Option<String>, Instant>,
 }
 
 /// How far a request is.
@@ -119,13 +119,14 @@ impl ChangeLog {
         let Some((line, stage @ Stage::Asked)) = self.open.get_mut(&id) else { return };
         let now = cx.now.boot;
         let is_small = line.request == SET && line.nodes.len() <= SHARING_NODES_MAX;
-        if is_small && self.spent_until.since(now) >= OWN_LINES.1 * OWN_LINES.0 && cx.stopping.is_none() {
+        let spent_until = self.spent_until.entry(line.user.clone()).or_insert(now);
+        if is_small && spent_until.since(now) >= OWN_LINES.1 * OWN_LINES.0 && cx.stopping.is_none() {
             *stage = Stage::Sharing;
             self.due.get_or_insert(now + SHARED_FOR);
             return;
         }
         if is_small {
-            self.spent_until = self.spent_until.max(now) + OWN_LINES.1;
+            *spent_until = now.max(*spent_until) + OWN_LINES.1;
         }
         *stage = Stage::Begun;
         write(cx, line);

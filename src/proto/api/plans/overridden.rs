@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 
 use crate::nodes::attributes::lineage::is_inherited;
-use crate::nodes::attributes::{Assignment, Change, EVERYTHING, GROUPS, NODES, Owner, Row, Source, listed};
+use crate::nodes::attributes::{
+    Assignment, Change, EVERYTHING, Effective, GROUPS, NODES, Origin, Owner, Row, Source, effective, listed,
+};
 use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::{noderange, schema};
 
@@ -17,6 +19,8 @@ struct Missed<'a> {
     own: Vec<&'a NodeName>,
     /// Those without a value of their own, by the group from which they have theirs.
     earlier: BTreeMap<GroupName, Vec<&'a NodeName>>,
+    /// Those that get it, by the later group from which they have had another value.
+    displaced: BTreeMap<GroupName, Vec<&'a NodeName>>,
 }
 
 /// Returns a note for each value of these assignments that some nodes do not get, if they are made to one group.
@@ -50,13 +54,20 @@ pub(super) fn notes_on_overrides(
         (1, _) => format!("1 of its {size} nodes has"),
         (many, _) => format!("{many} of its {size} nodes have"),
     };
-    for (name, Missed { own, earlier }) in missed {
+    for (name, Missed { own, earlier, displaced }) in missed {
         if !own.is_empty() {
             notes.push(format!("! {} an own value of {name}, which wins: {}", of_all(&own), named(&own)));
             notes.push(format!("  to let the group's value count: collective attrib @{group} -c {name}"));
         }
         for (other, nodes) in earlier {
             notes.push(format!("! {} {name} from the group {other}, which wins: {}", of_all(&nodes), named(&nodes)));
+        }
+        for (other, nodes) in displaced {
+            notes.push(format!(
+                "! {} had {name} from the group {other}, which no longer counts: {}",
+                of_all(&nodes),
+                named(&nodes)
+            ));
         }
     }
     notes
@@ -90,6 +101,12 @@ fn find<'a, 'v>(
                 missed.entry(*name).or_default().own.extend(differs(own).then_some(node));
             } else if let Some((other, _)) = inherited().filter(|(_, value)| differs(value)) {
                 missed.entry(*name).or_default().earlier.entry(other.clone()).or_default().push(node);
+            } else if source.group_attribute(group, name).is_none()
+                && let Some(Effective { from: Origin::Group(other), value: old }) = effective(source, node, name)
+                && other.as_str() != EVERYTHING
+                && differs(old)
+            {
+                missed.entry(*name).or_default().displaced.entry(other).or_default().push(node);
             }
         }
     }

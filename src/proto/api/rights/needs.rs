@@ -59,7 +59,7 @@ impl Held<'_> {
             Request::Log { nodes: Some(nodes), .. } => on(Look, "read the log of", nodes),
             Request::Log { nodes: None, .. } => everywhere(Look, "read the log of all nodes").map_err(|refusal| {
                 let range = self.giving(&Look).find_map(|grant| grant.noderange);
-                let hint = range.map_or(refusal.hint, |range| format!("name the nodes: collective log '{range}'"));
+                let hint = range.map_or(refusal.hint, |range| format!("add the nodes to the command: '{range}'"));
                 Refusal { hint, ..refusal }
             }),
             Request::History { target, .. } | Request::AttributesAt { target, .. } => match target {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::nodes::attributes::{Assignment, parse_assignment};
 use crate::nodes::name::MemberName;
-use crate::nodes::secrets;
+use crate::nodes::{schema, secrets};
 use crate::proto::request::{Request, Target};
 
 /// How many characters of a text are kept.
@@ -17,13 +17,16 @@ pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
     let flag = |is_set: bool, flag: &str| Vec::from_iter(is_set.then(|| flag.to_owned()));
     let (target, mut arguments) = match request {
         Request::SetAttributes { target, assignments, clear, .. } => {
-            let cleared = clear.iter().map(|name| format!("--clear {name}"));
+            let cleared = clear.iter().map(|name| format!("--clear {}", schema::canonical(name)));
             (typed(target), assignments.iter().map(|text| shown(text)).chain(cleared).collect())
         }
         Request::DefineNodes { nodes: names, assignments } | Request::DefineGroups { groups: names, assignments } => {
             (names.clone(), assignments.iter().map(|text| shown(text)).collect())
         }
-        Request::Reveal { target, names, .. } => (typed(target), [&names[..], &flag(true, "--reveal")].concat()),
+        Request::Reveal { target, names, .. } => {
+            let names = names.iter().map(|name| schema::canonical(name).to_owned());
+            (typed(target), names.chain(flag(true, "--reveal")).collect())
+        }
         Request::RemoveNodes { nodes: names, .. } | Request::RemoveGroups { groups: names, .. } => {
             (names.clone(), Vec::new())
         }

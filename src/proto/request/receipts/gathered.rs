@@ -9,19 +9,49 @@ use crate::proto::time::{WallTime, time_text};
 
 /// What the members have answered, unread. Reading it takes longer than a lease may wait, so the core leaves that to the
 /// daemon.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gathered {
     pub(crate) query: ReceiptQuery,
     pub(crate) answers: Vec<(MemberName, Vec<String>)>,
+    /// The member that asked.
+    pub(crate) asker: MemberName,
     /// The answer if nothing is found: the noderange names something that does not exist, and may be mistyped.
     pub(crate) unknown: Option<Refusal>,
 }
 
+/// Lines with their times, and the time up to which members have more.
+type Page = (Vec<(u64, String)>, Option<u64>);
+
 impl Log {
+    /// Returns whether the daemon has asked for it, to copy its lines as they are.
+    pub fn is_to_copy(&self) -> bool {
+        self.gathered.as_ref().is_some_and(|gathered| gathered.query.filter.to_copy)
+    }
+
+    /// Returns the lines that the member that asked did not answer with itself; none unless most members have answered.
+    pub fn of_others(self) -> Option<Page> {
+        let Gathered { answers, asker, .. } = *self.gathered?;
+        if answers.len() <= self.silent.len() {
+            return None;
+        }
+        let (own, others): (Vec<_>, Vec<_>) = answers.into_iter().partition(|(member, _)| *member == asker);
+        let own: BTreeSet<_> = own.into_iter().flat_map(|(_, texts)| texts).collect();
+        let others: BTreeSet<_> = others.into_iter().flat_map(|(_, texts)| texts).collect();
+        let (mut lines, mut more_ms) = (Vec::new(), None);
+        for text in others {
+            match serde_json::from_str(&text) {
+                Ok(ReceiptLine::More { at_ms }) => more_ms = more_ms.max(Some(at_ms)),
+                Ok(ReceiptLine::Dropped { .. }) | Err(_) => {}
+                Ok(line) => lines.extend((!own.contains(&text)).then(|| (line.at_ms(), text))),
+            }
+        }
+        Some((lines, more_ms))
+    }
+
     /// Reads what the members have answered, and returns the response for the user.
     pub fn joined(mut self) -> Response {
         let Some(gathered) = self.gathered.take() else { return Response::Log(self) };
-        let Gathered { query, answers, unknown } = *gathered;
+        let Gathered { query, answers, unknown, .. } = *gathered;
         let (mut lines, mut more_ms, mut dropped_ms) = (Vec::new(), None, None);
         for (_, texts) in
             answers.iter().filter(|(member, texts)| self.earlier.contains(member) && texts.len() >= query.last)

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::{ChangeLine, ReceiptLine};
 use crate::nodes::name::{MemberName, NodeName};
 
+/// The request that removes nodes.
+const REMOVE_NODES: &str = "remove-nodes";
 /// Up to this number of names, a look at the text of a line is quicker than parsing it.
 const NAMES_FEW: usize = 8;
 /// How many nodes that had the same result count as one line.
@@ -35,6 +37,9 @@ pub struct LogFilter {
     pub lines_only: bool,
     /// Whether lines have their details, and routine is listed, too.
     pub details: bool,
+    /// Whether a member asks, to keep a copy of what people did.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub to_copy: bool,
 }
 
 impl LogFilter {
@@ -85,7 +90,8 @@ impl ReceiptQuery {
     fn matches(&self, line: &ReceiptLine) -> bool {
         let filter = &self.filter;
         let is_early = filter.until_ms.is_none_or(|until| line.at_ms() < until);
-        let by_nobody = |text: &dyn Fn() -> String| is_early && filter.user.is_none() && filter.wants_text(text);
+        let by_nobody =
+            |text: &dyn Fn() -> String| is_early && filter.user.is_none() && !filter.to_copy && filter.wants_text(text);
         line.at_ms() >= self.since_ms
             && match line {
                 ReceiptLine::Begun { user, member, action, arguments, .. } => {
@@ -124,8 +130,14 @@ impl ReceiptQuery {
             change.nodes.retain(|node| self.has(node.as_str()));
             return true;
         }
-        let typed = change.target.split([',', '@']).filter(|_| !change.nodes.is_empty());
-        typed.chain(change.groups.iter().map(String::as_str)).any(|name| self.has(name))
+        if !change.nodes.is_empty() && change.target.split([',', '@']).any(|name| self.has(name)) {
+            return true;
+        }
+        // The groups of a removal are those of its nodes. In an import, the nodes beside a group may be any.
+        if change.request != REMOVE_NODES {
+            change.nodes.clear();
+        }
+        change.groups.iter().any(|name| self.has(name))
     }
 
     /// Returns what is wanted of a line.

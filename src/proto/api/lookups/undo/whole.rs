@@ -26,6 +26,8 @@ pub(crate) struct Takeback {
     /// The label of the change, which is the same for everything that it wrote.
     label: String,
     notes: Vec<String>,
+    /// Groups that nodes were in, and that no longer exist.
+    gone_groups: BTreeSet<String>,
     told: Told,
 }
 
@@ -116,6 +118,11 @@ impl Undo<'_> {
                 takeback.notes.push(format!("{}: {why}", names.join(", ")));
             }
         }
+        for group in &takeback.gone_groups {
+            let note =
+                format!("! the nodes are not in {group} again, as that group was removed; undo the later change first");
+            takeback.notes.push(note);
+        }
         let Takeback { defined: (nodes, groups), restored, label, notes, .. } = &takeback;
         if restored.is_empty() && nodes.is_empty() && groups.is_empty() {
             let why = notes.first().map_or_else(|| "it changed nothing that is still there".to_owned(), Clone::clone);
@@ -161,6 +168,7 @@ impl Undo<'_> {
             self.give_back(writing, &entries, &reverted, &mut back);
         }
         let overwritten = std::mem::take(&mut back.overwritten);
+        takeback.gone_groups.extend(back.gone_groups.iter().cloned());
         if presence == Some(false) || !back.assignments.is_empty() || !back.clear.is_empty() {
             let is_told = |of: &&Writing| match presence {
                 Some(false) => of.attribute == PRESENT,

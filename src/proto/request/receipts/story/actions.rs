@@ -53,14 +53,15 @@ pub(super) fn lines(receipts: &[ReceiptLine], silent: &[MemberName], details: bo
     let (mut commands, mut latest) = (Vec::<Command<'_>>::new(), BTreeMap::new());
     // The lines of one receipt stay together.
     let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for (_, _, line) in begun {
         let ReceiptLine::Begun { id, at_ms, user, member, manager, action, arguments, nodes } = line else { continue };
         let same = (user, member, action, arguments);
-        // A node that comes again belongs to another command.
+        // A node that comes again belongs to another command. So does one that a later line names: its last line must be last.
         let goes_on = |place: &usize| {
             let command = &commands[*place];
             *at_ms <= command.until_ms.saturating_add(LATE_MS)
-                && !nodes.values().flatten().any(|node| command.nodes.contains_key(node))
+                && !nodes.values().flatten().any(|node| last_of.get(node) >= Some(place))
         };
         let place = places.get(id.as_str()).copied().or_else(|| latest.get(&same).copied().filter(goes_on));
         let place = place.unwrap_or_else(|| {
@@ -84,6 +85,7 @@ pub(super) fn lines(receipts: &[ReceiptLine], silent: &[MemberName], details: bo
                 (*at_ms, if has_moved || silent.contains(manager) { End::Lost } else { End::Open })
             });
             command.until_ms = command.until_ms.max(ended_ms);
+            last_of.insert(node, place);
             command.nodes.insert(node, OnNode { manager, token, end });
         }
     }

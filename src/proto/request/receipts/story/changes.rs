@@ -29,16 +29,23 @@ struct Change<'a> {
 pub(super) fn lines(receipts: &[ReceiptLine], details: bool) -> Vec<LogLine> {
     let mut runs: Vec<Vec<Change<'_>>> = Vec::new();
     let mut latest: BTreeMap<_, usize> = BTreeMap::new();
+    let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for change in with_rosters(joined(receipts)) {
         let ChangeLine { user, member, request, command, arguments, outcome, at_ms, .. } = change.line;
         let names: Vec<_> = arguments.iter().filter_map(|argument| Some(argument.split_once('=')?.0)).collect();
-        let same = (user, member, request, command, names, outcome);
+        // A folded line names no groups.
+        let group = change.nodes.is_empty().then_some(&change.line.groups);
+        let same = (user, member, request, command, names, outcome, group);
         let pause = if request == HAND_OVER.0 { HAND_OVER.1 } else { PAUSE_MS };
         // Each change of settings says something else.
         let may_fold = !change.nodes.is_empty() || !change.line.groups.is_empty();
         let goes_on = |run: &[Change<'_>]| run.last().is_some_and(|last| *at_ms <= last.until_ms() + pause);
-        match latest.get(&same).filter(|place| may_fold && goes_on(&runs[**place])) {
-            Some(place) => runs[*place].push(change),
+        // The last line about a node must be that of its last change.
+        let is_last = |place: &usize| change.nodes.iter().all(|node| last_of.get(node) <= Some(place));
+        let place = latest.get(&same).copied().filter(|place| may_fold && goes_on(&runs[*place]) && is_last(place));
+        last_of.extend(change.nodes.iter().map(|node| (*node, place.unwrap_or(runs.len()))));
+        match place {
+            Some(place) => runs[place].push(change),
             None => {
                 latest.extend(may_fold.then_some((same, runs.len())));
                 runs.push(vec![change]);

@@ -12,7 +12,15 @@ fn log(receipts: &[Value], last: usize, filter: LogFilter) -> Log {
     let mut search = ReceiptSearch::new(&query);
     receipts.iter().rev().for_each(|line| search.offer(&line.to_string()));
     let answers = vec![(MemberName::new("mgt1").expect("a name"), search.finish())];
-    let log = Log { gathered: Some(Box::new(Gathered { query, answers, unknown: None })), ..Log::default() };
+    let log = Log {
+        gathered: Some(Box::new(Gathered {
+            asker: MemberName::new("mgt1").expect("a name"),
+            query,
+            answers,
+            unknown: None,
+        })),
+        ..Log::default()
+    };
     let Response::Log(log) = log.joined() else { panic!("no log") };
     log
 }

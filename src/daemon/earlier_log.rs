@@ -1,0 +1,65 @@
+//! Copies the log from before this member joined. Otherwise it would be gone once all servers were replaced.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::handler::{Asked, ask};
+use crate::proto::request::{LogFilter, Request, Response};
+use crate::store::{ReceiptLimits, Receipts};
+
+/// How often a member looks whether it has joined: while it is alone, and after it has tried to copy.
+const LOOK_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
+/// How many lines each member reads at a time, and how often at most.
+const PAGE: (usize, usize) = (2_000, 100);
+/// How long that may take.
+const WITHIN: Duration = Duration::from_secs(30);
+
+/// Starts to look; ends with the daemon.
+pub(super) fn start(requests: mpsc::Sender<Asked>, state_dir: PathBuf) {
+    tokio::spawn(async move {
+        let mut pause = LOOK_EVERY.0;
+        loop {
+            sleep(pause).await;
+            let Some(Response::Show(show)) = ask(&requests, Request::Show, WITHIN).await else { continue };
+            pause = LOOK_EVERY.0;
+            if !show.quorum || show.active.is_empty() {
+                continue;
+            }
+            let Some(Response::Status(status)) = ask(&requests, Request::Status, WITHIN).await else { continue };
+            pause = LOOK_EVERY.1;
+            let mut receipts = Receipts::in_state_dir(&state_dir, ReceiptLimits::default());
+            if receipts.has_copied(&status.collective) {
+                continue;
+            }
+            let Some(lines) = lines_of_others(&requests).await else { continue };
+            let count = lines.len();
+            match spawn_blocking(move || receipts.keep_copy(&status.collective, &lines)).await {
+                Ok(Ok(())) => tracing::info!(lines = count, "copied the log from before this member joined"),
+                _ => tracing::warn!("the log from before this member joined cannot be written down"),
+            }
+        }
+    });
+}
+
+/// Returns the lines that only others have, the oldest first; none unless most members answer.
+async fn lines_of_others(requests: &mpsc::Sender<Asked>) -> Option<Vec<String>> {
+    let (mut lines, mut until_ms) = (BTreeSet::new(), None);
+    for _ in 0..PAGE.1 {
+        let filter = LogFilter { until_ms, to_copy: true, ..LogFilter::default() };
+        let request = Request::Log { nodes: None, since_ms: 0, last: Some(PAGE.0), filter };
+        let Response::Log(log) = ask(requests, request, WITHIN).await? else { return None };
+        let (page, more_ms) = spawn_blocking(move || log.of_others()).await.ok()??;
+        lines.extend(page);
+        let next = more_ms.map(|at_ms| at_ms + 1);
+        if next.is_none() || next == until_ms {
+            break;
+        }
+        until_ms = next;
+    }
+    Some(lines.into_iter().map(|(_, text)| text).collect())
+}
