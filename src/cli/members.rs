@@ -224,7 +224,10 @@ pub(super) fn leave(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         warning = even_votes(cx, Some(me.to_string()));
     }
     let code = cx.change(&Request::Leave, EPOCH_TIMEOUT)?;
-    warning.map_or(Ok(()), |warning| cx.note(&format!("! {warning}")))?;
+    // A note would name this member's socket in the commands.
+    if let Some(warning) = warning.filter(|_| !cx.quiet) {
+        writeln!(cx.io.stderr, "! {warning} (on a member that stays)")?;
+    }
     Ok(code)
 }
 

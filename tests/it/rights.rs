@@ -183,6 +183,8 @@ fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
     let site = Limited::with(&["edit --nodes rack1"]);
     site.0.ok(&words("attrib rack2 info.note=theirs"));
     let theirs = site.0.json(&words("attrib rack2 info.note=again"))["change"].as_str().expect("a label").to_owned();
+    site.0.ok(&words("reserve n2 --for 1h water"));
+    assert!(site.0.run(&words("node remove n2 --dry-run")).stderr.contains("the reservation of n2 by "));
     let both = site.import("both.csv", "node,info.note\nn1,a\nn3,b\n");
     site.tries(&[
         ("attrib rack1 info.note=mine", ""),
@@ -203,6 +205,7 @@ fn who_may_edit_some_nodes_changes_no_others_in_any_way() {
         ("node define n7", "would not cover n7"),
         ("group define rack3", "the group rack3"),
         ("group remove rack2", "may not remove or rename groups"),
+        ("node remove n2", "may not remove or rename the reserved n2"),
         ("node remove n3", "may not remove n3"),
         ("node rename n3 n9", "may not rename n3"),
         (&both, "may not change n3"),

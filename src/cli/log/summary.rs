@@ -69,8 +69,9 @@ pub(super) fn print(
     let lines =
         |is_meant: &dyn Fn(&LogLine) -> bool| log.lines.iter().flatten().filter(|it| is_meant(it)).cloned().collect();
     let states = machines.summary.states;
-    let is_known =
-        |found: &&NodesInState| found.monitor == POWER && found.since.is_some() && found.state != STATE_UNKNOWN;
+    let is_known = |found: &&NodesInState| {
+        found.monitor == POWER && found.watched && found.since.is_some() && found.state != STATE_UNKNOWN
+    };
     let summary = Summary {
         schema: "collective.summary/1",
         since: time_text(WallTime(since_ms)),
@@ -78,7 +79,7 @@ pub(super) fn print(
         actions: lines(&|it| it.outcome == Outcome::Done && it.kind == LineKind::Action),
         failures: lines(&|it| it.outcome != Outcome::Done),
         power_known: states.iter().filter(is_known).map(|found| found.nodes).sum(),
-        states: states.into_iter().filter(|found| NOTABLE.contains(&found.state.as_str())).collect(),
+        states: states.into_iter().filter(|found| !found.watched || NOTABLE.contains(&found.state.as_str())).collect(),
         reserved: machines.summary.reserved,
         stale: machines.stale,
         check: serde_json::to_value(verdict).unwrap_or_default(),

@@ -147,7 +147,11 @@ fn words(model: &Model, notices: &[Notice], report: &Report) -> String {
         });
     }
     if report.violations.is_empty() && !notices.iter().any(|notice| notice.is_loss) {
-        text.line("nothing is lost: some server can write all the time, and no node waits longer than a takeover");
+        text.line(if model.left_out > 0 {
+            "nothing more is lost: some server can write all the time, and no other node waits longer than a takeover"
+        } else {
+            "nothing is lost: some server can write all the time, and no node waits longer than a takeover"
+        });
     }
     text.finish()
 }

@@ -189,6 +189,7 @@ impl Parts<'_> {
             attributes::plan_remove(&self.data.documents.ahead(), &owners).map_err(|error| refuse_attribute(&error))?;
         let mut plan = self.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
         plan.puts.extend(meant.nodes.iter().filter_map(|node| self.tombstone(node)));
+        plan.notes.extend(self.notes_on_ended(&meant.nodes));
         plan.asked = Some(Asked::new(Wish::Remove(owners)));
         Ok(plan)
     }

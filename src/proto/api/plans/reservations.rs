@@ -90,6 +90,20 @@ impl Parts<'_> {
         Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
     }
 
+    /// Returns a note for each reservation that ends because its nodes are removed.
+    pub(super) fn notes_on_ended(&self, nodes: &[NodeName]) -> Vec<String> {
+        let mut ended = BTreeMap::<_, Vec<_>>::new();
+        for node in nodes {
+            for old in ReservationRecord::in_force(self.data.documents.values(), node, self.cx.now.wall) {
+                ended.entry((old.by, old.reason)).or_default().push(node.clone());
+            }
+        }
+        let note = |((by, reason), nodes): (_, Vec<_>)| {
+            format!("! the reservation of {} by {by} ends, and no undo brings it back: {reason}", some_of(&nodes))
+        };
+        ended.into_iter().map(note).collect()
+    }
+
     fn some_nodes(&self, expression: &str) -> Result<Vec<NodeName>, Refusal> {
         let nodes = self.select_nodes(expression)?.nodes;
         if nodes.is_empty() {

@@ -11,7 +11,8 @@ use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, CONTROLLER, MONITOR, SERVICE};
 use crate::proto::api::lookups::{nodes_of, owner_of, some_of};
 use crate::proto::api::{hooks, shared_actions};
-use crate::proto::document::{PRESENT, Put, RENAMED_FROM};
+use crate::proto::data::machines::ReservationRecord;
+use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Person, Refusal, Right};
 
@@ -29,7 +30,16 @@ const DESTINATION: [&str; 5] = [
 impl Parts<'_> {
     /// Checks that a person who is no administrator may write these puts. `is_undo` says that what they define existed before.
     pub(crate) fn check_writes(&self, person: &Person, puts: &[Put], is_undo: bool) -> Result<(), Refusal> {
-        let held = Held::by(person, self.data.documents.values());
+        let values = self.data.documents.values();
+        let held = Held::by(person, values);
+        let ends = puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_none());
+        let ends = ends.filter_map(|put| if let Entity::Node(node) = &put.entity { Some(node) } else { None });
+        let is_reserved =
+            |node: &&NodeName| ReservationRecord::in_force(values, node, self.cx.now.wall).next().is_some();
+        let reserved: Vec<_> = ends.filter(is_reserved).collect();
+        if !reserved.is_empty() {
+            held.check_nodes(values, &Right::Switch, "remove or rename the reserved", reserved)?;
+        }
         held.check_puts(&self.data.documents.ahead(), puts, is_undo)
     }
 }

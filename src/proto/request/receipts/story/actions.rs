@@ -129,10 +129,8 @@ impl Command<'_> {
             }
         }
         let failed: usize = reasons.values().map(Vec::len).sum();
-        let (usual, errors) = reasons.iter().max_by_key(|(_, errors)| errors.len()).unzip();
-        let errors = errors.map_or(&[][..], Vec::as_slice);
-        let is_exact = errors.iter().all(|error| Some(error) == errors.first());
-        let reason = if is_exact { errors.first().copied() } else { usual.map(String::as_str) }.unwrap_or_default();
+        let errors = reasons.values().max_by_key(|errors| errors.len()).map_or(&[][..], Vec::as_slice);
+        let reason = &common(errors);
         let status = statuses.first().copied().flatten().filter(|_| statuses.len() == 1);
         let failure = match failed - errors.len() {
             0 => failure(status, reason),
@@ -179,4 +177,13 @@ fn failure(status: Option<i32>, error: &str) -> String {
 fn pattern(error: &str, node: &NodeName) -> String {
     let is_own = |word: &str| word.contains(|letter: char| letter.is_ascii_digit()) || word.contains(node.as_str());
     error.split(' ').map(|word| if is_own(word) { "*" } else { word }).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns the words that errors of one [`pattern`] have in common, with `*` for the others.
+fn common(errors: &[&str]) -> String {
+    let mut words: Vec<_> = errors.first().copied().unwrap_or_default().split(' ').collect();
+    for error in errors {
+        words.iter_mut().zip(error.split(' ')).filter(|(kept, word)| *kept != word).for_each(|(kept, _)| *kept = "*");
+    }
+    words.join(" ")
 }
