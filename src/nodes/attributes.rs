@@ -20,7 +20,7 @@ use minicbor::{Decode, Encode};
 use super::name::{AttributeName, GroupName, NameError, NodeName};
 use super::schema;
 
-pub use changed::Changed;
+pub use changed::{Changed, ChangedRow};
 pub(crate) use circle::circle;
 pub use derived::{Shown, all_of, shown, values_of};
 pub use lineage::{Effective, Lineage, Origin, effective, effective_all, groups_of};

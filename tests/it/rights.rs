@@ -253,6 +253,14 @@ fn who_may_edit_all_nodes_gets_at_no_secret_no_program_and_no_further_right() {
 }
 
 #[test]
+fn a_value_brings_no_node_under_a_right_that_compares_values() {
+    let site = Limited::with(&["edit"]);
+    site.0.ok(&words("attrib n1 custom.team=lab"));
+    site.0.ok(&words(&format!("rights grant {} switch --nodes custom.team=lab", me())));
+    site.tries(&[("attrib n3 info.note=x", ""), ("attrib n3 custom.team=lab", "`switch` for n3")]);
+}
+
+#[test]
 fn a_right_does_not_grow_when_what_it_excludes_is_renamed() {
     let site = Limited::with(&["switch --nodes everything,-rack2"]);
     site.0.ok(&["wait", "--managed"]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{CollectedRow, Owner, PRESENT, Rows, Source, collected_rows};
+use super::{Owner, PRESENT, Row, Rows, Source};
 use crate::nodes::name::{GroupName, NodeName};
 
 /// New values by their attributes; none for one that is cleared.
@@ -61,9 +61,40 @@ fn names<'a, N: Ord>(
     Box::new(names.into_iter())
 }
 
+/// The attributes of a node after its changes.
+pub struct ChangedRow<'a, R> {
+    /// None for a node that is new.
+    old: Option<R>,
+    written: Option<&'a Written<'a>>,
+}
+
+impl<'a, R: Row<'a>> Row<'a> for ChangedRow<'a, R> {
+    type Near = R::Near;
+
+    fn get(&self, attribute: &str) -> Option<&'a str> {
+        value(self.written, attribute, || self.old.as_ref()?.get(attribute))
+    }
+
+    fn get_near(&self, attribute: &str, last: &mut R::Near) -> Option<&'a str> {
+        value(self.written, attribute, || self.old.as_ref()?.get_near(attribute, last))
+    }
+
+    fn each(&self, show: &mut dyn FnMut(&'a str, &'a str)) {
+        if let Some(old) = &self.old {
+            old.each(&mut |name, value| {
+                if self.written.is_none_or(|written| !written.contains_key(name)) {
+                    show(name, value);
+                }
+            });
+        }
+        let new = self.written.into_iter().flatten().filter_map(|(name, value)| Some((*name, (*value)?)));
+        new.for_each(|(name, value)| show(name, value));
+    }
+}
+
 impl<S: Source> Source for Changed<'_, S> {
     type Row<'a>
-        = CollectedRow<'a>
+        = ChangedRow<'a, S::Row<'a>>
     where
         Self: 'a;
 
@@ -99,7 +130,13 @@ impl<S: Source> Source for Changed<'_, S> {
         names(&self.groups, self.source.groups())
     }
 
-    fn rows(&self) -> Rows<'_, CollectedRow<'_>> {
-        collected_rows(self)
+    fn rows(&self) -> Rows<'_, Self::Row<'_>> {
+        let presence = |node: &NodeName| self.nodes.get(node).and_then(|written| written.get(PRESENT));
+        let old = self.source.rows().filter(|(node, _)| presence(node).is_none()).map(|(node, row)| (node, Some(row)));
+        let new = self.nodes.keys().filter(|node| presence(node).is_some_and(Option::is_some)).map(|node| (node, None));
+        let rows = old.chain(new).map(|(node, old)| (node, ChangedRow { old, written: self.nodes.get(node) }));
+        let mut rows: Vec<_> = rows.collect();
+        rows.sort_by_key(|(node, _)| *node);
+        Box::new(rows.into_iter())
     }
 }

@@ -78,6 +78,8 @@ impl ChangeLog {
         {
             *stage = Stage::Begun;
             write(cx, line);
+            // The order may be to leave, and then no voter would get them any more.
+            self.due = self.due.map(|_| cx.now.boot);
         }
     }
 

@@ -69,6 +69,11 @@ pub(super) fn follow<'a>(versions: &mut Vec<(OpId, &'a str)>, op: &'a Op, id: Op
 }
 
 impl<'a> Ahead<'a> {
+    /// Returns whether there are changes that are not durable yet.
+    pub const fn has_more(&self) -> bool {
+        self.written.is_some()
+    }
+
     /// Returns the value of an attribute; none if the entity is not present.
     pub fn get(&self, entity: &Entity, attribute: &str) -> Option<&'a str> {
         self.is_present(entity).then(|| self.visible(entity, attribute)).flatten()

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::{Held, PREFIX};
-use crate::nodes::attributes::{self, Changed, EVERYTHING, Lineage, NODERANGE, Origin, Owner, Source};
+use crate::nodes::attributes::{self, Changed, EVERYTHING, GROUPS, Lineage, NODERANGE, Origin, Owner, Source};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, CONTROLLER, MONITOR, SERVICE};
 use crate::proto::api::lookups::{nodes_of, owner_of, some_of};
 use crate::proto::api::{hooks, shared_actions};
 use crate::proto::data::machines::ReservationRecord;
-use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM};
+use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM, Values};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Person, Refusal, Right};
 
@@ -40,7 +40,12 @@ impl Parts<'_> {
         if !reserved.is_empty() {
             held.check_nodes(values, &Right::Switch, "remove or rename the reserved", reserved)?;
         }
-        held.check_puts(&self.data.documents.ahead(), puts, is_undo)
+        // Leases wait meanwhile, and most writes need no look at what would be afterwards.
+        if let Some(nodes) = held.nodes_of_plain(values, puts) {
+            return held.check_nodes(values, &Right::Edit, "change", &nodes);
+        }
+        let ahead = self.data.documents.ahead();
+        if ahead.has_more() { held.check_puts(&ahead, puts, is_undo) } else { held.check_puts(values, puts, is_undo) }
     }
 }
 
@@ -91,6 +96,39 @@ impl<'a, S: Source> Edit<'a, S> {
 }
 
 impl Held<'_> {
+    /// Returns the nodes that puts change, if these are plain values on which neither a right nor a destination depends.
+    fn nodes_of_plain(&self, values: &Values, puts: &[Put]) -> Option<Vec<NodeName>> {
+        let (mut nodes, mut groups, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        for put in puts {
+            names.insert(&*put.attribute);
+            match &put.entity {
+                Entity::Node(node) if nodes.last() == Some(node) => {}
+                Entity::Node(node) => nodes.push(node.clone()),
+                Entity::Group(group) => drop(groups.insert(group)),
+                Entity::Settings => return None,
+            }
+        }
+        let is_special = |name: &&str| {
+            [GROUPS, NODERANGE].contains(name)
+                || DESTINATION.contains(name)
+                || schema::is_internal(name)
+                || schema::is_sealed(name)
+                || [MONITOR, SERVICE].iter().any(|family| name.starts_with(family))
+        };
+        let dynamic = values.groups().filter_map(|group| values.group_attribute(group, NODERANGE));
+        let mut ranges = self.grants.iter().filter_map(|grant| grant.noderange).chain(dynamic);
+        let compares_values = ranges.any(|range| range.contains(['=', '~']));
+        let is_limited = self.grants.iter().any(|grant| grant.noderange.is_some());
+        if puts.is_empty() || names.iter().any(is_special) || (is_limited && compares_values) || has_inputs(values) {
+            return None;
+        }
+        for group in groups {
+            let within = nodes_of(values, &format!("@{group}")).ok().filter(|within| !within.is_empty())?;
+            nodes.extend(Some(within).filter(|_| group.as_str() != EVERYTHING)?);
+        }
+        Some(nodes)
+    }
+
     pub(super) fn check_puts(&self, before: &impl Source, puts: &[Put], is_undo: bool) -> Result<(), Refusal> {
         if self.has_everywhere(&Right::All) {
             return Ok(());
@@ -218,8 +256,19 @@ fn destination(source: &impl Source, node: &NodeName) -> Option<Vec<String>> {
 /// Returns whether groups compute the destination of a node from its name alone, which cannot lead into another domain.
 fn follows_name(source: &impl Source, node: &NodeName, destination: &[String]) -> bool {
     let lineage = Lineage::new(source, node);
-    let has_input = |text| matches!(Expression::parse(text), Ok(Some(parsed)) if !parsed.attributes().is_empty());
     let mut values = DESTINATION.iter().filter_map(|name| lineage.get(name));
     values.all(|found| found.from != Origin::Own && !has_input(found.value))
         && (!node.as_str().contains('.') || destination[0].parse::<IpAddr>().is_ok())
+}
+
+/// Returns whether the destination of any node may be computed from other attributes.
+fn has_inputs(values: &Values) -> bool {
+    let of_nodes = values.rows().flat_map(|(_, row)| DESTINATION.map(|name| row.get(name)));
+    let of_groups = values.groups().flat_map(|group| DESTINATION.map(|name| values.group_attribute(group, name)));
+    let texts: BTreeSet<_> = of_nodes.chain(of_groups).flatten().filter(|text| text.contains('{')).collect();
+    texts.into_iter().any(has_input)
+}
+
+fn has_input(text: &str) -> bool {
+    matches!(Expression::parse(text), Ok(Some(parsed)) if !parsed.attributes().is_empty())
 }
