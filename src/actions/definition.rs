@@ -168,7 +168,7 @@ struct Definition {
     description: String,
     timeout: Option<Spanned<toml::Value>>,
     monitor: Option<Spanned<toml::Value>>,
-    /// Accepted but ignored: an action always needs quorum.
+    /// Accepted but ignored: an action needs quorum unless it only reads.
     #[serde(rename = "quorum")]
     _quorum: Option<bool>,
     #[serde(default)]
