@@ -22,6 +22,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::proto::facts::Facts;
 use crate::proto::identity::{ClusterId, Fingerprint};
+use crate::tasks;
 use updates::Updates;
 
 mod admission;
@@ -185,7 +186,7 @@ impl Gossip {
             interval,
             news_until: Instant::now(),
         };
-        let reader = tokio::spawn(reader.run(changed, rejoin.clone(), published.clone()));
+        let reader = tasks::spawn(reader.run(changed, rejoin.clone(), published.clone()));
         Ok(Self { me, handle, admission, news, rejoin, published, reader })
     }
 

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use serde::Serialize;
+use tiny_sort::stable::sort_by;
 
 use super::actions::read_definition;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
@@ -187,7 +188,7 @@ fn list_hooks_in(directory: &Path, prefix: &str) -> io::Result<Vec<Hook>> {
         let hook = format!("{prefix}{}", entry.file_name().to_string_lossy());
         hooks.push(Hook::new(hook, false, problem));
     }
-    hooks.sort_by(|left, right| left.hook.cmp(&right.hook));
+    sort_by(&mut hooks, |left, right| left.hook.cmp(&right.hook));
     Ok(hooks)
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 use crate::proto::request::{ChangeLine, ReceiptLine};
 use crate::proto::roster::Roster;
 use crate::store::Receipts;
+use crate::tasks;
 
 /// How soon a note is written down.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
@@ -45,7 +46,7 @@ impl Notes {
         waiting.extend(line);
         if is_first {
             let notes = Arc::clone(self);
-            tokio::spawn(async move {
+            tasks::spawn(async move {
                 tokio::time::sleep(WRITTEN_WITHIN).await;
                 notes.write().await;
             });

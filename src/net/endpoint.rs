@@ -26,6 +26,7 @@ use super::paths::Paths;
 use super::slot::{Slot, Verdict, judge};
 use super::tls::{Identity, Pins, Protocol, Standing, Tls, peer_of};
 use super::{CloseCode, NetConfig, NetEvent, Peer, RefusedPeer, Resolver, Stall, join};
+use crate::maps::IntoMap;
 use crate::proto::identity::Fingerprint;
 
 /// Every secret and random start value of an endpoint. The caller supplies them, so that a simulation is repeatable.
@@ -226,7 +227,7 @@ impl Inner {
     /// Returns every slot once.
     pub(crate) fn slots(&self) -> Vec<Arc<Slot>> {
         let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
-        let unique: BTreeMap<u64, Arc<Slot>> = slots.values().map(|slot| (slot.id, slot.clone())).collect();
+        let unique: BTreeMap<u64, Arc<Slot>> = slots.values().map(|slot| (slot.id, slot.clone())).into_map();
         unique.into_values().collect()
     }
 
@@ -239,7 +240,7 @@ impl Inner {
                 message.truncate(CLOSE_MESSAGE_BYTES_MAX);
                 (fingerprint, Bytes::from(message))
             })
-            .collect();
+            .into_map();
         self.pins.set(members, removed);
         let mut index = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::take(&mut *index);

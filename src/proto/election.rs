@@ -34,6 +34,7 @@ use ring::digest;
 use super::identity::{ClusterId, MemberId};
 use super::roster::Role;
 use super::safeguards::SKIP_UNKNOWN_CANDIDATES;
+use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::noderange;
 
@@ -135,9 +136,9 @@ pub struct Candidates {
 
 impl FromIterator<(MemberName, Candidate)> for Candidates {
     fn from_iter<I: IntoIterator<Item = (MemberName, Candidate)>>(candidates: I) -> Self {
-        let candidates: BTreeMap<_, _> = candidates.into_iter().collect();
+        let candidates = candidates.into_iter().into_map();
         let names = Arc::new(candidates.keys().cloned().collect());
-        let ids = candidates.iter().map(|(name, candidate)| (candidate.id, name.clone())).collect();
+        let ids = candidates.iter().map(|(name, candidate)| (candidate.id, name.clone())).into_map();
         Self { members: candidates, ids, names }
     }
 }

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use tiny_sort::stable::sort_by_key;
+
 use crate::proto::request::{EventKind, LoggedEvent};
 
 /// How many events of each sort are kept.
@@ -33,7 +35,7 @@ impl PastEvents {
     /// Returns the events, the oldest first.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &LoggedEvent> {
         let mut events: Vec<_> = self.of_nodes.iter().chain(&self.of_machines).chain(&self.others).collect();
-        events.sort_by_key(|event| event.seq);
+        sort_by_key(&mut events, |event| event.seq);
         events.into_iter()
     }
 }

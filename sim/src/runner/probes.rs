@@ -1,6 +1,7 @@
 //! What users would notice, second by second: on which members a write succeeds, and who manages each node.
 
 use collective::proto::request::ErrorCode;
+use collective::tasks;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +44,7 @@ impl<P: Platform> Runner<P> {
             state.probes.push(Probe { writes: vec![None; members], managers });
             for member in 0..members {
                 let runner = self.clone();
-                tokio::spawn(async move {
+                tasks::spawn(async move {
                     let write = set("n0", &format!("custom.probe{member}={second}"));
                     let outcome = runner.request(member, write, WITHIN).await.as_ref().map(Outcome::of);
                     // A step may have removed the node. Only a member that takes writes says so.

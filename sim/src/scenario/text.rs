@@ -14,7 +14,7 @@ use std::ops::Range;
 
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use toml::de::{DeTable, DeValue, Deserializer};
+use toml::de::{DeTable, DeValue, Deserializer, ValueDeserializer};
 use toml::{Spanned, Table, Value};
 
 use super::Scenario;
@@ -170,7 +170,9 @@ fn insert<'a>(table: &mut DeTable<'a>, key: &'static str, value: Spanned<DeValue
 
 /// Returns whether an enum has a variant of that name.
 fn is_known<T: DeserializeOwned>(name: &str) -> bool {
-    let read = Table::from_iter([(name.to_owned(), Value::Boolean(true))]).try_into::<T>();
+    let mut table = DeTable::new();
+    table.insert(Spanned::new(0..0, name.into()), Spanned::new(0..0, DeValue::Boolean(true)));
+    let read = T::deserialize(ValueDeserializer::from(Spanned::new(0..0, DeValue::Table(table))));
     !read.is_err_and(|error| error.message().starts_with("unknown variant"))
 }
 

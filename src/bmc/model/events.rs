@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use tiny_sort::stable::sort_by_key;
+
 use super::{Severity, Unread, not_read, one_line};
 use crate::proto::time::{WallTime, time_text};
 
@@ -80,7 +82,7 @@ impl Log {
             (last, event)
         });
         let mut timed: Vec<_> = timed.collect();
-        timed.sort_by_key(|(time, _)| *time);
+        sort_by_key(&mut timed, |(time, _)| *time);
         self.events = timed.into_iter().map(|(_, event)| event).collect();
     }
 

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 use super::{Driver, GossipKit, LoopEvent, publish};
 use crate::daemon::enrol;
 use crate::gossip::{Gossip, GossipEvent};
+use crate::maps::IntoMap;
 use crate::net::limits::DATAGRAM_FRAME_BYTES_MAX;
 use crate::net::{CloseCode, NetEvent};
 use crate::proto::event::{Event, Peer};
@@ -16,6 +17,7 @@ use crate::proto::identity::Fingerprint;
 use crate::proto::liveness::Liveness;
 use crate::proto::message::{Channel, Hello, Message};
 use crate::proto::protocols::lease;
+use crate::tasks;
 
 /// How long to wait before restarting gossip.
 const GOSSIP_AGAIN: Duration = Duration::from_secs(1);
@@ -61,7 +63,7 @@ impl Driver {
                 published: peer.published,
             })
             .collect();
-        let removed = removed.into_iter().map(|(fingerprint, notice)| (fingerprint, notice.into_bytes())).collect();
+        let removed = removed.into_iter().map(|(fingerprint, notice)| (fingerprint, notice.into_bytes())).into_map();
         self.net.set_peers(peers, removed);
     }
 
@@ -115,7 +117,7 @@ impl Driver {
             }
             NetEvent::Join(stream) => {
                 self.last_join = self.last_join.next();
-                tokio::spawn(enrol::serve(stream, self.last_join, self.to_loop.clone()));
+                tasks::spawn(enrol::serve(stream, self.last_join, self.to_loop.clone()));
             }
         }
     }
@@ -142,7 +144,7 @@ impl Driver {
                 // No decision depends on gossip. Only discovery suffers.
                 tracing::warn!(reason, "gossip ended; restarting it");
                 let to_loop = self.to_loop.clone();
-                tokio::spawn(async move {
+                tasks::spawn(async move {
                     tokio::time::sleep(GOSSIP_AGAIN).await;
                     let _ = to_loop.send(LoopEvent::GossipAgain);
                 });
@@ -175,7 +177,7 @@ impl Driver {
                 self.gossip = Arc::new(gossip);
                 let mut facts = self.facts.subscribe();
                 facts.mark_changed();
-                self.publisher = tokio::spawn(publish(self.gossip.clone(), facts));
+                self.publisher = tasks::spawn(publish(self.gossip.clone(), facts));
                 tracing::info!("gossip restarted");
             }
             Err(error) => self.on_gossip(GossipEvent::Ended(error.to_string())),

@@ -10,6 +10,8 @@ mod writes;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use tiny_sort::stable::sort_by;
+
 use crate::nodes::attributes::{self, EVERYTHING, Source};
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
@@ -69,7 +71,7 @@ fn all_grants(values: &Values) -> Vec<Grant<'_>> {
             grants.push(Grant { to: to.clone(), right: right.clone(), noderange });
         }
     }
-    grants.sort_by(|a, b| (&a.to, &a.right).cmp(&(&b.to, &b.right)));
+    sort_by(&mut grants, |a, b| (&a.to, &a.right).cmp(&(&b.to, &b.right)));
     grants
 }
 

@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 use crate::proto::context::Context;
 use crate::proto::event::{Effect, Peer};
@@ -45,7 +46,7 @@ impl Peers {
             })
             // A removed key may be on the roster again, under a new id.
             .filter(|(fingerprint, _)| cx.roster.by_fingerprint(*fingerprint).is_none())
-            .collect();
+            .into_map();
         cx.out.push(Effect::Peers { peers, removed });
     }
 

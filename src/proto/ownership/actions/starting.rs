@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ActionInputs, Actions, Batch};
+use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::nodes::secrets::Keyring;
 use crate::nodes::{attributes, schema};
@@ -217,7 +218,7 @@ pub(crate) fn attributes_for_job(
         }
         Some((name.to_owned(), ring.get_or_insert_with(&keyring).read(name, &value)?))
     });
-    attributes.collect()
+    attributes.into_map()
 }
 
 fn not_managed(cx: &Context, node: &NodeName) -> Refusal {

@@ -4,6 +4,7 @@ use super::{
     ASK_AGAIN_PERIODS, Cause, LARGE_CLUSTER, REPROBE_FIRST, REPROBE_MAX, Relay, SCANS_A_PERIOD, Swim, SwimFrame,
     SwimOut,
 };
+use crate::maps::IntoMap;
 use crate::proto::identity::MemberId;
 use crate::proto::liveness::Liveness;
 use crate::proto::time::Instant;
@@ -35,7 +36,7 @@ impl Swim {
         self.probes.change(id, |probe| {
             probe.escalate = None;
             probe.reliable_seq = Some(reliable_seq);
-            probe.helpers = helpers.into_iter().map(|helper| (helper, false)).collect();
+            probe.helpers = helpers.into_iter().map(|helper| (helper, false)).into_map();
         });
     }
 
