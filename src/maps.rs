@@ -16,3 +16,14 @@ pub(crate) trait IntoMap<K: Ord, V>: Iterator<Item = (K, V)> + Sized {
 }
 
 impl<K: Ord, V, I: Iterator<Item = (K, V)>> IntoMap<K, V> for I {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_value_of_a_key_stays() {
+        let pairs = [("b", 1), ("a", 2), ("b", 3)];
+        assert_eq!(Vec::from_iter(pairs.into_iter().into_map()), [("a", 2), ("b", 3)]);
+    }
+}

@@ -54,7 +54,18 @@ const CRATES: &[(&str, &[&str])] = &[
     ("maud", &["src/admin"]),
     (
         "tokio",
-        &["src/admin", "src/actions", "src/bin", "src/cli", "src/daemon", "src/gossip", "src/net", "src/store", "sim"],
+        &[
+            "src/admin",
+            "src/actions",
+            "src/bin",
+            "src/cli",
+            "src/daemon",
+            "src/gossip",
+            "src/net",
+            "src/store",
+            "src/tasks",
+            "sim",
+        ],
     ),
     ("tracing", &["src/admin", "src/actions", "src/bin", "src/daemon", "src/gossip", "src/net", "src/store", "sim"]),
 ];
