@@ -61,6 +61,18 @@ fn no_value_adds_a_line_or_an_option() {
 }
 
 #[test]
+fn a_locked_node_does_not_boot_its_pending_profile() {
+    let site = site();
+    for (lock, boots) in [("locked", false), ("autolock,locked", false), ("unlocked", true), ("autolock", true)] {
+        site.ok(&["attrib", "n1", &format!("deployment.lock={lock}")]);
+        for name in ["dnsmasq.conf", "kea-dhcp4.conf"] {
+            let text = export(&site, name).1;
+            assert_eq!(text.contains("rocky9/boot.ipxe"), boots, "{lock}: {text}");
+        }
+    }
+}
+
+#[test]
 fn kea_and_conserver_accept_their_files() {
     let site = site();
     let own = site.home().join("own.conf");
