@@ -54,7 +54,8 @@ fn shown(log: &Log) -> Markup {
     let names: Vec<_> = log.silent.iter().map(|member| member.as_str()).collect();
     html! {
         h2 { "What was done" }
-        @if lines.is_empty() { p { "The log has nothing of the last 24 hours." } }
+        @if lines.is_empty() && log.cut.unread_until.is_some() { p { "The log has more than this page reads." } }
+        @else if lines.is_empty() { p { "The log has nothing of the last 24 hours." } }
         ul .events {
             @for line in lines.iter().take(LINES_SHOWN) {
                 li {
@@ -73,7 +74,7 @@ fn shown(log: &Log) -> Markup {
         }
         @if !names.is_empty() { p { "What only " (names.join(", ")) " can tell is missing." } }
         p {
-            @if is_cut { "These are only the latest. " }
+            @if is_cut && !lines.is_empty() { "These are only the latest. " }
             "Who did it, and how to undo it: " code { "collective log --since 24h" }
         }
     }
