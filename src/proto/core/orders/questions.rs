@@ -1,12 +1,8 @@
 //! Requests that other members must answer.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::nodes::attributes::{Nodes, Source};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::noderange;
-use crate::proto::api::refusals::refuse_range;
+use crate::nodes::name::MemberName;
 use crate::proto::calls::words::Question;
 use crate::proto::core::Core;
 use crate::proto::event::RequestId;
@@ -72,7 +68,7 @@ impl Core {
         (since_ms, last, filter): (u64, Option<usize>, LogFilter),
         within: Duration,
     ) -> Begun {
-        let (names, unknown) = nodes.map(|nodes| self.names_in_log(nodes)).transpose()?.unzip();
+        let (names, unknown) = nodes.map(|nodes| self.parts().names_in_log(nodes)).transpose()?.unzip();
         let collective = Some(self.cx.roster.cluster.to_string());
         let query = ReceiptQuery { names, since_ms, last: last.unwrap_or(LOG_LINES), collective, filter };
         let others = self.cx.links.keys().copied().filter(|id| self.cx.roster.member(*id).is_some());
@@ -81,24 +77,6 @@ impl Core {
         self.questions.ask(&mut self.cx, id, members, Question::Receipts(query), within - within / 4);
         self.questions.refuse_if_empty(id, unknown.flatten());
         Ok(None)
-    }
-
-    /// Returns the nodes and groups that a noderange names, also those that are gone. If there are such, it also returns
-    /// what other commands would say.
-    fn names_in_log(&self, expression: &str) -> Result<(BTreeSet<String>, Option<Refusal>), Refusal> {
-        let parsed = noderange::parse(expression).map_err(|error| refuse_range(&error))?;
-        let universe = Nodes::new(&self.data.documents);
-        let found = noderange::expand_lenient(&parsed, &universe).map_err(|error| refuse_range(&error))?;
-        let mut names: BTreeSet<_> = found.names.into_iter().collect();
-        names.extend(found.several.into_iter().map(|several| several.word));
-        if found.unknown.is_empty() {
-            return Ok((names, None));
-        }
-        // Only the first unknown names are reported.
-        let is_gone = |name: &String| NodeName::new(name).is_ok_and(|node| !self.data.documents.node_exists(&node));
-        let spelt = noderange::expand_names(&parsed).unwrap_or(found.unknown);
-        names.extend(spelt.into_iter().map(|name| name.trim_start_matches('@').to_owned()).filter(is_gone));
-        Ok((names, self.parts().select_nodes(expression).err()))
     }
 }
 

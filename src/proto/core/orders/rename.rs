@@ -8,15 +8,10 @@
 //! | records of who manages a node | updated |
 //! | drains, votes, invitations | kept: they use the member's id, or do not matter to it |
 
-use std::collections::BTreeSet;
-
 use crate::nodes::name::MemberName;
 use crate::nodes::schema::{CANDIDATES, MANAGER};
 use crate::proto::core::Core;
-use crate::proto::data::records::record_ahead;
 use crate::proto::data::writes::OnConfirmed;
-use crate::proto::document::{Entity, Put};
-use crate::proto::election::ManagerRecord;
 use crate::proto::event::RequestId;
 use crate::proto::membership::changes::{Origin, Renaming, refuse_change};
 use crate::proto::request::{Done, ErrorCode, Refusal, Response, Wait};
@@ -66,7 +61,7 @@ impl Core {
         let in_force = |renaming: &mut Renaming| roster.by_name(&renaming.to).is_some();
         let renamings: Vec<_> = self.membership.renamings.extract_if(.., in_force).collect();
         for Renaming { request, from, to } in renamings {
-            let (puts, ranges) = self.named_anew(&from, &to);
+            let (puts, ranges) = self.parts().named_anew(&from, &to);
             let mut notes = Vec::new();
             if !ranges.is_empty() {
                 let more = ranges.len().saturating_sub(LISTED_MAX);
@@ -87,50 +82,4 @@ impl Core {
             }
         }
     }
-
-    /// Returns the puts that replace a member's old name, and the nodes and groups whose ranges include the old name.
-    fn named_anew(&self, from: &MemberName, to: &MemberName) -> (Vec<Put>, Vec<String>) {
-        let mut puts = Vec::new();
-        let mut ranges = BTreeSet::new();
-        let nodes = self.data.documents.nodes().map(|node| (Entity::Node(node.clone()), node.to_string()));
-        let groups = self.data.documents.groups().map(|group| (Entity::Group(group.clone()), format!("group {group}")));
-        for (entity, called) in nodes.chain(groups) {
-            let mut put = |attribute: &'static str, value: String| {
-                puts.push(Put { entity: entity.clone(), attribute: attribute.into(), value: Some(value) });
-            };
-            if self.data.documents.get(&entity, MANAGER) == Some(from.as_str()) {
-                put(MANAGER, to.to_string());
-            }
-            if let Some(list) = self.data.documents.get(&entity, CANDIDATES) {
-                let words = || list.split(',').map(str::trim);
-                if words().any(|word| word == from.as_str()) {
-                    let follow = |word| if word == from.as_str() { to.as_str() } else { word };
-                    put(CANDIDATES, words().map(follow).collect::<Vec<_>>().join(","));
-                } else if means(list, from) {
-                    ranges.insert(called);
-                }
-            }
-            let named = |record: &ManagerRecord| {
-                let also = [&record.despite, &record.to];
-                record.value == *from || also.into_iter().flatten().any(|name| name == from)
-            };
-            if let Some(record) = record_ahead(&self.data.documents, &entity).filter(named) {
-                let follow = |name: MemberName| if name == *from { to.clone() } else { name };
-                let ManagerRecord { value, by, token, despite, to } = record;
-                let (despite, to) = (despite.map(follow), to.map(follow));
-                put(
-                    ManagerRecord::ATTRIBUTE,
-                    ManagerRecord { value: follow(value), by, token, despite, to }.to_string(),
-                );
-            }
-        }
-        (puts, ranges.into_iter().collect())
-    }
-}
-
-/// Returns whether an expression over members includes a name, with brackets or without.
-fn means(expression: &str, name: &MemberName) -> bool {
-    use crate::nodes::noderange;
-    let Ok(parsed) = noderange::parse(expression) else { return false };
-    noderange::expand_names(&parsed).is_ok_and(|names| names.iter().any(|found| **found == *name.as_str()))
 }
