@@ -6,6 +6,7 @@ mod hand_over;
 mod maintenance;
 mod receipts;
 mod repeats;
+mod rosters;
 mod secrets;
 mod tokens;
 mod turns;

@@ -55,9 +55,22 @@ pub(crate) struct Cover {
     by_node: BTreeMap<NodeName, Arc<Allowed>>,
     counts: BTreeMap<Arc<Allowed>, usize>,
     by_expression: BTreeMap<Arc<str>, Arc<Allowed>>,
+    /// The choices of members from the last time that all nodes were elected; none once they all are again.
+    earlier: Option<Vec<Arc<Allowed>>>,
 }
 
 impl Cover {
+    /// Forgets the nodes, because all are to be elected again.
+    pub(super) fn begin_anew(&mut self) {
+        let earlier = self.earlier.take().unwrap_or_else(|| self.counts.keys().cloned().collect());
+        *self = Self { earlier: Some(earlier), ..Self::default() };
+    }
+
+    /// Notes that no node waits for its election.
+    pub(super) fn on_whole(&mut self) {
+        self.earlier = None;
+    }
+
     /// Returns who may manage a node after its election. `ranked` repeats one that has left out the ranking.
     pub(super) fn read(
         &mut self,
@@ -104,6 +117,15 @@ impl Cover {
     /// Returns each choice of members with the number of its nodes.
     pub(crate) fn kinds(&self) -> impl Iterator<Item = (&Allowed, usize)> {
         self.counts.iter().map(|(allowed, count)| (&**allowed, *count))
+    }
+
+    /// Returns the choices of members of all nodes. While the nodes are elected again, it returns those from before:
+    /// a part of the nodes may look like two sites where the whole is one.
+    pub(super) fn choices(&self) -> Vec<&Allowed> {
+        match &self.earlier {
+            Some(earlier) => earlier.iter().map(Arc::as_ref).collect(),
+            None => self.counts.keys().map(Arc::as_ref).collect(),
+        }
     }
 
     /// Returns the first node of one of [`Self::kinds`].

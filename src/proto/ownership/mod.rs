@@ -27,7 +27,7 @@ use crate::proto::election::{Candidates, Expressions, FencingToken};
 use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
 use crate::proto::ownership::claims::{ClaimState, Claims, claims_at_once};
-use crate::proto::ownership::cover::Cover;
+use crate::proto::ownership::cover::{Allowed, Cover};
 use crate::proto::ownership::failback::FailBacks;
 use crate::proto::ownership::returning::{Due, Returning};
 use crate::proto::ownership::services::Services;
@@ -128,6 +128,11 @@ impl Ownership {
         (!self.all_dirty).then_some(&self.cover)
     }
 
+    /// Returns each choice of members that may manage a node, as of the last time that all nodes were elected.
+    pub(crate) fn choices(&self) -> Vec<&Allowed> {
+        self.cover.choices()
+    }
+
     pub(crate) fn elections(&self) -> u64 {
         self.elections
     }
@@ -187,7 +192,7 @@ impl Ownership {
         if std::mem::take(&mut cx.changed.all) {
             self.electorate = None;
             self.all_dirty = true;
-            self.cover = Cover::default();
+            self.cover.begin_anew();
             self.look_again = true;
             self.fail_backs.on_news(cx.now.boot);
         }
@@ -224,6 +229,9 @@ impl Ownership {
             }
             self.expressions = expressions;
             self.electorate = Some(electorate);
+        }
+        if self.dirty.is_empty() && self.returning.next_due().is_none() {
+            self.cover.on_whole();
         }
         self.give_up_lapsed(cx, leases);
         self.fail_back(cx, data);

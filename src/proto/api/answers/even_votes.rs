@@ -56,7 +56,7 @@ impl Parts<'_> {
     /// Returns the two halves of the voters if one of them shares no nodes with the other. That is how sites show.
     fn half_apart(&self, voters: &[&Member]) -> Option<[String; 2]> {
         let mut sites: Vec<BTreeSet<MemberId>> = Vec::new();
-        for (allowed, _) in self.ownership.cover()?.kinds() {
+        for allowed in self.ownership.choices() {
             let Allowed::Members(members) = allowed else { continue };
             let mut joined = sites.extract_if(.., |site| members.iter().any(|id| site.contains(id)));
             let mut site = joined.next().unwrap_or_default();
