@@ -11,11 +11,14 @@ use super::render::Form;
 use super::what_if::note_stranded;
 use crate::nodes::count::count;
 use crate::proto::protocols::invite::{InviteToken, TokenError};
-use crate::proto::request::{ErrorCode, Refused, Request, Response, TokenText};
+use crate::proto::request::{ErrorCode, MemberStatus, Refused, Request, Response, TokenText};
 use crate::proto::roster::Role;
 
 /// How long a change of the roster may take: two epochs, with the pause between them, on the slowest profile.
 const EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a member may take to store a roster that is decided, and how often this is checked.
+const STORED_WITHIN: Duration = Duration::from_secs(5);
+const STORED_INTERVAL: Duration = Duration::from_millis(10);
 /// How long joining may take, besides the wait for the data and the vote: others may join at the same time.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a member may take to find another one, and then the others through it, and how often this is checked.
@@ -251,15 +254,34 @@ pub(super) fn each(
 /// Removes members from the roster.
 pub(super) fn delete(cx: &mut Context<'_, '_>, names: &str, force: bool, dry_run: bool) -> Result<u8, Failure> {
     let code = each(cx, names, |cx, name| {
-        cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)
+        let code = cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)?;
+        if !dry_run {
+            await_roster(cx, name, |_| true)?;
+        }
+        Ok(code)
     })?;
     let when = if dry_run { "afterwards: " } else { "" };
-    // This member may not have the new roster yet.
-    let is_listed = cx.ask_besides(&Request::Members { expression: Some(names.to_owned()) }, ANSWER_TIMEOUT).is_some();
-    if let Some(warning) = even_votes(cx, is_listed.then(|| names.to_owned())) {
+    if let Some(warning) = even_votes(cx, dry_run.then(|| names.to_owned())) {
         cx.note(&format!("! {when}{warning}"))?;
     }
     Ok(code)
+}
+
+/// Waits while this member shows another one as it was before a change. The change is confirmed when a majority has
+/// accepted it, and this member stores the new roster only then; the next question would get the old one.
+fn await_roster(cx: &mut Context<'_, '_>, name: &str, is_old: impl Fn(&MemberStatus) -> bool) -> Result<(), Failure> {
+    let (request, until) = (Request::Members { expression: Some(name.to_owned()) }, Instant::now() + STORED_WITHIN);
+    while let Some(Response::Members(found)) = cx.ask_besides(&request, STORED_WITHIN)
+        && found.members.iter().any(|member| member.name.as_str() == name && is_old(member))
+    {
+        if Instant::now() >= until {
+            return cx.note(&format!(
+                "! this member still shows {name} as before; it may be unable to store: collective status"
+            ));
+        }
+        std::thread::sleep(STORED_INTERVAL);
+    }
+    Ok(())
 }
 
 /// Prints the members in Confluent's format.
@@ -303,6 +325,7 @@ pub(super) fn ping(cx: &mut Context<'_, '_>, name: &str, count: u32) -> Result<u
 /// Changes a member's role.
 pub(super) fn role(cx: &mut Context<'_, '_>, name: &str, role: Role) -> Result<u8, Failure> {
     let code = cx.change(&Request::SetRole { member: member(name)?, role }, EPOCH_TIMEOUT)?;
+    await_roster(cx, name, |member| member.role != role)?;
     note_even_votes(cx)?;
     Ok(code)
 }

@@ -46,8 +46,10 @@ fn an_even_number_of_votes_is_warned_of_with_the_command_that_mends_it() {
         assert_eq!(said.code, 0, "{said:?}");
         said.stderr.contains(warning)
     };
-    assert!(!warns(0, &["voters"]) && warns(0, &["delete", "mgt5", "--dry-run"]));
-    assert!(warns(0, &["role", "mgt5", "nonvoting"]) && warns(0, &["voters"]));
+    assert!(!warns(0, &["voters"]));
+    assert!(warns(0, &["delete", "mgt5", "--dry-run"]));
+    assert!(warns(0, &["role", "mgt5", "nonvoting"]));
+    assert!(warns(0, &["voters"]));
     assert!(sites[0].ok(&["status"]).contains("both stop. Give one more member a vote: collective role mgt5 voter"));
     assert!(!warns(0, &["role", "mgt5", "voter"]));
     sites[4].ok(&["wait", "--voters", "5", "--quorum", "--managed"]);

@@ -1,5 +1,7 @@
 //! Tests of the notes besides the output: what a name means, which members are missing, what comes next.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use super::*;
 use crate::nodes::name::GroupName;
 
@@ -165,6 +167,33 @@ fn a_joiner_learns_what_two_votes_are_worth() {
         let answer = daemon.run("collective join -i x");
         assert_eq!(answer.out, "Success\n");
         assert_eq!(answer.err.contains("with two votes, writes stop"), is_told, "{answer:?}");
+    }
+}
+
+#[test]
+fn votes_are_counted_once_the_member_has_stored_the_change() {
+    for line in ["collective role mgt2 nonvoting", "collective delete mgt2"] {
+        // The first two questions get the old roster.
+        let questions = AtomicUsize::new(0);
+        let daemon = Daemon::start(move |request| {
+            let is_stored = || questions.fetch_add(1, Ordering::Relaxed) >= 2;
+            match request {
+                Request::Members { .. } if !is_stored() => {
+                    Response::Members(Members { members: vec![sample_member("mgt2", "alive")], ..Members::default() })
+                }
+                Request::Members { .. } => Response::Members(Members::default()),
+                Request::Quorum { .. } => {
+                    let finding = Health { message: "two votes".to_owned(), ..sample_status().health.remove(0) };
+                    Response::Quorum(QuorumReport {
+                        even_votes: is_stored().then(|| Box::new(finding)),
+                        ..QuorumReport::default()
+                    })
+                }
+                _ => done("done"),
+            }
+        });
+        let answer = daemon.run(line);
+        assert!(answer.code == 0 && answer.err.starts_with("! two votes"), "{line}: {answer:?}");
     }
 }
 
