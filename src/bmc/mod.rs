@@ -201,8 +201,10 @@ pub type Answer = (String, u8);
 pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Result<Answer, BmcError> {
     // An action passes an empty word for an argument that nobody gave.
     let words: Vec<_> = arguments.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
-    if matches!(words[..], ["help" | "--help" | "-h"]) {
-        return Ok((format!("{USAGE}\n"), 0));
+    match words[..] {
+        ["help" | "--help" | "-h"] => return Ok((format!("{USAGE}\n"), 0)),
+        ["--version" | "-V"] => return Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0)),
+        _ => {}
     }
     let access = Access::read(variable)?;
     perform(&words, &access).map_err(|error| if access.user.is_empty() { error.without_user() } else { error })
@@ -262,7 +264,8 @@ mod tests {
     }
 
     #[test]
-    fn help_needs_no_controller() {
+    fn help_and_version_need_no_controller() {
         assert_eq!(run(&["--help".to_owned()], |_| None), Ok((format!("{USAGE}\n"), 0)));
+        assert_eq!(run(&["--version".to_owned()], |_| None), Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0)));
     }
 }
