@@ -91,3 +91,17 @@ fn what(line: &LogLine) -> String {
             .map_or_else(|| line.command.clone(), |word| format!("{} {word}", line.command)),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_was_not_read_whole_is_not_called_empty() {
+        let mut log = Log::default();
+        assert!(shown(&log).0.contains("The log has nothing of the last 24 hours."));
+        log.cut.unread_until = Some("2001-02-03T04:05:06Z".to_owned());
+        let page = shown(&log).0;
+        assert!(page.contains("The log has more than this page reads.") && !page.contains("nothing"), "{page}");
+    }
+}
