@@ -140,7 +140,10 @@ impl Site {
 
     /// Returns the durable documents, whether or not the process runs.
     pub(crate) fn documents(&self) -> Option<&Documents> {
-        self.core.as_ref().map(Core::documents).or_else(|| self.kept.as_ref().map(|kept| &kept.documents))
+        self.core
+            .as_ref()
+            .map(|core| core.parts().documents())
+            .or_else(|| self.kept.as_ref().map(|kept| &kept.documents))
     }
 
     /// Returns what the site holds for a write, whether or not the process runs.

@@ -123,12 +123,12 @@ pub(super) fn prepare(
         Refusal::new(ErrorCode::BadData, error.to_string(), "make a new one on a member: collective invite NAME")
     })?;
     // R9: a member with an old disk is invited again. All that it has that others lack is set aside with its database.
-    let is_replaced = core.removed().is_some() || core.has_old_disk();
-    if core.roster().len() > 1 && !is_replaced {
+    let is_replaced = core.parts().removed().is_some() || core.parts().has_old_disk();
+    if core.parts().roster().len() > 1 && !is_replaced {
         let message = "this member is in a collective already";
         return Err(Refusal::new(ErrorCode::Exists, message, "to change over: collective leave, then join"));
     }
-    if !replace && !is_replaced && state::have_content(core.documents()) {
+    if !replace && !is_replaced && state::have_content(core.parts().documents()) {
         let message = "this member has nodes or groups of its own, which joining would replace";
         let hint = "add --replace; what was there is kept beside the new data in the state directory";
         return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
@@ -151,7 +151,7 @@ pub(super) fn prepare(
         return Err(Refusal::new(ErrorCode::Usage, message, "collective join SERVER -i TOKEN"));
     }
     let own = own.unwrap_or_else(|| token.name.clone());
-    Ok(JoinPlan { token, own, places, are_of_token, addresses: core.addresses().to_vec() })
+    Ok(JoinPlan { token, own, places, are_of_token, addresses: core.parts().addresses().to_vec() })
 }
 
 impl JoinPlan {

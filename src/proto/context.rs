@@ -297,6 +297,11 @@ impl Context {
         self.requesters.get(&id)?.limited.as_deref()
     }
 
+    /// Returns the user who sent a request, if that is known.
+    pub(crate) fn user_of(&self, id: RequestId) -> Option<String> {
+        self.requesters.get(&id).map(|by| by.user.clone())
+    }
+
     pub(crate) fn reply(&mut self, id: RequestId, response: impl Into<Response>) {
         self.requesters.remove(&id);
         self.out.push(Effect::Reply { id, response: response.into() });

@@ -37,13 +37,11 @@ mod update;
 mod wake;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng, SeedableRng};
 
-use crate::nodes::name::{MemberName, NodeName};
 pub use crate::proto::api::looks::OwnCopy;
 pub use crate::proto::api::lookups::{Answer, AnswerStream, members_of};
 pub use crate::proto::api::stored::Stored;
@@ -58,17 +56,13 @@ use crate::proto::core::turn::{Stirred, Turn};
 use crate::proto::core::wake::Derived;
 use crate::proto::data::Data;
 use crate::proto::data::data_keys::Keys;
-use crate::proto::document::{Documents, Requester};
+use crate::proto::document::Requester;
 use crate::proto::event::{EVERY_HOOK, Effect, Event, InitialState, JobId, MachineTrouble};
-use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
-use crate::proto::liveness::Liveness;
 use crate::proto::membership::Membership;
 use crate::proto::membership::joining::JoinConnection;
-use crate::proto::message::{Hello, WIRE_MAX, WIRE_MIN};
 use crate::proto::ownership::Ownership;
 use crate::proto::ownership::actions::Actions;
-use crate::proto::ownership::candidates::is_draining;
 use crate::proto::ownership::states::States;
 use crate::proto::parts::Parts;
 use crate::proto::peers::Peers;
@@ -76,8 +70,6 @@ use crate::proto::protocols::epoch::{Acceptor, Proposer};
 use crate::proto::protocols::invite::Invites;
 use crate::proto::protocols::swim::Swim;
 use crate::proto::record::Record;
-use crate::proto::request::Standing;
-use crate::proto::roster::Roster;
 use crate::proto::time::{Instant, Now};
 
 /// One member as a state machine. See the module's documentation.
@@ -174,7 +166,7 @@ impl Core {
             },
         };
         core.leases.set_old_disk(initial.old_disk);
-        if core.has_old_disk() {
+        if core.parts().has_old_disk() {
             core.data.on_old_disk(&core.cx);
         }
         let ids: Vec<_> = core.cx.roster.ids().collect();
@@ -189,130 +181,10 @@ impl Core {
         self.cx.others_wait = do_wait;
     }
 
-    /// Returns the parts, to answer questions with.
+    /// Returns the parts, to look at. Every other method changes the member.
     pub fn parts(&self) -> Parts<'_> {
         let Self { cx, peers, leases, data, membership, ownership, machine, .. } = self;
         Parts { cx, peers, leases, data, membership, ownership, machine }
-    }
-
-    /// Returns whether this member acts for a node at this moment (R5). The result is never cached.
-    pub fn acts(&self, node: &NodeName, now: Instant) -> bool {
-        self.ownership.acts(&self.cx, &self.leases, node, now)
-    }
-
-    /// Returns until when this member acts for a node if nothing changes. That time may have passed already.
-    pub fn acts_until(&self, node: &NodeName) -> Option<Instant> {
-        self.ownership.acts_until(&self.cx, &self.leases, node)
-    }
-
-    /// Returns the nodes that this member acts for, with the times of [`Self::acts_until`].
-    pub fn acting_until(&self) -> impl Iterator<Item = (&NodeName, Instant)> {
-        self.acting().filter_map(|node| Some((node, self.acts_until(node)?)))
-    }
-
-    /// Returns until when this member acts for all its nodes, if that is the same time for each. This is the usual case,
-    /// and it is faster than one look at each of thousands of nodes.
-    pub fn acts_for_all_until(&self) -> Option<Instant> {
-        let until = self.leases.holder.under(&self.cx.roster).all_at_once_until(self.cx.now.boot);
-        until.filter(|_| self.cx.removed.is_none())
-    }
-
-    /// Returns whether this member has quorum at this moment.
-    pub fn is_quorate(&self, now: Instant) -> bool {
-        self.leases.is_quorate(&self.cx, now)
-    }
-
-    /// Returns until when this member has quorum if nothing changes. That time may have passed already.
-    pub fn quorum_until(&self) -> Option<Instant> {
-        self.leases.holder.quorum_until(&self.cx.roster).filter(|_| self.cx.removed.is_none())
-    }
-
-    /// Returns whether this member's start is complete, as far as others depend on it: its vote carries them again, so
-    /// another member may stop. Returns true after a while in any case, for it may be the others that are missing.
-    pub fn has_started(&self, now: Instant) -> bool {
-        let first_votes = self.leases.voter.quiet_until() + self.cx.roster.timing.lease();
-        !self.cx.is_voter()
-            || self.cx.removed.is_some()
-            || now >= first_votes
-            || self.leases.holder.carrying(&self.cx.roster, now).contains(&self.cx.me)
-    }
-
-    /// Returns how many elections this session has held for nodes, plus the number of candidates that it ranked. The
-    /// simulator charges processor time for them.
-    pub fn elections(&self) -> u64 {
-        self.ownership.elections()
-    }
-
-    /// Returns the standing of this session.
-    pub fn standing(&self) -> Standing {
-        self.leases.standing
-    }
-
-    /// Returns the roster in force.
-    pub fn roster(&self) -> &Roster {
-        &self.cx.roster
-    }
-
-    /// Returns the documents.
-    pub fn documents(&self) -> &Documents {
-        &self.data.documents
-    }
-
-    /// Returns the nodes that this member acts for, even if the lease has expired.
-    pub fn acting(&self) -> impl Iterator<Item = &NodeName> {
-        self.ownership.acting()
-    }
-
-    /// Returns the state in which this member believes another one to be.
-    pub fn believes(&self, member: MemberId) -> Option<Liveness> {
-        self.peers.swim.view().get(member).map(|belief| belief.state)
-    }
-
-    /// Returns whether a member is draining: it hands over its nodes.
-    pub fn is_draining(&self, member: MemberId) -> bool {
-        is_draining(&self.data.documents, member)
-    }
-
-    /// Returns this member's name, or its last name if it was removed from the roster.
-    pub fn name(&self) -> Option<MemberName> {
-        self.cx.name.clone()
-    }
-
-    /// Returns the notice of this member's removal from the roster; none while it is a member.
-    pub fn removed(&self) -> Option<&str> {
-        self.cx.removed.as_deref()
-    }
-
-    /// Returns whether this member runs from an old copy of its disk, so that its vote does not count (R9).
-    pub fn has_old_disk(&self) -> bool {
-        self.leases.holder.has_old_disk(&self.cx.roster)
-    }
-
-    /// Returns this member's own addresses, as far as it knows them.
-    pub fn addresses(&self) -> &[SocketAddr] {
-        &self.cx.addresses
-    }
-
-    /// Returns this member's id.
-    pub fn id(&self) -> MemberId {
-        self.cx.me
-    }
-
-    /// Returns the incarnation that this member publishes.
-    pub fn incarnation(&self) -> u64 {
-        self.cx.stamp.incarnation
-    }
-
-    /// Returns the hello that this member sends on a new link.
-    pub fn hello(&self) -> Hello {
-        Hello {
-            wire_min: WIRE_MIN,
-            wire_max: WIRE_MAX,
-            software: self.cx.software.clone(),
-            cluster: self.cx.roster.cluster,
-            session: self.cx.session,
-            version: self.cx.roster.version,
-        }
     }
 
     /// Handles an event and returns whether the derived state may have changed.
@@ -400,15 +272,5 @@ impl Core {
             Event::Stop => self.on_stop(),
         }
         true
-    }
-
-    /// Returns whether this member has no vote yet but will get one.
-    pub fn awaits_vote(&self) -> bool {
-        self.membership.awaits_vote(&self.cx, &self.data)
-    }
-
-    /// Returns whether a member was admitted a moment ago. It may not have started yet.
-    pub fn settles_in(&self, id: MemberId) -> bool {
-        self.membership.is_starting(&self.cx, id)
     }
 }

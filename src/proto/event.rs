@@ -51,7 +51,7 @@ ids! {
 pub type Ticket = u64;
 
 /// The job id with which [`Effect::Extend`] addresses all hooks that act for nodes. Each goes on as long as
-/// [`Core::acts_until`](super::core::Core::acts_until) says for its node.
+/// [`Parts::acts_until`](super::parts::Parts::acts_until) says for its node.
 pub(crate) const EVERY_HOOK: JobId = JobId(0);
 
 /// The voter settings of a member's own configuration.

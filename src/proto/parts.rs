@@ -1,15 +1,28 @@
-//! The parts of a member, as the core lends them to whoever answers a question or plans a write.
+//! The parts of a member, as the core lends them to whoever only reads: answers, plans of writes, the daemon and the
+//! simulator.
 
+use std::net::SocketAddr;
+
+use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::context::Context;
 use crate::proto::data::Data;
-use crate::proto::event::MachineTrouble;
+use crate::proto::document::Documents;
+use crate::proto::event::{Event, MachineTrouble};
+use crate::proto::identity::MemberId;
 use crate::proto::leases::Leases;
+use crate::proto::liveness::Liveness;
 use crate::proto::membership::Membership;
+use crate::proto::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
 use crate::proto::ownership::Ownership;
+use crate::proto::ownership::candidates::is_draining;
 use crate::proto::peers::Peers;
+use crate::proto::peers::publish::OwnFacts;
+use crate::proto::protocols::sync::SyncMessage;
+use crate::proto::request::{Request, Standing};
+use crate::proto::roster::Roster;
 use crate::proto::time::Instant;
 
-/// The parts of a member, to look at. Nothing can be changed through them; the functions of `api` are their methods.
+/// The parts of a member, to look at. Nothing can be changed through them; the functions of `api` are their methods, too.
 #[derive(Clone, Copy, Debug)]
 pub struct Parts<'a> {
     pub(super) cx: &'a Context,
@@ -21,9 +34,171 @@ pub struct Parts<'a> {
     pub(super) machine: &'a MachineTrouble,
 }
 
-impl Parts<'_> {
+impl<'a> Parts<'a> {
+    /// Returns whether this member acts for a node at this moment (R5). The result is never cached.
+    pub fn acts(&self, node: &NodeName, now: Instant) -> bool {
+        self.ownership.acts(self.cx, self.leases, node, now)
+    }
+
+    /// Returns until when this member acts for a node if nothing changes. That time may have passed already.
+    pub fn acts_until(&self, node: &NodeName) -> Option<Instant> {
+        self.ownership.acts_until(self.cx, self.leases, node)
+    }
+
+    /// Returns the nodes that this member acts for, with the times of [`Self::acts_until`].
+    pub fn acting_until(&self) -> impl Iterator<Item = (&'a NodeName, Instant)> + use<'a> {
+        let parts = *self;
+        self.acting().filter_map(move |node| Some((node, parts.acts_until(node)?)))
+    }
+
+    /// Returns until when this member acts for all its nodes, if that is the same time for each. This is the usual case,
+    /// and it is faster than one look at each of thousands of nodes.
+    pub fn acts_for_all_until(&self) -> Option<Instant> {
+        let until = self.leases.holder.under(&self.cx.roster).all_at_once_until(self.cx.now.boot);
+        until.filter(|_| self.cx.removed.is_none())
+    }
+
     /// Returns whether this member has quorum at this moment.
-    pub(crate) fn is_quorate(&self, now: Instant) -> bool {
+    pub fn is_quorate(&self, now: Instant) -> bool {
         self.leases.is_quorate(self.cx, now)
+    }
+
+    /// Returns until when this member has quorum if nothing changes. That time may have passed already.
+    pub fn quorum_until(&self) -> Option<Instant> {
+        self.leases.holder.quorum_until(&self.cx.roster).filter(|_| self.cx.removed.is_none())
+    }
+
+    /// Returns whether this member's start is complete, as far as others depend on it: its vote carries them again, so
+    /// another member may stop. Returns true after a while in any case, for it may be the others that are missing.
+    pub fn has_started(&self, now: Instant) -> bool {
+        let first_votes = self.leases.voter.quiet_until() + self.cx.roster.timing.lease();
+        !self.cx.is_voter()
+            || self.cx.removed.is_some()
+            || now >= first_votes
+            || self.leases.holder.carrying(&self.cx.roster, now).contains(&self.cx.me)
+    }
+
+    /// Returns how many elections this session has held for nodes, plus the number of candidates that it ranked. The
+    /// simulator charges processor time for them.
+    pub fn elections(&self) -> u64 {
+        self.ownership.elections()
+    }
+
+    /// Returns the standing of this session.
+    pub fn standing(&self) -> Standing {
+        self.leases.standing
+    }
+
+    /// Returns the roster in force.
+    pub fn roster(&self) -> &'a Roster {
+        &self.cx.roster
+    }
+
+    /// Returns the documents.
+    pub fn documents(&self) -> &'a Documents {
+        &self.data.documents
+    }
+
+    /// Returns the nodes that this member acts for, even if the lease has expired.
+    pub fn acting(&self) -> impl Iterator<Item = &'a NodeName> + use<'a> {
+        self.ownership.acting()
+    }
+
+    /// Returns the state in which this member believes another one to be.
+    pub fn believes(&self, member: MemberId) -> Option<Liveness> {
+        self.peers.swim.view().get(member).map(|belief| belief.state)
+    }
+
+    /// Returns whether a member is draining: it hands over its nodes.
+    pub fn is_draining(&self, member: MemberId) -> bool {
+        is_draining(&self.data.documents, member)
+    }
+
+    /// Returns this member's name, or its last name if it was removed from the roster.
+    pub fn name(&self) -> Option<MemberName> {
+        self.cx.name.clone()
+    }
+
+    /// Returns the notice of this member's removal from the roster; none while it is a member.
+    pub fn removed(&self) -> Option<&'a str> {
+        self.cx.removed.as_deref()
+    }
+
+    /// Returns whether this member runs from an old copy of its disk, so that its vote does not count (R9).
+    pub fn has_old_disk(&self) -> bool {
+        self.leases.holder.has_old_disk(&self.cx.roster)
+    }
+
+    /// Returns this member's own addresses, as far as it knows them.
+    pub fn addresses(&self) -> &'a [SocketAddr] {
+        &self.cx.addresses
+    }
+
+    /// Returns this member's id.
+    pub fn id(&self) -> MemberId {
+        self.cx.me
+    }
+
+    /// Returns the incarnation that this member publishes.
+    pub fn incarnation(&self) -> u64 {
+        self.cx.stamp.incarnation
+    }
+
+    /// Returns the hello that this member sends on a new link.
+    pub fn hello(&self) -> Hello {
+        Hello {
+            wire_min: WIRE_MIN,
+            wire_max: WIRE_MAX,
+            software: self.cx.software.clone(),
+            cluster: self.cx.roster.cluster,
+            session: self.cx.session,
+            version: self.cx.roster.version,
+        }
+    }
+
+    /// Returns whether this member has no vote yet but will get one.
+    pub fn awaits_vote(&self) -> bool {
+        self.membership.awaits_vote(self.cx, self.data)
+    }
+
+    /// Returns whether a member was admitted a moment ago. It may not have started yet.
+    pub fn settles_in(&self, id: MemberId) -> bool {
+        self.membership.is_starting(self.cx, id)
+    }
+
+    /// Returns the published facts about this member that the `peers` part does not know.
+    pub(crate) fn own(&self) -> OwnFacts {
+        OwnFacts {
+            root: self.data.documents.root(),
+            standing: self.leases.standing,
+            manages: u32::try_from(self.ownership.acting_count()).unwrap_or(u32::MAX),
+            has_old_disk: self.has_old_disk(),
+        }
+    }
+
+    /// Returns whether this member may manage nodes at all. Every lease request carries this, so that the others do not
+    /// wait for a member that is about to leave.
+    pub(crate) fn may_manage(&self) -> bool {
+        self.leases.standing == Standing::Seated && self.cx.stopping.is_none() && !self.membership.is_leaving(self.cx)
+    }
+
+    /// Returns whether it is of any use to wait for what other members have. With a full disk, nothing that is fetched becomes visible.
+    pub(crate) fn may_catch_up(&self) -> bool {
+        self.cx.out.disk_trouble.is_none() && self.is_quorate(self.cx.now.boot)
+    }
+
+    /// Returns whether an event may share a turn with others of which that is true. It only writes or receives values, or
+    /// tells how far they have spread, so the next event depends on nothing that is derived from it.
+    pub fn may_share_turn(&self, event: &Event) -> bool {
+        let is_of_values = match event {
+            Event::Request { request, .. } => matches!(request, Request::SetAttributes { .. }),
+            Event::Received { message: Message::Sync(message), .. } => {
+                matches!(message, SyncMessage::Changes(_) | SyncMessage::Durable { .. })
+            }
+            Event::Saved { tickets } => tickets.iter().all(|ticket| self.cx.out.is_of_changes(*ticket)),
+            _ => false,
+        };
+        // The standing of any other member may depend on these values.
+        is_of_values && self.leases.standing == Standing::Seated && self.leases.changing_over.is_none()
     }
 }

@@ -105,6 +105,18 @@ fn each_module_imports_only_what_it_may() {
 }
 
 #[test]
+fn the_core_has_only_methods_that_change_it() {
+    let mut readers = Vec::new();
+    for text in sources().into_values() {
+        let blocks = text.split("\nimpl Core {\n").skip(1).filter_map(|rest| rest.split("\n}\n").next());
+        let methods = blocks.flat_map(|block| block.split("fn ")).filter_map(|method| method.split_once('('));
+        let reading = methods.filter(|(_, arguments)| arguments.trim_start().starts_with("&self"));
+        readers.extend(reading.map(|(name, _)| name.to_owned()));
+    }
+    assert_eq!(readers, ["parts"], "what only reads is a method of Parts");
+}
+
+#[test]
 fn a_wrong_import_is_found() {
     for (path, code) in [
         ("src/proto/roster.rs", "use crate::net::Net;"),

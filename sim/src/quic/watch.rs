@@ -20,12 +20,13 @@ use crate::workload::Write;
 impl State {
     /// Records that a run of a member begins. Earlier requests and grants no longer count.
     pub(super) fn born(&mut self, at: usize, core: &Core) {
-        self.trace(at, b"born", &core.id().0);
+        let me = core.parts().id();
+        self.trace(at, b"born", &me.0);
         let site = &mut self.sites[at];
-        let is_new = site.member.replace(core.id()) != Some(core.id());
+        let is_new = site.member.replace(me) != Some(me);
         site.runs += 1;
         // If a member returns with an old disk, only the contents of that disk count.
-        site.lost.retain(|(member, _)| *member != core.id());
+        site.lost.retain(|(member, _)| *member != me);
         self.run.forget(at);
         self.requests.retain(|(member, _), _| *member != at);
         if is_new { self.checker.enrolled(at) } else { self.checker.started(at) }
@@ -72,8 +73,9 @@ impl State {
             running.process.work_for(Duration::from_millis(event_ms));
         }
         if self.wanted.remove(&at) {
-            let written =
-                |write: &Write| core.documents().get(&Entity::Node(write.node.clone()), &write.key).map(str::to_owned);
+            let written = |write: &Write| {
+                core.parts().documents().get(&Entity::Node(write.node.clone()), &write.key).map(str::to_owned)
+            };
             self.found.insert(at, self.writes.iter().map(written).collect());
         }
         let (time, sites) = (self.time(), &self.sites);
@@ -114,7 +116,7 @@ impl State {
         if Outcome::of(response) != Outcome::Done {
             return;
         }
-        let (time, roster) = (self.time(), core.roster());
+        let (time, roster) = (self.time(), core.parts().roster());
         let write = self.writes[number].clone();
         if write.changes.is_empty() {
             return self.violate(Rule::NothingLost, format!("{} was acknowledged without a change", write.key));
@@ -127,7 +129,7 @@ impl State {
             self.count("copies counted");
             self.checker.acknowledged(time, &write.key, copies.len(), roster.voters().len());
         }
-        let actor = Authority { member: at, me: core.id(), voters: roster.voters(), timing: roster.timing };
+        let actor = Authority { member: at, me: core.parts().id(), voters: roster.voters(), timing: roster.timing };
         self.checker.authority(time, actor, now.as_nanos(), &format!("acknowledges {}", write.key));
     }
 }

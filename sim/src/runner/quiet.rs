@@ -48,7 +48,8 @@ impl Run {
     /// Asks a member who manages the nodes, if this is a quiet moment, and compares the answers once all have told.
     /// `now` reads the clock of each member.
     pub(super) fn ask_for_truth(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
-        let timing = core.roster().timing;
+        let parts = core.parts();
+        let timing = parts.roster().timing;
         if std::mem::take(&mut self.quiet.is_disturbed) {
             self.quiet.told.clear();
             self.quiet.doubtful.clear();
@@ -62,18 +63,18 @@ impl Run {
         }
         let has_seat = |run: &Self, at: usize| run.watched[at].is_seated() && run.watched[at].is_quorate(now(at));
         if has_seat(self, at) && self.quiet.told.iter().all(|told| told.member != at) {
-            let name = |id: Option<MemberId>| Some(core.roster().member(id?)?.name.clone());
-            let managers = core.parts().managers().into_iter().map(|(node, told)| (node, told.map(name))).collect();
-            let votes = core.roster().voters().contains(&core.id());
+            let name = |id: Option<MemberId>| Some(parts.roster().member(id?)?.name.clone());
+            let managers = parts.managers().into_iter().map(|(node, told)| (node, told.map(name))).collect();
+            let votes = parts.roster().voters().contains(&parts.id());
             self.quiet.told.push(Told { member: at, votes, managers });
         }
         let is_told = |at: usize| self.quiet.told.iter().any(|told| told.member == at);
         if !self.quiet.told.is_empty() && self.ours().all(|(at, ..)| is_told(at) || !has_seat(self, at)) {
             self.compare_told(time, timing, now);
-            let is_same = |watched: &Watched| watched.documents() == core.documents().root();
+            let is_same = |watched: &Watched| watched.documents() == parts.documents().root();
             let is_equal = self.ours().all(|(at, watched, _)| is_same(watched) || !has_seat(self, at));
             if is_equal {
-                self.compare_shared(time, at, core.documents(), time.saturating_sub(settles_in(timing)));
+                self.compare_shared(time, at, parts.documents(), time.saturating_sub(settles_in(timing)));
             }
         }
     }

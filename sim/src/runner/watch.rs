@@ -96,25 +96,26 @@ impl Watched {
 impl Run {
     /// Checks a member after an event. A violation can only begin at an event. `now` reads the clock of each member.
     pub(crate) fn watch(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
-        self.see_roster(time, at, core.roster());
+        let parts = core.parts();
+        self.see_roster(time, at, parts.roster());
         let is_cached = self.planted.has(Bug::ActingIsCached);
         // A planted bug may concern single nodes, so only thousands of them are looked at together.
-        let of_all = core.acts_for_all_until().filter(|_| self.nodes.len() > FEW_NODES);
-        let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| core.acts_until(node)) };
-        let acting: Vec<_> = core.acting().filter_map(|node| Some((node.clone(), until(node)?))).collect();
+        let of_all = parts.acts_for_all_until().filter(|_| self.nodes.len() > FEW_NODES);
+        let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| parts.acts_until(node)) };
+        let acting: Vec<_> = parts.acting().filter_map(|node| Some((node.clone(), until(node)?))).collect();
         let mine = now(at);
         let watched = &mut self.watched[at];
         watched.acts_alone &= watched.acts_for_the_same(&acting, mine);
-        let documents = core.documents().root();
-        if (watched.me, watched.documents) != (Some(core.id()), documents) {
-            watched.draining = core.roster().ids().filter(|id| core.is_draining(*id)).collect();
+        let documents = parts.documents().root();
+        if (watched.me, watched.documents) != (Some(parts.id()), documents) {
+            watched.draining = parts.roster().ids().filter(|id| parts.is_draining(*id)).collect();
         }
-        (watched.me, watched.documents) = (Some(core.id()), documents);
-        let standing = watched.standing.replace(core.standing());
-        watched.is_removed = core.removed().is_some();
-        watched.quorum_until = core.quorum_until();
+        (watched.me, watched.documents) = (Some(parts.id()), documents);
+        let standing = watched.standing.replace(parts.standing());
+        watched.is_removed = parts.removed().is_some();
+        watched.quorum_until = parts.quorum_until();
         watched.acting = acting;
-        if standing != Some(core.standing()) {
+        if standing != Some(parts.standing()) {
             self.disturb_truth();
         }
         let Some(roster) = self.watched[at].roster.clone().filter(|roster| Some(roster.cluster) == self.cluster) else {
@@ -124,7 +125,7 @@ impl Run {
         // I5 and I2: a member must be entitled to the quorum that it has.
         if self.watched[at].is_quorate(mine) {
             self.count("quorate");
-            let actor = Authority { member: at, me: core.id(), voters: roster.voters(), timing: roster.timing };
+            let actor = Authority { member: at, me: parts.id(), voters: roster.voters(), timing: roster.timing };
             self.checker.authority(time, actor, mine.as_nanos(), "holds quorum");
             // Two majorities of the same voters always meet.
             if self.has_many_rosters {
@@ -139,7 +140,7 @@ impl Run {
         let acting = |watched: &Watched| watched.acting.iter().any(|(_, until)| *until > mine);
         if acting(&self.watched[at]) {
             self.count("act");
-            self.checker.acts_as(time, at, core.id(), roster.timing);
+            self.checker.acts_as(time, at, parts.id(), roster.timing);
         }
         // If another member has begun to act for one of the same nodes, this was seen at that member.
         if !std::mem::replace(&mut self.watched[at].acts_alone, true) {
@@ -147,7 +148,7 @@ impl Run {
         }
         self.ask_for_truth(time, at, core, now);
         if self.shared.wanted.remove(&at) {
-            self.compare_shared(time, at, core.documents(), time);
+            self.compare_shared(time, at, parts.documents(), time);
         }
     }
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use collective::nodes::name::NodeName;
 use collective::nodes::{inventory, noderange};
-use collective::proto::core::Core;
 use collective::proto::document::Entity;
 use collective::proto::election::{FencingToken, ManagerRecord};
 use collective::proto::event::{Event, RequestId};
@@ -214,7 +213,8 @@ impl World {
 
     fn on_acknowledged(&mut self, at: usize, number: usize) {
         let Some(core) = &self.sites[at].core else { return };
-        let (me, timing, voters) = (core.id(), core.roster().timing, core.roster().voters().clone());
+        let parts = core.parts();
+        let (me, timing, voters) = (parts.id(), parts.roster().timing, parts.roster().voters().clone());
         let write = &self.run.writes[number];
         let (key, copies) = (write.key.clone(), self.copies(&voters, write));
         // A write that was overwritten while it waited may no longer be on any disk.
@@ -246,7 +246,7 @@ impl World {
     /// Returns whether a majority of the voters holds a write durably, not counting the member's own disk.
     fn is_held_by_others(&self, at: usize, write: &Write) -> bool {
         let Some(core) = &self.sites[at].core else { return false };
-        let voters = core.roster().voters();
+        let voters = core.parts().roster().voters();
         let others = voters.iter().copied().filter(|id| Some(*id) != self.sites[at].me).collect();
         self.copies(&others, write) >= majority(voters.len())
     }
@@ -261,7 +261,7 @@ impl World {
     /// clone runs, this only applies to writes that a majority holds without the two: they share one vote, and each
     /// counts its own disk as that voter's.
     pub(super) fn check_seat(&mut self, at: usize) {
-        let Some(standing) = self.sites[at].core.as_ref().map(Core::standing) else { return };
+        let Some(standing) = self.sites[at].core.as_ref().map(|core| core.parts().standing()) else { return };
         let (before, since) = self.seen_standing[at];
         if standing == before {
             return;

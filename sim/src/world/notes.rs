@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use collective::nodes::name::NodeName;
-use collective::proto::core::Core;
 use collective::proto::request::Standing;
 
 use crate::fault::MS;
@@ -40,8 +39,8 @@ impl World {
         let (site, t, member) = (&self.sites[at], seconds(self.time), Some(name(at)));
         let now = site.now(self.time).boot;
         let mut line = |seen| trace.lines.push(Line { t, member: member.clone(), seen });
-        let standing = site.core.as_ref().map(|core| match core.standing() {
-            _ if core.removed().is_some() => "removed",
+        let standing = site.core.as_ref().map(|core| match core.parts().standing() {
+            _ if core.parts().removed().is_some() => "removed",
             Standing::Isolated => "isolated",
             Standing::Rejoining => "rejoining",
             Standing::Seated => "seated",
@@ -51,7 +50,7 @@ impl World {
         {
             line(Seen::Standing { to: to.to_owned() });
         }
-        let acting = site.core.iter().flat_map(Core::acting_until).filter(|(_, until)| *until > now);
+        let acting = site.core.iter().flat_map(|core| core.parts().acting_until()).filter(|(_, until)| *until > now);
         let acting: BTreeMap<_, _> = acting.map(|(node, until)| (node.clone(), site.clock.when(until))).collect();
         let before = trace.acting.insert(at, acting.clone()).unwrap_or_default();
         for node in before.keys().filter(|node| !acting.contains_key(*node)) {
@@ -68,7 +67,7 @@ impl World {
     /// Adds the roster that a member has in force, if it is new.
     pub(crate) fn watch_roster(&mut self, at: usize) {
         let Some(core) = self.sites[at].core.as_ref().filter(|_| self.trace.is_some()) else { return };
-        let roster = core.roster();
+        let roster = core.parts().roster();
         if self.watched[at].roster.as_ref().is_some_and(|known| known.version == roster.version) {
             return;
         }

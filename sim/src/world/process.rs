@@ -131,7 +131,7 @@ impl World {
     }
 
     fn decide(&mut self, at: usize, event: Event) {
-        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.may_share_turn(&event));
+        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.parts().may_share_turn(&event));
         if !may_share && self.sites[at].is_turn_open {
             self.end_turn(at);
         }
@@ -186,9 +186,9 @@ impl World {
         let now = site.now(self.time);
         let Some(core) = &mut site.core else { return };
         core.others_wait(!site.inbox.is_empty());
-        let before = core.elections();
+        let before = core.parts().elections();
         let decided = catch_unwind(AssertUnwindSafe(|| core.end_turn(now)));
-        let elections = core.elections() - before;
+        let elections = core.parts().elections() - before;
         match decided {
             Ok(effects) => {
                 self.cost += self.cost_of_effects(&effects, elections);

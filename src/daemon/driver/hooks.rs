@@ -17,7 +17,7 @@ pub(super) struct Undecided {
 impl Driver {
     /// Passes the shared actions and hooks on, if the settings have changed.
     pub(super) fn share_definitions(&mut self) {
-        let digest = Some(self.core.documents().digest(ShardId::SETTINGS));
+        let digest = Some(self.core.parts().documents().digest(ShardId::SETTINGS));
         if std::mem::replace(&mut self.shared_digest, digest) != digest {
             let parts = self.core.parts();
             self.jobs.share(&parts.shared_actions(), &parts.shared_hooks());
@@ -33,7 +33,7 @@ impl Driver {
 
     /// Runs the hooks for those events for which it is this member's turn.
     pub(super) fn do_hook_duty(&mut self) {
-        let Some(me) = self.undecided.first().and_then(|_| self.core.name()) else { return };
+        let Some(me) = self.undecided.first().and_then(|_| self.core.parts().name()) else { return };
         let (parts, now) = (self.core.parts(), self.machine.now().boot);
         self.undecided.retain(|Undecided { event, source, since }| {
             let is_here =

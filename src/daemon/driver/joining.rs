@@ -30,8 +30,8 @@ impl Driver {
     }
 
     fn keeps_its_key(&self) -> Response {
-        let Some(me) = self.core.name() else { return internal("this member has no name").into() };
-        if self.core.roster().len() > 1 {
+        let Some(me) = self.core.parts().name() else { return internal("this member has no name").into() };
+        if self.core.parts().roster().len() > 1 {
             let message = format!("{me} already has a key, which the other members know");
             return Refusal::new(ErrorCode::NeedsForce, message, "to give it a new one: collective gencert --rotate")
                 .into();
@@ -90,14 +90,15 @@ impl Driver {
 
     /// Answers the pending join request once this member has all data and its vote, was removed, or ran out of time.
     pub(super) fn answer_pending_join(&mut self) {
+        let parts = self.core.parts();
         let Some(pending) = &self.pending_join else { return };
-        let is_seated = self.core.standing() == Standing::Seated;
+        let is_seated = parts.standing() == Standing::Seated;
         let is_late = Instant::now() >= pending.until;
-        let response = if let Some(notice) = self.core.removed() {
+        let response = if let Some(notice) = parts.removed() {
             Refusal::new(ErrorCode::NoQuorum, notice, "collective show").into()
-        } else if is_seated && (!self.core.awaits_vote() || is_late) {
-            let mut notes = notes_on_name(self.own_name.as_ref(), self.core.roster(), self.core.id());
-            if self.core.awaits_vote() {
+        } else if is_seated && (!parts.awaits_vote() || is_late) {
+            let mut notes = notes_on_name(self.own_name.as_ref(), parts.roster(), parts.id());
+            if parts.awaits_vote() {
                 notes.push("its vote is still to come, by itself: collective status".into());
             }
             joined(notes)

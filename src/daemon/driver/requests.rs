@@ -244,7 +244,7 @@ impl Driver {
 
     /// Answers with the actions of this member itself.
     fn list_actions(&mut self, answer: oneshot::Sender<Answer>) {
-        let Some(me) = self.core.name() else {
+        let Some(me) = self.core.parts().name() else {
             let _ = answer.send(internal("this member has no name").into());
             return;
         };

@@ -48,7 +48,7 @@ impl Turns {
 impl Driver {
     /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_turn`] if it may share a turn.
     pub(super) fn handle(&mut self, event: Event) {
-        let is_alone = !self.core.may_share_turn(&event);
+        let is_alone = !self.core.parts().may_share_turn(&event);
         if is_alone {
             self.end_turn();
         }

@@ -1,6 +1,7 @@
 //! Write requests: their changes are computed and checked as a whole before anything is stored.
 
 mod advice;
+pub(crate) mod again;
 mod member_name;
 mod membership;
 pub(crate) mod names;

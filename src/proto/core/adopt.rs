@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::nodes::name::MemberName;
 use crate::proto::context::{About, Link};
 use crate::proto::core::Core;
 use crate::proto::event::Effect;
@@ -97,16 +98,10 @@ impl Core {
         if self.cx.removed.is_some() || is_outdated {
             return;
         }
-        let notice = if self.membership.is_leaving(&self.cx) { self.notice_of_leave() } else { notice };
+        let notice =
+            if self.membership.is_leaving(&self.cx) { notice_of_leave(&self.cx.name_of(self.cx.me)) } else { notice };
         self.cx.save(vec![Record::Removed(notice.clone())], Vec::new());
         self.lock(notice);
-    }
-
-    fn notice_of_leave(&self) -> String {
-        let name = self.cx.name_of(self.cx.me);
-        format!(
-            "this member has left the collective; its data stays readable with --stale; to rejoin, run `collective invite {name}` on a member and `collective join` here"
-        )
     }
 
     /// Ends everything that only a member may do.
@@ -119,6 +114,12 @@ impl Core {
         self.data.comparisons.with.clear();
         self.cx.out.push(Effect::Peers { peers: Vec::new(), removed: BTreeMap::new() });
     }
+}
+
+fn notice_of_leave(name: &MemberName) -> String {
+    format!(
+        "this member has left the collective; its data stays readable with --stale; to rejoin, run `collective invite {name}` on a member and `collective join` here"
+    )
 }
 
 /// Splits a removal notice into the sender's roster version and the text for administrators.

@@ -140,7 +140,7 @@ impl Core {
                 let Selection { nodes, .. } = self.parts().select_nodes(&nodes)?;
                 self.begin(
                     id,
-                    ActionOrder { nodes, task, within, by: OrderedBy { user: self.user_of(id), anyway, part_of } },
+                    ActionOrder { nodes, task, within, by: OrderedBy { user: self.cx.user_of(id), anyway, part_of } },
                 );
                 self.actions.number_run(id, number);
                 Ok(None)
@@ -158,22 +158,17 @@ impl Core {
                 Ok(Some(Response::Machines(self.actions.changing(only.as_deref()))))
             }
             Request::Reserve { nodes, for_ms, reason } => {
-                let by = self.cx.signature(self.user_of(id).as_deref(), self.cx.me);
+                let by = self.cx.signature(self.cx.user_of(id).as_deref(), self.cx.me);
                 self.parts().plan_reserve(&nodes, by, for_ms, &reason).and_then(|plan| self.carry_out(id, plan, within))
             }
             Request::Release { nodes, anyway } => {
-                let by = self.cx.signature(self.user_of(id).as_deref(), self.cx.me);
+                let by = self.cx.signature(self.cx.user_of(id).as_deref(), self.cx.me);
                 self.parts().plan_release(&nodes, &by, anyway).and_then(|plan| self.carry_out(id, plan, within))
             }
             Request::RunSoFar { number, after } => self.actions.so_far(number, after).map(Some),
             Request::HandOver { nodes, to, wait } => self.ask_hand_over(id, nodes, (&to, wait), within),
             write => self.parts().plan(&write).and_then(|plan| self.carry_out(id, plan, within)),
         }
-    }
-
-    /// Returns the user who sent a request; none for the daemon's own.
-    fn user_of(&self, id: RequestId) -> Option<String> {
-        self.cx.requesters.get(&id).map(|by| by.user.clone())
     }
 
     /// Sends an order to the managers of its nodes.
@@ -203,7 +198,7 @@ impl Core {
             return Err(Refusal::new(ErrorCode::Usage, message, "collective rebalance"));
         }
         let task = Task::HandOver { to: to.clone(), when_idle: wait };
-        let by = OrderedBy { user: self.user_of(id), ..OrderedBy::default() };
+        let by = OrderedBy { user: self.cx.user_of(id), ..OrderedBy::default() };
         self.begin(id, ActionOrder { nodes, task, within, by });
         Ok(None)
     }
@@ -279,7 +274,7 @@ impl Core {
 
     /// Adds a second key of this member, which the daemon has generated.
     pub(crate) fn on_rotate(&mut self, id: RequestId, fingerprint: Fingerprint) {
-        if !self.is_quorate(self.cx.now.boot) || self.leases.standing != Standing::Seated {
+        if !self.parts().is_quorate(self.cx.now.boot) || self.leases.standing != Standing::Seated {
             let refusal = self.parts().no_quorum();
             self.cx.reply(id, refusal);
             return;

@@ -73,7 +73,7 @@ fn roster_of_one() -> Roster {
 impl Lone {
     fn start() -> Self {
         let lone = Self::start_in(roster_of_one());
-        assert_eq!(lone.core.standing(), Standing::Seated);
+        assert_eq!(lone.core.parts().standing(), Standing::Seated);
         lone
     }
 
@@ -229,7 +229,7 @@ fn a_large_write_is_made_in_turns_and_never_far_ahead_of_the_disk() {
     }
     assert!(turns >= 10, "{turns}");
     assert!(matches!(&lone.replies[..], [Response::Done(_)]), "{:?}", lone.replies);
-    assert_eq!(lone.core.documents().nodes().count(), NODES);
+    assert_eq!(lone.core.parts().documents().nodes().count(), NODES);
 }
 
 #[test]
@@ -240,10 +240,10 @@ fn a_small_write_does_not_wait_for_a_large_one() {
     while lone.replies.is_empty() {
         assert!(lone.finish_save());
     }
-    assert_eq!(lone.core.documents().nodes().filter(|node| node.as_str() == "s1").count(), 1);
-    assert!(lone.core.documents().nodes().count() < NODES);
+    assert_eq!(lone.core.parts().documents().nodes().filter(|node| node.as_str() == "s1").count(), 1);
+    assert!(lone.core.parts().documents().nodes().count() < NODES);
     lone.finish_saves();
-    assert_eq!(lone.core.documents().nodes().count(), NODES + 1);
+    assert_eq!(lone.core.parts().documents().nodes().count(), NODES + 1);
 }
 
 #[test]
@@ -258,10 +258,10 @@ fn a_write_whose_time_is_up_says_how_much_of_it_is_stored() {
         refused.error.message.starts_with("only ") && refused.error.message.contains("of 10000 values"),
         "{refused:?}"
     );
-    let stored = lone.core.documents().nodes().count();
+    let stored = lone.core.parts().documents().nodes().count();
     lone.finish_saves();
     assert!((1..NODES).contains(&stored), "{stored}");
-    assert!(lone.core.documents().nodes().count() < NODES, "what was given up is not written later");
+    assert!(lone.core.parts().documents().nodes().count() < NODES, "what was given up is not written later");
 }
 
 #[test]
@@ -278,7 +278,7 @@ fn a_large_write_goes_on_after_a_moment_without_quorum_and_a_small_one_ends() {
         lone.wake_after(Duration::from_millis(100));
     }
     assert!(matches!(&lone.replies[1..], [Response::Done(_)]), "{:?}", lone.replies);
-    assert_eq!(lone.core.documents().nodes().count(), NODES + 1);
+    assert_eq!(lone.core.parts().documents().nodes().count(), NODES + 1);
 }
 
 impl Lone {
@@ -317,7 +317,7 @@ fn an_inventory_is_worked_out_in_turns_and_then_written() {
     assert!(lone.wake_until_done() >= 4, "in turns");
     lone.finish_saves();
     assert!(matches!(&lone.replies[..], [Response::Done(done)] if done.message == "1001 nodes and 1 group imported"));
-    assert_eq!(lone.core.documents().nodes().count(), 1_001);
+    assert_eq!(lone.core.parts().documents().nodes().count(), 1_001);
 }
 
 #[test]
@@ -449,7 +449,7 @@ fn what_is_on_its_way_to_the_disk_is_not_undone_by_what_is_asked_next() {
     lone.finish_saves();
     assert_eq!(lone.replies.len(), 4);
     let n1 = Entity::Node(NodeName::new("n1").expect("a valid name"));
-    let documents = lone.core.documents();
+    let documents = lone.core.parts().documents();
     assert_eq!(documents.get(&n1, "custom.list"), Some("b,a"));
     assert_eq!(documents.get(&n1, "location.room"), Some("a"), "it showed already, but not for long");
 }
@@ -491,7 +491,7 @@ fn a_manager_record_is_not_replaced_by_an_older_one() {
     record("mgt1 auto 0.8.9");
     lone.handle(Event::Wake);
     lone.finish_saves();
-    assert_eq!(lone.core.documents().all(&n1, election::ManagerRecord::ATTRIBUTE), ["mgt1 auto 0.9.4 to mgt2"]);
+    assert_eq!(lone.core.parts().documents().all(&n1, election::ManagerRecord::ATTRIBUTE), ["mgt1 auto 0.9.4 to mgt2"]);
 }
 
 #[test]
@@ -523,7 +523,7 @@ fn a_key_is_taken_into_use_once_the_life_that_does_so_needs_nothing_of_the_disk(
     let mut lone = Lone::start();
     let fingerprint = Fingerprint([2; 32]);
     lone.handle(Event::Rotate { id: RequestId(1), fingerprint });
-    let next_run = [Record::Incarnation(lone.core.incarnation() + 1)];
+    let next_run = [Record::Incarnation(lone.core.parts().incarnation() + 1)];
     while lone.saves.front().is_none_or(|(_, records)| *records != next_run) {
         assert!(lone.finish_save(), "an incarnation is kept for the next life");
     }
@@ -541,7 +541,7 @@ fn a_removal_counts_unless_it_is_from_before_a_recovery() {
     // R11.
     let expelled = |notice: &str| {
         let mut lone = Lone::start();
-        let mut recovered = lone.core.roster().clone();
+        let mut recovered = lone.core.parts().roster().clone();
         recovered.version.generation = 7;
         lone.core.adopt(recovered);
         lone.handle(Event::Removed { notice: notice.to_owned() });
@@ -565,7 +565,7 @@ fn candidates_that_an_older_member_may_not_read_are_not_written() {
         fingerprints: vec![Fingerprint([2; 32])],
     };
     let add = Change::Add { member: unheard, invite: InviteId([1; 8]), expires: WallTime(u64::MAX), uses_max: 1 };
-    let roster = lone.core.roster().next(&add, WallTime(1_000_000)).expect("it may join");
+    let roster = lone.core.parts().roster().next(&add, WallTime(1_000_000)).expect("it may join");
     lone.core.adopt(roster);
     let mut answer = |candidates: &str| {
         lone.replies.clear();

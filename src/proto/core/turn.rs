@@ -2,9 +2,6 @@
 
 use crate::proto::core::Core;
 use crate::proto::event::{Effect, Event};
-use crate::proto::message::Message;
-use crate::proto::protocols::sync::SyncMessage;
-use crate::proto::request::{Request, Standing};
 use crate::proto::time::Now;
 
 /// What the events of the present turn require.
@@ -40,29 +37,14 @@ impl Core {
         self.end_turn(now)
     }
 
-    /// Returns whether an event may share a turn with others of which that is true. It only writes or receives values, or
-    /// tells how far they have spread, so the next event depends on nothing that is derived from it.
-    pub fn may_share_turn(&self, event: &Event) -> bool {
-        let is_of_values = match event {
-            Event::Request { request, .. } => matches!(request, Request::SetAttributes { .. }),
-            Event::Received { message: Message::Sync(message), .. } => {
-                matches!(message, SyncMessage::Changes(_) | SyncMessage::Durable { .. })
-            }
-            Event::Saved { tickets } => tickets.iter().all(|ticket| self.cx.out.is_of_changes(*ticket)),
-            _ => false,
-        };
-        // The standing of any other member may depend on these values.
-        is_of_values && self.leases.standing == Standing::Seated && self.leases.changing_over.is_none()
-    }
-
     /// Changes the state by an event. Call [`Self::end_turn`] before and after it, unless it [may share a
-    /// turn](Self::may_share_turn).
+    /// turn](crate::proto::parts::Parts::may_share_turn).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
         let event = self.spoil_event(event);
         // A wake-up may come slightly early; due work is checked anyway.
         self.turn.is_woken |= matches!(event, Event::Wake);
-        let reach = if self.may_share_turn(&event) { Stirred::Values } else { Stirred::All };
+        let reach = if self.parts().may_share_turn(&event) { Stirred::Values } else { Stirred::All };
         if self.halted || self.receive(event) {
             self.turn.stirred = self.turn.stirred.max(reach);
         }
@@ -73,17 +55,10 @@ impl Core {
         // I5: no write is confirmed by the quorum of an earlier moment.
         self.cx.now = now;
         let Turn { stirred, is_woken } = std::mem::take(&mut self.turn);
-        if stirred != Stirred::Nothing || is_woken || self.is_due() {
-            self.finish(stirred)
-        } else {
-            self.take_effects()
-        }
-    }
-
-    /// Returns whether something is due, even without an event.
-    fn is_due(&self) -> bool {
-        let now = self.cx.now.boot;
-        self.wake.is_none_or(|wake| wake <= now) || self.leases.holder.next_due(&self.cx.roster) <= now
+        let is_due = || {
+            self.wake.is_none_or(|wake| wake <= now.boot) || self.leases.holder.next_due(&self.cx.roster) <= now.boot
+        };
+        if stirred != Stirred::Nothing || is_woken || is_due() { self.finish(stirred) } else { self.take_effects() }
     }
 
     /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.
@@ -99,14 +74,14 @@ impl Core {
             }
             match std::mem::take(&mut stirred) {
                 Stirred::All => self.update(),
-                _ if !self.is_settled() => self.update(),
+                _ if !self.derived.is_settled(self.parts()) => self.update(),
                 Stirred::Nothing if !self.data.writes.are_waiting() => self.renew_leases(),
                 _ => self.update_values(),
             }
             self.spoil_effects();
             // While nodes wait for their review, each turn makes new claims, which go to this member's own voter, too. The
             // core wakes at once for the next turn, and nothing else waits for all of them.
-            if self.cx.out.to_self.is_empty() || (self.may_manage() && self.ownership.is_behind()) {
+            if self.cx.out.to_self.is_empty() || (self.parts().may_manage() && self.ownership.is_behind()) {
                 break;
             }
         }

@@ -10,7 +10,6 @@ use crate::proto::event::Effect;
 use crate::proto::message::Message;
 use crate::proto::ownership::actions::ActionInputs;
 use crate::proto::ownership::candidates::ends_actions;
-use crate::proto::peers::publish::OwnFacts;
 use crate::proto::protocols::lease::LeaseRelease;
 use crate::proto::request::{EventKind, Standing};
 use crate::proto::safeguards::RESYNC_FIRST;
@@ -31,12 +30,12 @@ impl Core {
             self.membership.update_leader(&mut self.cx, &self.peers, &self.leases);
             self.membership.update_changes(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
             self.membership.housekeep(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
-            if self.may_manage() && self.membership.leader == self.cx.name {
+            if self.parts().may_manage() && self.membership.leader == self.cx.name {
                 self.data.distribute_data_keys(&mut self.cx, &self.peers);
             } else {
                 self.data.leave_keys();
             }
-            if self.may_manage() {
+            if self.parts().may_manage() {
                 let is_leader = self.membership.leader == self.cx.name;
                 self.data.merge_lists(&mut self.cx, &self.peers);
                 self.data.end_second_names(&mut self.cx, is_leader);
@@ -44,10 +43,10 @@ impl Core {
                     self.mend_broken_renamings();
                 }
             }
-            if self.data.has_stale_edits() && self.may_manage() {
+            if self.data.has_stale_edits() && self.parts().may_manage() {
                 self.data.repeat_stale_edits(&mut self.cx);
             }
-            if self.may_manage() {
+            if self.parts().may_manage() {
                 let mut busy = self.actions.busy_nodes();
                 if !busy.is_empty() && ends_actions(&self.data.documents, self.cx.me) {
                     busy.clear();
@@ -56,9 +55,9 @@ impl Core {
                 self.ownership.update(&mut self.cx, &self.peers, &mut self.leases, &mut self.data);
                 self.states.update(&mut self.cx, &mut self.data, &self.ownership);
             }
-            let may_manage = self.may_manage();
+            let may_manage = self.parts().may_manage();
             self.leases.send_requests(&mut self.cx, may_manage);
-            let own = self.own();
+            let own = self.parts().own();
             self.peers.publish(&mut self.cx, own);
         } else {
             self.update_standing();
@@ -79,9 +78,10 @@ impl Core {
         self.schedule_wake();
     }
 
-    /// Derives only what follows from values. That is enough while the member [is settled](Self::is_settled).
+    /// Derives only what follows from values. That is enough while the member
+    /// [is settled](super::wake::Derived::is_settled).
     pub(crate) fn update_values(&mut self) {
-        let (may_manage, own) = (self.may_manage(), self.own());
+        let (may_manage, own) = (self.parts().may_manage(), self.parts().own());
         self.leases.send_requests(&mut self.cx, may_manage);
         self.peers.publish(&mut self.cx, own);
         self.update_data();
@@ -91,7 +91,7 @@ impl Core {
 
     /// R12: a session is isolated, then rejoining, then seated.
     fn update_standing(&mut self) {
-        let quorate = self.is_quorate(self.cx.now.boot);
+        let quorate = self.parts().is_quorate(self.cx.now.boot);
         if quorate {
             self.leases.tenure.on_quorum(self.cx.now.boot);
         }
@@ -177,16 +177,6 @@ impl Core {
         self.membership.forget_written_intent();
     }
 
-    /// Returns the published facts about this member that the `peers` part does not know.
-    pub(crate) fn own(&self) -> OwnFacts {
-        OwnFacts {
-            root: self.data.documents.root(),
-            standing: self.leases.standing,
-            manages: u32::try_from(self.ownership.acting_count()).unwrap_or(u32::MAX),
-            has_old_disk: self.has_old_disk(),
-        }
-    }
-
     /// Stops cleanly: releases all leases, so that the others need not wait for them to expire.
     pub(crate) fn on_stop(&mut self) {
         if self.cx.stopping.is_some() {
@@ -264,11 +254,5 @@ impl Core {
             self.halted = true;
             self.cx.out.push(Effect::Halt);
         }
-    }
-
-    /// Returns whether this member may manage nodes at all. Every lease request carries this, so that the others do not
-    /// wait for a member that is about to leave.
-    pub(crate) fn may_manage(&self) -> bool {
-        self.leases.standing == Standing::Seated && self.cx.stopping.is_none() && !self.membership.is_leaving(&self.cx)
     }
 }

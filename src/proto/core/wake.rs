@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use crate::proto::core::Core;
+use crate::proto::core::orders::{catching_up, imports};
 use crate::proto::event::Effect;
+use crate::proto::parts::Parts;
 use crate::proto::request::Standing;
 use crate::proto::time::Instant;
 
@@ -16,6 +18,20 @@ pub(crate) struct Derived {
     holds_until: Instant,
 }
 
+impl Derived {
+    /// Returns whether nothing can be due but the next lease round and what follows from values. A part that depends on
+    /// documents must say so here while it has work.
+    pub(super) fn is_settled(&self, parts: Parts<'_>) -> bool {
+        let now = parts.cx.now.boot;
+        self.holds_until > now
+            && parts.peers.swim.next_due() > now
+            && parts.cx.changed.is_empty()
+            && !parts.ownership.is_behind()
+            && !parts.data.has_repairs()
+            && parts.is_quorate(now)
+    }
+}
+
 impl Core {
     pub(crate) fn schedule_wake(&mut self) {
         let alive = self.cx.removed.is_none();
@@ -23,60 +39,33 @@ impl Core {
             alive.then(|| self.leases.voter.next_expiry(self.cx.now.boot)).flatten(),
             self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
-            self.imports_due(),
-            self.catching_up_due(),
+            imports::next_due(&self.imports, self.parts()),
+            catching_up::next_due(&self.catching_up),
             self.name_lock.due(),
             self.data.next_due(&self.cx),
-            self.may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
-            self.states.next_due().filter(|_| self.may_manage()),
+            self.parts().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
+            self.states.next_due().filter(|_| self.parts().may_manage()),
             self.actions.next_due(self.cx.now.boot),
             self.questions.next_due(),
             self.log.next_due(),
             self.membership.joins_due(),
             self.cx.stopping,
             self.leases.changing_over,
-            self.peers.publish_due(&self.cx, self.own()).filter(|_| alive),
+            self.peers.publish_due(&self.cx, self.parts().own()).filter(|_| alive),
         ]
         .into_iter()
         .flatten()
         .min();
-        self.derived = Derived { due, holds_until: due.map_or(Instant::ZERO, |due| self.holds_until(due)) };
-        self.ask_to_wake();
-    }
-
-    /// Returns until when the derived state stays valid if only leases are renewed and values are written; `due` at the latest.
-    ///
-    /// Any other work depends on leases and documents at every step, so nothing stays valid while there is any. Periodic
-    /// checks limit the time as well; they run with the first event after they are due.
-    fn holds_until(&self, due: Instant) -> Instant {
-        let has_seat = self.leases.standing == Standing::Seated
-            && self.leases.changing_over.is_none()
-            && self.cx.stopping.is_none();
         let has_orders = !self.catching_up.is_empty() || self.name_lock.due().is_some();
         let is_waited_for = has_orders || self.actions.are_under_way() || self.questions.are_open();
-        if !has_seat || self.membership.is_changing() || is_waited_for {
-            return Instant::ZERO;
-        }
-        let looks = [self.ownership.next_lapse_check(), self.data.comparisons.watch_at];
-        let as_leader = Some(self.membership.next_voter_check()).filter(|_| self.membership.leader == self.cx.name);
-        looks.into_iter().chain(as_leader).fold(due, Instant::min)
-    }
-
-    /// Returns whether nothing can be due but the next lease round and what follows from values. A part that depends on
-    /// documents must say so here while it has work.
-    pub(crate) fn is_settled(&self) -> bool {
-        let now = self.cx.now.boot;
-        self.derived.holds_until > now
-            && self.peers.swim.next_due() > now
-            && self.cx.changed.is_empty()
-            && !self.ownership.is_behind()
-            && !self.data.has_repairs()
-            && self.is_quorate(now)
+        let holds_until = due.filter(|_| !is_waited_for).map_or(Instant::ZERO, |due| holds_until(self.parts(), due));
+        self.derived = Derived { due, holds_until };
+        self.ask_to_wake();
     }
 
     /// Sends the lease requests that are due, without recomputing anything else.
     pub(crate) fn renew_leases(&mut self) {
-        let may_manage = self.may_manage();
+        let may_manage = self.parts().may_manage();
         self.leases.send_requests(&mut self.cx, may_manage);
         self.ask_to_wake();
     }
@@ -102,4 +91,20 @@ impl Core {
             self.cx.out.push(Effect::WakeAt(wake));
         }
     }
+}
+
+/// Returns until when the derived state stays valid if only leases are renewed and values are written; `due` at the latest.
+///
+/// Any other work depends on leases and documents at every step, so nothing stays valid while there is any. Periodic
+/// checks limit the time as well; they run with the first event after they are due.
+fn holds_until(parts: Parts<'_>, due: Instant) -> Instant {
+    let has_seat = parts.leases.standing == Standing::Seated
+        && parts.leases.changing_over.is_none()
+        && parts.cx.stopping.is_none();
+    if !has_seat || parts.membership.is_changing() {
+        return Instant::ZERO;
+    }
+    let looks = [parts.ownership.next_lapse_check(), parts.data.comparisons.watch_at];
+    let as_leader = Some(parts.membership.next_voter_check()).filter(|_| parts.membership.leader == parts.cx.name);
+    looks.into_iter().chain(as_leader).fold(due, Instant::min)
 }

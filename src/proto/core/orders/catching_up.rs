@@ -6,6 +6,7 @@
 
 use super::{Deferred, secrets};
 use crate::proto::core::Core;
+use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Needs, Refusal, Request, Wait};
 use crate::proto::time::Instant;
 
@@ -23,47 +24,11 @@ impl Core {
         let after = self.data.comparisons.round;
         // A right that was revoked must not count any more.
         let depends_on_rights = self.cx.limited(order.id).is_some() && order.request.needs() == Needs::Seat;
-        let depends = || depends_on_rights || self.depends_on_data(&order.request);
-        if self.may_catch_up() && !self.data.has_caught_up(&self.cx, after) && depends() {
+        let depends = || depends_on_rights || depends_on_data(self.parts(), &order.request);
+        if self.parts().may_catch_up() && !self.data.has_caught_up(&self.cx, after) && depends() {
             self.catching_up.push(CatchingUp { order, after });
         } else {
             self.obey(order);
-        }
-    }
-
-    /// Returns whether it is of any use to wait. With a full disk, nothing that is fetched becomes visible.
-    pub(super) fn may_catch_up(&self) -> bool {
-        self.cx.out.disk_trouble.is_none() && self.is_quorate(self.cx.now.boot)
-    }
-
-    /// Returns whether an order may mean something else on a member that lacks a write.
-    fn depends_on_data(&self, order: &Request) -> bool {
-        match order {
-            Request::SetAttributes { wait: Wait::Local, .. } => false,
-            // Only the sealed form shows that a secret seems to be set already.
-            Request::SetAttributes { target, assignments, .. } => {
-                secrets::are_set_by(order) || !self.parts().is_plain(target, assignments)
-            }
-            Request::Run { nodes, .. } => !self.parts().names_its_nodes(nodes),
-            Request::CatchUp
-            | Request::DefineNodes { .. }
-            | Request::DefineGroups { .. }
-            | Request::RemoveNodes { .. }
-            | Request::RemoveGroups { .. }
-            | Request::RenameNode { .. }
-            | Request::RenameGroup { .. }
-            | Request::ImportParsed { .. }
-            | Request::Move { .. }
-            | Request::Drain { .. }
-            | Request::ShareAction { .. }
-            | Request::ShareHook { .. }
-            | Request::Grant { .. }
-            | Request::Revoke { .. }
-            | Request::RestoreSettings { .. }
-            | Request::Reserve { .. }
-            | Request::Release { .. }
-            | Request::Voters { .. } => true,
-            _ => false,
         }
     }
 
@@ -79,7 +44,7 @@ impl Core {
                 self.deferred.push(order);
             } else if let Err(refusal) = self.parts().check_allowed(&order.request) {
                 self.cx.reply(order.id, refusal);
-            } else if self.may_catch_up() && !self.data.has_caught_up(&self.cx, after) {
+            } else if self.parts().may_catch_up() && !self.data.has_caught_up(&self.cx, after) {
                 self.catching_up.push(CatchingUp { order, after });
             } else {
                 self.obey(order);
@@ -89,9 +54,40 @@ impl Core {
             self.data.catch_up(&mut self.cx, last.after);
         }
     }
+}
 
-    /// Returns when the time of the first waiting order is over.
-    pub(crate) fn catching_up_due(&self) -> Option<Instant> {
-        self.catching_up.iter().map(|waiting| waiting.order.until).min()
+/// Returns whether an order may mean something else on a member that lacks a write.
+fn depends_on_data(parts: Parts<'_>, order: &Request) -> bool {
+    match order {
+        Request::SetAttributes { wait: Wait::Local, .. } => false,
+        // Only the sealed form shows that a secret seems to be set already.
+        Request::SetAttributes { target, assignments, .. } => {
+            secrets::are_set_by(order) || !parts.is_plain(target, assignments)
+        }
+        Request::Run { nodes, .. } => !parts.names_its_nodes(nodes),
+        Request::CatchUp
+        | Request::DefineNodes { .. }
+        | Request::DefineGroups { .. }
+        | Request::RemoveNodes { .. }
+        | Request::RemoveGroups { .. }
+        | Request::RenameNode { .. }
+        | Request::RenameGroup { .. }
+        | Request::ImportParsed { .. }
+        | Request::Move { .. }
+        | Request::Drain { .. }
+        | Request::ShareAction { .. }
+        | Request::ShareHook { .. }
+        | Request::Grant { .. }
+        | Request::Revoke { .. }
+        | Request::RestoreSettings { .. }
+        | Request::Reserve { .. }
+        | Request::Release { .. }
+        | Request::Voters { .. } => true,
+        _ => false,
     }
+}
+
+/// Returns when the time of the first waiting order is over.
+pub(crate) fn next_due(orders: &[CatchingUp]) -> Option<Instant> {
+    orders.iter().map(|waiting| waiting.order.until).min()
 }

@@ -18,6 +18,7 @@ use crate::proto::data::records::{put_record, record_ahead};
 use crate::proto::document::{Entity, PRESENT, Put};
 use crate::proto::election::{FencingToken, ManagerRecord};
 use crate::proto::event::RequestId;
+use crate::proto::parts::Parts;
 use crate::proto::request::{Done, ErrorCode, Refusal, Response, Right, Wait};
 use crate::proto::time::Instant;
 
@@ -166,7 +167,7 @@ impl Core {
             return self.cx.reply(id, refusal);
         }
         if !inventory.strict {
-            self.leave_long_names_out(&mut inventory);
+            leave_long_names_out(self.parts(), &mut inventory);
         }
         let members: BTreeSet<MemberName> = self.cx.roster.members().map(|member| member.name.clone()).collect();
         inventory.name_candidates(&members);
@@ -240,20 +241,6 @@ impl Core {
             .push_back(Import { answer: Some(answer), ..Import::new(id, inventory, self.cx.now.boot + within) });
     }
 
-    /// Leaves out nodes whose names a member of an older release could not read, so that the rest can be imported.
-    fn leave_long_names_out(&self, inventory: &mut inventory::Inventory) {
-        let long: Vec<_> = inventory.nodes.keys().filter(|node| is_long(node)).cloned().collect();
-        if long.is_empty() {
-            return;
-        }
-        let Err(refusal) = self.parts().all_are_able("read node names of more than 63 bytes") else { return };
-        for node in long {
-            inventory.warnings.push(format!("{node} is left out: {}", refusal.message));
-            inventory.nodes.remove(&node);
-            inventory.assignments.remove(&Owner::Node(node));
-        }
-    }
-
     /// Processes the next part of the first import, and writes the import once it is complete.
     pub(crate) fn update_imports(&mut self) {
         // The first grants under a new roster are on their way. Until they arrive, it is unknown whether this member
@@ -263,7 +250,7 @@ impl Core {
         }
         let Some(mut import) = self.imports.pop_front() else { return };
         // I5: quorum is checked at this moment.
-        if !self.is_quorate(self.cx.now.boot) {
+        if !self.parts().is_quorate(self.cx.now.boot) {
             let refusal = self.parts().no_quorum();
             self.cx.reply(import.id, refusal);
         } else if self.cx.now.boot >= import.until {
@@ -287,7 +274,7 @@ impl Core {
                 import.unknown_managers.entry(value).or_default().extend(owners);
             }
         }
-        self.note_namesakes(import, &part);
+        note_namesakes(self.parts(), import, &part);
         let stored = self.data.documents.ahead();
         import.dynamic_groups.extend(part.leave_dynamic_groups(&stored));
         import.kept_groups.extend(part.leave_existing_groups(&stored));
@@ -296,7 +283,7 @@ impl Core {
             inventory::changes(&stored, &part, &import.groups, &|attribute, sealed| keys.read(attribute, sealed));
         let (mut puts, notes) = self.parts().puts_of(changes.map_err(|error| refuse_attribute(&error))?)?;
         if part.replace != Replace::Nothing {
-            puts.extend(self.records_of_restored(&puts));
+            puts.extend(records_of_restored(self.parts(), &puts));
         }
         for note in notes {
             // Many nodes may have the same unknown member among their candidates.
@@ -326,38 +313,6 @@ impl Core {
         import.plan.puts.extend(puts);
         import.done.append(part);
         Ok(())
-    }
-
-    /// Returns the first records of restored nodes that were never managed here. Another collective may have managed them,
-    /// with fencing tokens that nobody remembers. The new ones start from the present time, as after a recovery (R11).
-    fn records_of_restored(&self, puts: &[Put]) -> Vec<Put> {
-        let record = ManagerRecord::of_nobody(FencingToken {
-            generation: self.cx.now.wall.0 / 1_000,
-            ..FencingToken::default()
-        });
-        let is_new = |put: &&Put| {
-            matches!(put.entity, Entity::Node(_))
-                && &*put.attribute == PRESENT
-                && put.value.is_some()
-                && record_ahead(&self.data.documents, &put.entity).is_none()
-        };
-        puts.iter().filter(is_new).map(|put| put_record(&put.entity, &record)).collect()
-    }
-
-    /// Adds a note for each name that both a node and a group have. Those within the inventory were reported when it
-    /// was read.
-    fn note_namesakes(&self, import: &mut Import, part: &inventory::Inventory) {
-        let stored = self.data.documents.ahead();
-        let nodes = part.nodes.keys().filter(|node| {
-            GroupName::new(node.as_str()).is_ok_and(|name| !import.groups.contains(&name) && stored.group_exists(&name))
-        });
-        let groups = part.groups.iter().filter(|group| {
-            NodeName::new(group.as_str())
-                .is_ok_and(|name| !import.left.nodes.contains_key(&name) && stored.node_exists(&name))
-        });
-        let names = nodes.map(NodeName::as_str).chain(groups.map(GroupName::as_str));
-        let notes = names.map(inventory::shared_name_note);
-        import.plan.notes.extend(notes);
     }
 
     fn finish_import(&mut self, import: Import) {
@@ -407,9 +362,53 @@ impl Core {
             Err(refusal) => self.cx.reply(id, refusal),
         }
     }
+}
 
-    /// Returns when the next turn is due: at once, if there is an import and nothing to wait for.
-    pub(crate) fn imports_due(&self) -> Option<Instant> {
-        self.imports.front().filter(|_| self.leases.changing_over.is_none()).map(|_| self.cx.now.boot)
+/// Leaves out nodes whose names a member of an older release could not read, so that the rest can be imported.
+fn leave_long_names_out(parts: Parts<'_>, inventory: &mut inventory::Inventory) {
+    let long: Vec<_> = inventory.nodes.keys().filter(|node| is_long(node)).cloned().collect();
+    if long.is_empty() {
+        return;
     }
+    let Err(refusal) = parts.all_are_able("read node names of more than 63 bytes") else { return };
+    for node in long {
+        inventory.warnings.push(format!("{node} is left out: {}", refusal.message));
+        inventory.nodes.remove(&node);
+        inventory.assignments.remove(&Owner::Node(node));
+    }
+}
+
+/// Returns the first records of restored nodes that were never managed here. Another collective may have managed them,
+/// with fencing tokens that nobody remembers. The new ones start from the present time, as after a recovery (R11).
+fn records_of_restored(parts: Parts<'_>, puts: &[Put]) -> Vec<Put> {
+    let record =
+        ManagerRecord::of_nobody(FencingToken { generation: parts.cx.now.wall.0 / 1_000, ..FencingToken::default() });
+    let is_new = |put: &&Put| {
+        matches!(put.entity, Entity::Node(_))
+            && &*put.attribute == PRESENT
+            && put.value.is_some()
+            && record_ahead(&parts.data.documents, &put.entity).is_none()
+    };
+    puts.iter().filter(is_new).map(|put| put_record(&put.entity, &record)).collect()
+}
+
+/// Adds a note for each name that both a node and a group have. Those within the inventory were reported when it
+/// was read.
+fn note_namesakes(parts: Parts<'_>, import: &mut Import, part: &inventory::Inventory) {
+    let stored = parts.data.documents.ahead();
+    let nodes = part.nodes.keys().filter(|node| {
+        GroupName::new(node.as_str()).is_ok_and(|name| !import.groups.contains(&name) && stored.group_exists(&name))
+    });
+    let groups = part.groups.iter().filter(|group| {
+        NodeName::new(group.as_str())
+            .is_ok_and(|name| !import.left.nodes.contains_key(&name) && stored.node_exists(&name))
+    });
+    let names = nodes.map(NodeName::as_str).chain(groups.map(GroupName::as_str));
+    let notes = names.map(inventory::shared_name_note);
+    import.plan.notes.extend(notes);
+}
+
+/// Returns when the next turn is due: at once, if there is an import and nothing to wait for.
+pub(crate) fn next_due(imports: &Imports, parts: Parts<'_>) -> Option<Instant> {
+    imports.front().filter(|_| parts.leases.changing_over.is_none()).map(|_| parts.cx.now.boot)
 }

@@ -20,9 +20,10 @@ use super::Deferred;
 use crate::nodes::name::{GroupName, NodeName};
 use crate::proto::core::Core;
 use crate::proto::data::writes::{NewWrite, OnConfirmed};
-use crate::proto::document::{Entity, NAME_FLAG, PRESENT, Put, ShardId};
+use crate::proto::document::{Documents, Entity, NAME_FLAG, PRESENT, Put, ShardId};
 use crate::proto::event::RequestId;
 use crate::proto::identity::MemberId;
+use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal, Request, Wait};
 use crate::proto::time::Instant;
 
@@ -76,6 +77,11 @@ impl Flag {
         Some(Self { came, names })
     }
 
+    /// Returns the flag that a member has raised.
+    fn raised_by(member: MemberId, documents: &Documents) -> Option<Self> {
+        Self::parse(documents.get(&Entity::Settings, &setting_of(member))?)
+    }
+
     fn parse(text: &str) -> Option<Self> {
         let mut words = text.split(' ');
         Some(Self { came: words.next()?.parse().ok()?, names: words.map(str::to_owned).collect() })
@@ -105,6 +111,12 @@ impl NameLock {
         self.step == Step::Ending
     }
 
+    /// Returns whether this member's flag is up, and not about to be lowered.
+    fn is_flag_up(&self, documents: &Documents) -> bool {
+        documents.get(&Entity::Settings, &self.setting).is_some()
+            && !documents.all_ahead(&Entity::Settings, &self.setting).is_empty()
+    }
+
     /// Returns when the time of the first waiting order is over.
     pub(crate) fn due(&self) -> Option<Instant> {
         self.waiting.iter().map(|(order, _)| order.until).min()
@@ -115,37 +127,41 @@ impl Core {
     /// Carries an order out, in this member's turn if it ends names.
     pub(super) fn obey_in_turn(&mut self, order: Deferred) {
         match Flag::of(&order.request, self.cx.now.wall.0) {
-            Some(flag) if self.cx.roster.len() > 1 && self.may_raise_flag() => {
+            Some(flag) if self.cx.roster.len() > 1 && may_raise_flag(self.parts()) => {
                 self.name_lock.waiting.push_back((order, flag));
             }
             _ => self.obey_in_order(order),
         }
     }
 
-    /// Returns whether a flag can be written. Otherwise the order cannot be written either, and is refused.
-    fn may_raise_flag(&self) -> bool {
-        self.may_catch_up() && self.parts().check_others_store().is_ok()
-    }
-
     /// Takes the next step towards this member's turn, or ends it.
     pub(crate) fn continue_name_lock(&mut self) {
         self.end_waiting_orders();
+        // An order may still wait for the documents of others, or for their confirmation.
+        let is_under_way =
+            |id| self.catching_up.iter().any(|waiting| waiting.order.id == id) || self.data.writes.are_for(id);
         match self.name_lock.step {
             Step::Raising | Step::Ending => return,
-            Step::Held(id) if self.is_under_way(id) => return,
-            Step::Held(_) | Step::Unsure if self.is_flag_up() => return self.end_own_turn(),
+            Step::Held(id) if is_under_way(id) => return,
+            Step::Held(_) | Step::Unsure if self.name_lock.is_flag_up(&self.data.documents) => {
+                return self.end_own_turn();
+            }
             Step::Held(_) | Step::Unsure => self.name_lock.step = Step::Free,
             _ => {}
         }
         let Some(own) = self.name_lock.waiting.front().map(|(_, flag)| flag.clone()) else { return self.lower_flag() };
         let mut others = self.other_flags();
         others.retain(|other| other.is_awaited);
-        if others.iter().any(|other| (other.flag.came, other.by) < (own.came, self.cx.me)) || !self.may_raise_flag() {
+        if others.iter().any(|other| (other.flag.came, other.by) < (own.came, self.cx.me))
+            || !may_raise_flag(self.parts())
+        {
             return self.lower_flag();
         }
         match self.name_lock.step {
             // The order that it was raised for may have ended.
-            step if step == Step::Free || self.flag(self.cx.me).as_ref() != Some(&own) => self.raise_flag(&own),
+            step if step == Step::Free || Flag::raised_by(self.cx.me, &self.data.documents).as_ref() != Some(&own) => {
+                self.raise_flag(&own);
+            }
             Step::Looking(after) if !self.data.has_caught_up(&self.cx, after) => {
                 self.data.catch_up(&mut self.cx, after);
             }
@@ -215,8 +231,8 @@ impl Core {
     }
 
     fn end_own_turn(&mut self) {
-        let is_begun = self.may_raise_flag() && {
-            let names = self.flag(self.cx.me).map(|flag| flag.names).unwrap_or_default();
+        let is_begun = may_raise_flag(self.parts()) && {
+            let names = Flag::raised_by(self.cx.me, &self.data.documents).map(|flag| flag.names).unwrap_or_default();
             self.await_majority(self.data.lists_after_renaming(&names), ShardId::all())
         };
         self.name_lock.step = if is_begun { Step::Ending } else { Step::Unsure };
@@ -231,25 +247,14 @@ impl Core {
 
     fn lower_flag(&mut self) {
         self.name_lock.step = Step::Free;
-        if self.is_flag_up() && self.may_catch_up() {
+        if self.name_lock.is_flag_up(&self.data.documents) && self.parts().may_catch_up() {
             self.data.write_in_background(&mut self.cx, vec![Put::setting(self.name_lock.setting.as_str(), None)]);
         }
     }
 
-    /// Returns whether this member's flag is up, and not about to be lowered.
-    fn is_flag_up(&self) -> bool {
-        let (documents, setting) = (&self.data.documents, self.name_lock.setting.as_str());
-        documents.get(&Entity::Settings, setting).is_some()
-            && !documents.all_ahead(&Entity::Settings, setting).is_empty()
-    }
-
-    fn flag(&self, of: MemberId) -> Option<Flag> {
-        Flag::parse(self.data.documents.get(&Entity::Settings, &setting_of(of))?)
-    }
-
     fn other_flags(&mut self) -> Vec<Raised> {
         let others = self.cx.roster.ids().filter(|id| *id != self.cx.me);
-        let flags: Vec<_> = others.filter_map(|id| Some((self.flag(id)?, id))).collect();
+        let flags: Vec<_> = others.filter_map(|id| Some((Flag::raised_by(id, &self.data.documents)?, id))).collect();
         let (now, awaited_for) = (self.cx.now.boot, self.cx.roster.timing.lease() * AWAITED_FOR);
         let raised = |(flag, by): (Flag, MemberId)| {
             let seen = self.name_lock.seen.entry(by).or_insert((flag.clone(), now));
@@ -259,11 +264,6 @@ impl Core {
             Raised { is_awaited: now.since(seen.1) < awaited_for && self.parts().is_live(by), flag, by }
         };
         flags.into_iter().map(raised).collect()
-    }
-
-    /// Returns whether an order still waits for the documents of others, or for their confirmation.
-    fn is_under_way(&self, id: RequestId) -> bool {
-        self.catching_up.iter().any(|waiting| waiting.order.id == id) || self.data.writes.are_for(id)
     }
 
     /// Refuses the waiting orders whose time is over, or that this member may no longer carry out.
@@ -289,6 +289,11 @@ impl Core {
         };
         Refusal::new(ErrorCode::TryAgain, format!("{why}; nothing was done"), "try again in some seconds")
     }
+}
+
+/// Returns whether a flag can be written. Otherwise the order cannot be written either, and is refused.
+fn may_raise_flag(parts: Parts<'_>) -> bool {
+    parts.may_catch_up() && parts.check_others_store().is_ok()
 }
 
 fn setting_of(member: MemberId) -> String {

@@ -124,7 +124,7 @@ fn events_speak_of_one_voter_and_of_no_loss_at_the_start() {
     assert_eq!(regained.expect("it has quorum").message, "quorum is held with 1 of 1 votes");
     let mut lone = Lone::start();
     let name = MemberName::new("m1").expect("a valid name");
-    let renamed = lone.core.roster().next(&Change::Rename { id: MemberId([1; 16]), name }, WallTime(0));
+    let renamed = lone.core.parts().roster().next(&Change::Rename { id: MemberId([1; 16]), name }, WallTime(0));
     lone.core.adopt(renamed.expect("possible"));
     let decided = lone.core.cx.out.log.iter().rfind(|event| event.kind == EventKind::EpochDecided);
     assert!(decided.expect("a new roster").message.ends_with("is in force: 1 member, 1 voter"), "{decided:?}");
@@ -138,12 +138,12 @@ fn work_on_many_nodes_lets_waiting_events_pass_but_not_for_long() {
     lone.finish_saves();
     lone.set("n[1-9]", "collective.managercandidates=mgt1");
     lone.finish_saves();
-    assert_eq!(lone.core.acting().count(), 0, "events wait, and leases may be among them");
+    assert_eq!(lone.core.parts().acting().count(), 0, "events wait, and leases may be among them");
     for _ in 0..5 {
         lone.wake_after(Duration::from_millis(100));
         lone.finish_saves();
     }
-    assert_eq!(lone.core.acting().count(), 9);
+    assert_eq!(lone.core.parts().acting().count(), 9);
 }
 
 #[test]
@@ -154,9 +154,9 @@ fn waiting_events_pass_also_after_a_turn_that_took_long() {
     lone.core.others_wait(true);
     lone.core.cx.changed.all = true;
     let mut elections_after = |milliseconds| {
-        let before = lone.core.elections();
+        let before = lone.core.parts().elections();
         lone.wake_after(Duration::from_millis(milliseconds));
-        lone.core.elections() - before
+        lone.core.parts().elections() - before
     };
     let turns = [300; 4].map(|took| elections_after(took) > 0);
     assert_eq!(turns, [false, true, false, true], "the first event after a turn only tells when that ended");

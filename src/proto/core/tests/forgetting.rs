@@ -29,7 +29,7 @@ fn changes_are_forgotten_once_every_member_can_do_without_them() {
         lone.wake_after(Duration::from_secs(1));
         lone.finish_saves();
     }
-    assert_eq!(lone.core.standing(), Standing::Seated);
+    assert_eq!(lone.core.parts().standing(), Standing::Seated);
     lone.define("n1");
     lone.finish_saves();
     assert_eq!(write(&mut lone, 0..40), 0, "the other member may be of an earlier release");
@@ -41,7 +41,7 @@ fn changes_are_forgotten_once_every_member_can_do_without_them() {
     }
 
     // The other member is away, and this one has restarted.
-    let mut again = Lone::start_with(lone.core.cx.roster.clone(), lone.core.documents().clone(), 2);
+    let mut again = Lone::start_with(lone.core.cx.roster.clone(), lone.core.parts().documents().clone(), 2);
     again.core.peers.known = lone.core.peers.known.clone();
     for _ in 0..10 {
         again.wake_after(Duration::from_secs(1));
@@ -49,7 +49,7 @@ fn changes_are_forgotten_once_every_member_can_do_without_them() {
     }
     assert!(write(&mut again, 80..120) > 1, "it is known that the other one can merge documents");
     assert_eq!(
-        again.core.documents().get(&Entity::Node(NodeName::new("n1").expect("a name")), "custom.a"),
+        again.core.parts().documents().get(&Entity::Node(NodeName::new("n1").expect("a name")), "custom.a"),
         Some("119")
     );
 }

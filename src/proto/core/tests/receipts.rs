@@ -47,7 +47,7 @@ fn the_log_is_read_from_the_disk() {
         panic!("no log")
     };
     assert_eq!((log.entries.len(), log.silent.len()), (0, 0));
-    let collective = Some(lone.core.roster().cluster.to_string());
+    let collective = Some(lone.core.parts().roster().cluster.to_string());
     let query = ReceiptQuery { since_ms: 7, last: 5, collective, ..ReceiptQuery::default() };
     assert!(lone.duties.contains(&Work::ReadReceipts(query)));
 }

@@ -81,7 +81,7 @@ impl Lone {
 
     /// Returns the record of a node's manager that counts.
     fn highest_record(&self, node: &str) -> String {
-        let record = record_of(self.core.documents().values(), &NodeName::new(node).expect("a name"));
+        let record = record_of(self.core.parts().documents().values(), &NodeName::new(node).expect("a name"));
         record.map(|record| record.to_string()).unwrap_or_default()
     }
 

@@ -96,7 +96,7 @@ fn a_member_gets_the_data_keys_sealed_for_its_present_key() {
         fingerprints: vec![Fingerprint([2; 32])],
     };
     let add = Change::Add { member, invite: InviteId([1; 8]), expires: WallTime(u64::MAX), uses_max: 1 };
-    let roster = lone.core.roster().next(&add, WallTime(1_000_000)).expect("it may join");
+    let roster = lone.core.parts().roster().next(&add, WallTime(1_000_000)).expect("it may join");
     lone.core.adopt(roster);
     // A member whose disk was lost comes back with another key of its own.
     let mut given = |own: u8| {
@@ -106,7 +106,7 @@ fn a_member_gets_the_data_keys_sealed_for_its_present_key() {
             lone.wake_after(Duration::from_millis(100));
             lone.finish_saves();
         }
-        let settings = lone.core.documents().entity(&Entity::Settings).into_iter().flatten();
+        let settings = lone.core.parts().documents().entity(&Entity::Settings).into_iter().flatten();
         let mut keys =
             settings.filter(|(name, _)| name.starts_with("!secrets/") && name.ends_with(&second.to_string()));
         keys.next().map(|(_, sealed)| sealed.to_owned())

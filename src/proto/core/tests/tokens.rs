@@ -42,7 +42,7 @@ impl Lone {
     }
 
     fn exists(&self, name: &str) -> bool {
-        self.core.documents().nodes().any(|node| node.as_str() == name)
+        self.core.parts().documents().nodes().any(|node| node.as_str() == name)
     }
 
     /// Defines a node, in one of the ways to do so.
@@ -75,14 +75,14 @@ impl Lone {
 
     /// Starts the member again with what is on its disk. Voters forget the terms that they have seen.
     fn restart(&mut self, run: u8) {
-        let documents = self.core.documents().clone();
-        *self = Self::start_with(self.core.roster().clone(), documents, run);
+        let documents = self.core.parts().documents().clone();
+        *self = Self::start_with(self.core.parts().roster().clone(), documents, run);
     }
 
     /// Waits until the member manages all nodes that it may manage, and returns their tokens.
     fn tokens(&mut self) -> Vec<(&'static str, FencingToken)> {
         let has_candidate = |name: &&str| {
-            self.core.documents().get(&Entity::Node(node(name)), "collective.managercandidates").is_some()
+            self.core.parts().documents().get(&Entity::Node(node(name)), "collective.managercandidates").is_some()
         };
         let there: Vec<_> = NAMES.into_iter().filter(has_candidate).collect();
         for _ in 0..1_000 {
@@ -94,7 +94,8 @@ impl Lone {
         }
         let token = |name| {
             let token = self.core.ownership.token(&node(name));
-            let stored = || self.core.documents().stored_attributes(&Entity::Node(node(name))).collect::<Vec<_>>();
+            let stored =
+                || self.core.parts().documents().stored_attributes(&Entity::Node(node(name))).collect::<Vec<_>>();
             (name, token.unwrap_or_else(|| panic!("nobody manages {name}: {:?}", stored())))
         };
         there.into_iter().map(token).collect()
@@ -143,7 +144,7 @@ fn a_new_node_of_an_old_name_keeps_nothing_but_the_token() {
     assert!(lone.define_somehow("a", 0));
     let before = lone.tokens();
     let record = |lone: &Lone| {
-        let stored = lone.core.documents().all(&Entity::Node(node("a")), ManagerRecord::ATTRIBUTE);
+        let stored = lone.core.parts().documents().all(&Entity::Node(node("a")), ManagerRecord::ATTRIBUTE);
         stored.into_iter().map(|text| text.parse::<ManagerRecord>().expect("a record")).collect::<Vec<_>>()
     };
     assert!(lone.remove("a"));

@@ -30,7 +30,7 @@ fn the_names_in_the_flag_of_a_member_that_is_away_are_kept_for_it_and_others_are
     let member = Member { id, name, role: Role::Nonvoting, learner: false, fingerprints: vec![Fingerprint([2; 32])] };
     let add = Change::Add { member, invite: InviteId([1; 8]), expires: WallTime(u64::MAX), uses_max: 1 };
     let mut lone = prepared();
-    lone.core.adopt(lone.core.roster().next(&add, WallTime(1_000_000)).expect("it may join"));
+    lone.core.adopt(lone.core.parts().roster().next(&add, WallTime(1_000_000)).expect("it may join"));
     let mut other = Other::of(&mut lone, true);
     let mut flag = |lone: &mut Lone, value: Option<&str>| {
         let put = Put::setting(format!("{NAME_FLAG}{id}"), value.map(str::to_owned));
@@ -59,7 +59,7 @@ fn the_names_in_the_flag_of_a_member_that_is_away_are_kept_for_it_and_others_are
 fn a_member_that_starts_with_its_flag_up_brings_the_nodes_back_before_it_lowers_it() {
     let mut lone = prepared();
     let mut before = Other::of(&mut lone, true);
-    let flag = format!("{NAME_FLAG}{}", lone.core.id());
+    let flag = format!("{NAME_FLAG}{}", lone.core.parts().id());
     let raised = [Put::setting(flag.as_str(), Some("1 old new".to_owned()))];
     let mut changes = before.documents.write(&raised, before.actor, WallTime(1)).expect("writable").changes;
     changes.extend(before.write(&[("n1", "groups", Some("new"))]));
@@ -67,5 +67,5 @@ fn a_member_that_starts_with_its_flag_up_brings_the_nodes_back_before_it_lowers_
 
     let mut lone = Lone::start_with(roster_of_one(), before.documents, 2);
     assert_eq!(merged_groups(&mut lone, "n1"), ["old"]);
-    assert_eq!(lone.core.documents().get(&Entity::Settings, &flag), None);
+    assert_eq!(lone.core.parts().documents().get(&Entity::Settings, &flag), None);
 }

@@ -10,7 +10,7 @@ fn beside(software: &str, is_visible: bool) -> Lone {
     let member = Member { id, name, role: Role::Nonvoting, learner: false, fingerprints: vec![peer] };
     let add = Change::Add { member, invite: InviteId([1; 8]), expires: WallTime(u64::MAX), uses_max: 1 };
     let mut lone = prepared();
-    lone.core.adopt(lone.core.roster().next(&add, WallTime(1_000_000)).expect("it may join"));
+    lone.core.adopt(lone.core.parts().roster().next(&add, WallTime(1_000_000)).expect("it may join"));
     lone.handle(Event::Gossip { peer, facts: Facts { software: software.to_owned(), ..Facts::default() } });
     let mut other = Other::of(&mut lone, is_visible);
     lone.set("n1", "groups,=a");
