@@ -49,7 +49,9 @@ fn a_shared_action_leaves_a_receipt_that_every_member_can_read() {
 #[test]
 fn an_action_whose_manager_is_lost_has_a_receipt_without_an_end() {
     let mut sites = three();
-    share(&sites, "flash", "script = '''\n#!/bin/sh\nsleep 30\n'''\ntimeout = \"1m\"\n");
+    let begun = sites[0].home().join("begun");
+    let script = format!("#!/bin/sh\ntouch {}\nsleep 30", begun.display());
+    share(&sites, "flash", &format!("script = '''\n{script}\n'''\ntimeout = \"1m\"\n"));
     sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1,mgt2"]);
     sites[1].ok(&["wait", "--managed", "--converged"]);
     let manager = sites[1].json(&["managers", "n1"])["nodes"][0]["manager"].clone();
@@ -58,7 +60,9 @@ fn an_action_whose_manager_is_lost_has_a_receipt_without_an_end() {
     let mut command = sites[asked].client();
     command.args(["run", "n1", "flash"]);
     let asker = spawn(move || crate::site::run(&mut command));
-    wait_until("the action is under way", PATIENCE, || sites[asked].ok(&["jobs"]).contains("flash on n1"));
+    // An action that is only listed may still wait for its receipt, and would be begun by the next manager.
+    wait_until("the action has begun", PATIENCE, || begun.exists());
+    assert!(sites[asked].ok(&["jobs"]).contains("flash on n1"));
     sites[lost].kill();
     assert_eq!(asker.join().expect("it ends").code, 109);
     let entry = sites[asked].json(&["log", "n1"])["entries"][0].clone();
