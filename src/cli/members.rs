@@ -261,7 +261,9 @@ pub(super) fn delete(cx: &mut Context<'_, '_>, names: &str, force: bool, dry_run
         Ok(code)
     })?;
     let when = if dry_run { "afterwards: " } else { "" };
-    if let Some(warning) = even_votes(cx, dry_run.then(|| names.to_owned())) {
+    // After a dry run, or if this member could not store the new roster.
+    let is_listed = cx.ask_besides(&Request::Members { expression: Some(names.to_owned()) }, ANSWER_TIMEOUT).is_some();
+    if let Some(warning) = even_votes(cx, is_listed.then(|| names.to_owned())) {
         cx.note(&format!("! {when}{warning}"))?;
     }
     Ok(code)
@@ -269,19 +271,21 @@ pub(super) fn delete(cx: &mut Context<'_, '_>, names: &str, force: bool, dry_run
 
 /// Waits while this member shows another one as it was before a change. The change is confirmed when a majority has
 /// accepted it, and this member stores the new roster only then; the next question would get the old one.
-fn await_roster(cx: &mut Context<'_, '_>, name: &str, is_old: impl Fn(&MemberStatus) -> bool) -> Result<(), Failure> {
-    let (request, until) = (Request::Members { expression: Some(name.to_owned()) }, Instant::now() + STORED_WITHIN);
-    while let Some(Response::Members(found)) = cx.ask_besides(&request, STORED_WITHIN)
+///
+/// Returns false if the time ran out.
+fn await_roster(cx: &mut Context<'_, '_>, name: &str, is_old: impl Fn(&MemberStatus) -> bool) -> Result<bool, Failure> {
+    let limit = cx.timeout.unwrap_or(STORED_WITHIN).min(STORED_WITHIN);
+    let (request, until) = (Request::Members { expression: Some(name.to_owned()) }, Instant::now() + limit);
+    while let Some(Response::Members(found)) = cx.ask_besides(&request, limit)
         && found.members.iter().any(|member| member.name.as_str() == name && is_old(member))
     {
         if Instant::now() >= until {
-            return cx.note(&format!(
-                "! this member still shows {name} as before; it may be unable to store: collective status"
-            ));
+            cx.note(&format!("! the change holds, but this member still shows {name} as before: collective status"))?;
+            return Ok(false);
         }
         std::thread::sleep(STORED_INTERVAL);
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Prints the members in Confluent's format.
@@ -325,8 +329,9 @@ pub(super) fn ping(cx: &mut Context<'_, '_>, name: &str, count: u32) -> Result<u
 /// Changes a member's role.
 pub(super) fn role(cx: &mut Context<'_, '_>, name: &str, role: Role) -> Result<u8, Failure> {
     let code = cx.change(&Request::SetRole { member: member(name)?, role }, EPOCH_TIMEOUT)?;
-    await_roster(cx, name, |member| member.role != role)?;
-    note_even_votes(cx)?;
+    if await_roster(cx, name, |member| member.role != role)? {
+        note_even_votes(cx)?;
+    }
     Ok(code)
 }
 

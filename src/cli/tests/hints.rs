@@ -170,30 +170,44 @@ fn a_joiner_learns_what_two_votes_are_worth() {
     }
 }
 
+/// Starts a member that shows mgt2 as a voter for so many questions, and then as `afterwards`. It finds two votes once
+/// mgt2 is not counted.
+fn slow_to_store(questions: usize, afterwards: Option<Role>) -> Daemon {
+    let asked = AtomicUsize::new(0);
+    Daemon::start(move |request| {
+        let is_stored = || asked.fetch_add(1, Ordering::Relaxed) >= questions;
+        match request {
+            Request::Members { .. } => match if is_stored() { afterwards } else { Some(Role::Voter) } {
+                Some(role) => {
+                    let members = vec![MemberStatus { role, ..sample_member("mgt2", "alive") }];
+                    Response::Members(Members { members, ..Members::default() })
+                }
+                None => unknown("mgt2"),
+            },
+            Request::Quorum { without } => {
+                let message = if is_stored() || without.is_some() { "two votes" } else { "the old votes" };
+                let finding = Health { message: message.to_owned(), ..sample_status().health.remove(0) };
+                Response::Quorum(QuorumReport { even_votes: Some(Box::new(finding)), ..QuorumReport::default() })
+            }
+            _ => done("done"),
+        }
+    })
+}
+
 #[test]
 fn votes_are_counted_once_the_member_has_stored_the_change() {
-    for line in ["collective role mgt2 nonvoting", "collective delete mgt2"] {
-        // The first two questions get the old roster.
-        let questions = AtomicUsize::new(0);
-        let daemon = Daemon::start(move |request| {
-            let is_stored = || questions.fetch_add(1, Ordering::Relaxed) >= 2;
-            match request {
-                Request::Members { .. } if !is_stored() => {
-                    Response::Members(Members { members: vec![sample_member("mgt2", "alive")], ..Members::default() })
-                }
-                Request::Members { .. } => Response::Members(Members::default()),
-                Request::Quorum { .. } => {
-                    let finding = Health { message: "two votes".to_owned(), ..sample_status().health.remove(0) };
-                    Response::Quorum(QuorumReport {
-                        even_votes: is_stored().then(|| Box::new(finding)),
-                        ..QuorumReport::default()
-                    })
-                }
-                _ => done("done"),
-            }
-        });
-        let answer = daemon.run(line);
+    for (line, role) in [("collective role mgt2 nonvoting", Some(Role::Nonvoting)), ("collective delete mgt2", None)] {
+        let answer = slow_to_store(2, role).run(line);
         assert!(answer.code == 0 && answer.err.starts_with("! two votes"), "{line}: {answer:?}");
+    }
+}
+
+#[test]
+fn the_old_votes_are_not_counted_if_the_member_cannot_store_the_change() {
+    for (line, warns) in [("collective role mgt2 nonvoting", false), ("collective delete mgt2", true)] {
+        let answer = slow_to_store(usize::MAX, None).run(&format!("{line} --timeout 4s"));
+        assert!(answer.code == 0 && answer.err.contains("this member still shows mgt2 as before"), "{answer:?}");
+        assert!(answer.err.contains("two votes") == warns && !answer.err.contains("the old votes"), "{answer:?}");
     }
 }
 
