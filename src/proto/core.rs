@@ -24,6 +24,9 @@
 //! The daemon performs the effects in the order given. Anything that must be durable before others see it is saved
 //! first and sent when the save's `Saved` event arrives.
 
+// What only reads takes `Parts`.
+#![cfg_attr(not(test), warn(clippy::needless_pass_by_ref_mut))]
+
 mod adopt;
 mod again;
 mod log;

@@ -109,11 +109,12 @@ fn the_core_has_only_methods_that_change_it() {
     let mut readers = Vec::new();
     for text in sources().into_values() {
         let blocks = text.split("\nimpl Core {\n").skip(1).filter_map(|rest| rest.split("\n}\n").next());
-        let methods = blocks.flat_map(|block| block.split("fn ")).filter_map(|method| method.split_once('('));
-        let reading = methods.filter(|(_, arguments)| arguments.trim_start().starts_with("&self"));
-        readers.extend(reading.map(|(name, _)| name.to_owned()));
+        let signatures = blocks.flat_map(|block| block.split("fn ").skip(1)).filter_map(|rest| rest.split('{').next());
+        // Clippy finds those that take `&mut self` without need.
+        let reading = signatures.filter(|signature| !signature.contains("&mut self"));
+        readers.extend(reading.filter_map(|signature| signature.split(['(', '<']).next()).map(str::to_owned));
     }
-    assert_eq!(readers, ["parts"], "what only reads is a method of Parts");
+    assert_eq!(readers, ["start", "parts"], "what only reads is a method of Parts");
 }
 
 #[test]

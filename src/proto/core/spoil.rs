@@ -6,26 +6,27 @@ use crate::proto::context::AfterSave;
 use crate::proto::core::Core;
 use crate::proto::event::{Effect, Event, Ticket};
 use crate::proto::message::{Hello, Message, WIRE_MAX};
+use crate::proto::parts::Parts;
 use crate::proto::planted::{Bug, Planted};
 use crate::proto::protocols::sync::SyncMessage;
 use crate::proto::record::Record;
 use crate::proto::request::{ErrorCode, Refusal, Response};
 
-impl Core {
-    /// Applies the planted bugs to an event. An event that must be ignored becomes a wake-up.
-    pub(super) fn spoil_event(&mut self, event: Event) -> Event {
-        match event {
-            Event::Removed { .. } if Bug::RemovedGoesOn.is_planted() => Event::Wake,
-            Event::Request { .. } if Bug::DeferredForgotten.is_planted() && self.leases.changing_over.is_some() => {
-                Event::Wake
-            }
-            Event::LinkUp { peer, address, hello } if hello.wire_max > WIRE_MAX && Bug::NewerIsNoPeer.is_planted() => {
-                Event::LinkUp { peer, address, hello: Hello { wire_min: hello.wire_max, ..hello } }
-            }
-            event => event,
+/// Applies the planted bugs to an event. An event that must be ignored becomes a wake-up.
+pub(super) fn spoil_event(parts: Parts<'_>, event: Event) -> Event {
+    match event {
+        Event::Removed { .. } if Bug::RemovedGoesOn.is_planted() => Event::Wake,
+        Event::Request { .. } if Bug::DeferredForgotten.is_planted() && parts.leases.changing_over.is_some() => {
+            Event::Wake
         }
+        Event::LinkUp { peer, address, hello } if hello.wire_max > WIRE_MAX && Bug::NewerIsNoPeer.is_planted() => {
+            Event::LinkUp { peer, address, hello: Hello { wire_min: hello.wire_max, ..hello } }
+        }
+        event => event,
     }
+}
 
+impl Core {
     /// Applies the planted bugs to the effects.
     pub(super) fn spoil_effects(&mut self) {
         if !Planted::POSSIBLE {

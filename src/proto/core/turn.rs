@@ -1,6 +1,7 @@
 //! A turn: the core takes in one event, or several that only concern values, and then derives what follows from them.
 
 use crate::proto::core::Core;
+use crate::proto::core::spoil::spoil_event;
 use crate::proto::event::{Effect, Event};
 use crate::proto::time::Now;
 
@@ -41,7 +42,7 @@ impl Core {
     /// turn](crate::proto::parts::Parts::may_share_turn).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
-        let event = self.spoil_event(event);
+        let event = spoil_event(self.parts(), event);
         // A wake-up may come slightly early; due work is checked anyway.
         self.turn.is_woken |= matches!(event, Event::Wake);
         let reach = if self.parts().may_share_turn(&event) { Stirred::Values } else { Stirred::All };

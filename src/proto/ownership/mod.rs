@@ -128,7 +128,7 @@ impl Ownership {
         (!self.all_dirty).then_some(&self.cover)
     }
 
-    /// Returns each choice of members that may manage a node, as of the last time that all nodes were elected.
+    /// Returns each choice of members that may manage a node, or the earlier ones while all nodes are elected again.
     pub(crate) fn choices(&self) -> Vec<&Allowed> {
         self.cover.choices()
     }

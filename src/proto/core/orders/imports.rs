@@ -257,62 +257,13 @@ impl Core {
             let hint = "give it longer with --timeout; nothing was changed";
             self.cx.reply(import.id, Refusal::new(ErrorCode::TimedOut, "the inventory was not read in time", hint));
         } else if let Some(part) = import.left.take_part(TURN_NODES) {
-            match self.take_part(&mut import, part) {
+            match plan_part(self.parts(), &mut import, part) {
                 Ok(()) => self.imports.push_front(import),
                 Err(refusal) => self.cx.reply(import.id, refusal),
             }
         } else {
             self.finish_import(import);
         }
-    }
-
-    /// Computes what one part would write.
-    fn take_part(&mut self, import: &mut Import, mut part: inventory::Inventory) -> Result<(), Refusal> {
-        if !import.strict {
-            let members: BTreeSet<MemberName> = self.cx.roster.members().map(|member| member.name.clone()).collect();
-            for (value, owners) in part.remove_unknown_managers(&members) {
-                import.unknown_managers.entry(value).or_default().extend(owners);
-            }
-        }
-        note_namesakes(self.parts(), import, &part);
-        let stored = self.data.documents.ahead();
-        import.dynamic_groups.extend(part.leave_dynamic_groups(&stored));
-        import.kept_groups.extend(part.leave_existing_groups(&stored));
-        let keys = self.data.keyring(self.cx.me);
-        let changes =
-            inventory::changes(&stored, &part, &import.groups, &|attribute, sealed| keys.read(attribute, sealed));
-        let (mut puts, notes) = self.parts().puts_of(changes.map_err(|error| refuse_attribute(&error))?)?;
-        if part.replace != Replace::Nothing {
-            puts.extend(records_of_restored(self.parts(), &puts));
-        }
-        for note in notes {
-            // Many nodes may have the same unknown member among their candidates.
-            if !import.plan.notes.contains(&note) {
-                import.plan.notes.push(note);
-            }
-        }
-        if !import.plan.dry_run || self.data.has_key() {
-            import.foreign_secrets += self.data.seal(self.cx.me, &mut puts)?;
-            // A secret can only be compared once it is sealed.
-            let stored = self.data.documents.ahead();
-            let is_new = |put: &Put| stored.get(&put.entity, &put.attribute) != put.value.as_deref();
-            puts.retain(|put| !schema::is_sealed(&put.attribute) || is_new(put));
-        }
-        if let Some(changed) = &mut import.changed {
-            changed.add(&puts, &self.data.documents.ahead());
-        }
-        if import.plan.dry_run {
-            import.changes.extend(puts.iter().filter_map(describe));
-            // Rights are checked for a dry run, too.
-            import.plan.puts.extend(puts.into_iter().filter(|_| self.cx.limited(import.id).is_some()));
-            return Ok(());
-        }
-        let groups = part.groups.iter().cloned().map(Entity::Group);
-        let nodes = part.nodes.keys().cloned().map(Entity::Node);
-        import.plan.unchanged.extend(groups.chain(nodes).map(|entity| entity.shard()));
-        import.plan.puts.extend(puts);
-        import.done.append(part);
-        Ok(())
     }
 
     fn finish_import(&mut self, import: Import) {
@@ -362,6 +313,54 @@ impl Core {
             Err(refusal) => self.cx.reply(id, refusal),
         }
     }
+}
+
+/// Computes what one part would write.
+fn plan_part(parts: Parts<'_>, import: &mut Import, mut part: inventory::Inventory) -> Result<(), Refusal> {
+    if !import.strict {
+        let members: BTreeSet<MemberName> = parts.cx.roster.members().map(|member| member.name.clone()).collect();
+        for (value, owners) in part.remove_unknown_managers(&members) {
+            import.unknown_managers.entry(value).or_default().extend(owners);
+        }
+    }
+    note_namesakes(parts, import, &part);
+    let stored = parts.data.documents.ahead();
+    import.dynamic_groups.extend(part.leave_dynamic_groups(&stored));
+    import.kept_groups.extend(part.leave_existing_groups(&stored));
+    let keys = parts.data.keyring(parts.cx.me);
+    let changes = inventory::changes(&stored, &part, &import.groups, &|attribute, sealed| keys.read(attribute, sealed));
+    let (mut puts, notes) = parts.puts_of(changes.map_err(|error| refuse_attribute(&error))?)?;
+    if part.replace != Replace::Nothing {
+        puts.extend(records_of_restored(parts, &puts));
+    }
+    for note in notes {
+        // Many nodes may have the same unknown member among their candidates.
+        if !import.plan.notes.contains(&note) {
+            import.plan.notes.push(note);
+        }
+    }
+    if !import.plan.dry_run || parts.data.has_key() {
+        import.foreign_secrets += parts.data.seal(parts.cx.me, &mut puts)?;
+        // A secret can only be compared once it is sealed.
+        let stored = parts.data.documents.ahead();
+        let is_new = |put: &Put| stored.get(&put.entity, &put.attribute) != put.value.as_deref();
+        puts.retain(|put| !schema::is_sealed(&put.attribute) || is_new(put));
+    }
+    if let Some(changed) = &mut import.changed {
+        changed.add(&puts, &parts.data.documents.ahead());
+    }
+    if import.plan.dry_run {
+        import.changes.extend(puts.iter().filter_map(describe));
+        // Rights are checked for a dry run, too.
+        import.plan.puts.extend(puts.into_iter().filter(|_| parts.cx.limited(import.id).is_some()));
+        return Ok(());
+    }
+    let groups = part.groups.iter().cloned().map(Entity::Group);
+    let nodes = part.nodes.keys().cloned().map(Entity::Node);
+    import.plan.unchanged.extend(groups.chain(nodes).map(|entity| entity.shard()));
+    import.plan.puts.extend(puts);
+    import.done.append(part);
+    Ok(())
 }
 
 /// Leaves out nodes whose names a member of an older release could not read, so that the rest can be imported.
