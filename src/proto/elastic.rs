@@ -97,8 +97,10 @@ pub fn next(policy: VoterPolicy, slots: &[Slot]) -> Option<Step> {
             None => spare().map(|slot| Step::Nominate(slot.id)),
         };
     }
-    // Enough others have a vote.
-    learners().next().map(|slot| Step::Standby(slot.id))
+    // Enough others have a vote. A witness gets one all the same, and another member then loses its own: on standby it
+    // would be a witness no longer, and manage nodes.
+    let spared = learners().find(|slot| !slot.is_fixed).map(|slot| Step::Standby(slot.id));
+    spared.or_else(|| ready().map(|witness| Step::Promote(witness.id)))
 }
 
 /// Returns how many voters are possible. An even number of four or more that was not asked for is reduced by one: it
@@ -173,6 +175,17 @@ mod tests {
         let mut full = seats(5, 6);
         full[5].status = Status::Learner { is_ready: true };
         assert_eq!(next(ideal(5), &full), Some(Step::Standby(id(6))), "a newcomer finds all votes taken");
+    }
+
+    #[test]
+    fn a_witness_is_never_put_on_standby() {
+        let mut all = seats(3, 4);
+        all[3] = Slot { is_fixed: true, ..seat(4, Status::Learner { is_ready: false }) };
+        assert_eq!(next(ideal(3), &all), None, "it has not caught up (R3)");
+        all[3].status = Status::Learner { is_ready: true };
+        assert_eq!(next(ideal(3), &all), Some(Step::Promote(id(4))));
+        all[3].status = Status::Voter;
+        assert_eq!(next(ideal(3), &all), Some(Step::Standby(id(3))));
     }
 
     #[test]

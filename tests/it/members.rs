@@ -487,3 +487,19 @@ fn so_many_members_vote_as_are_wanted_and_a_dead_one_is_replaced() {
         voters(&sites[4]) == ["mgt1", "mgt2", "mgt3", "mgt4"]
     });
 }
+
+#[test]
+fn a_role_that_was_given_to_a_member_on_standby_stays() {
+    let sites = ["mgt1", "mgt2", "mgt3", "mgt4", "mgt5"].map(Site::on_loopback);
+    assemble(&sites);
+    sites[0].ok(&["voters", "--ideal", "3"]);
+    wait_until("three vote", PATIENCE, || voters(&sites[0]) == ["mgt1", "mgt2", "mgt3"]);
+
+    assert_eq!(sites[0].ok(&["role", "mgt5", "nonvoting"]), "mgt5 is nonvoting now\n");
+    let said = sites[0].ok(&["voters"]);
+    assert!(said.contains("mgt4 may be given a vote") && said.contains("mgt5 has no vote"), "{said}");
+
+    sites[0].ok(&["role", "mgt4", "witness"]);
+    wait_until("it votes in place of another", PATIENCE, || voters(&sites[0]) == ["mgt1", "mgt2", "mgt4"]);
+    assert_eq!(sites[0].member("mgt4")["role"], "witness");
+}

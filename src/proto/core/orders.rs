@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
+use crate::proto::api::plans::PlannedWrite;
 use crate::proto::api::plans::targets::Selection;
 use crate::proto::calls::words::{ActionOrder, OrderedBy, Task};
 use crate::proto::core::Core;
@@ -129,7 +130,7 @@ impl Core {
             }
             Request::Leave => self.ask_leave(id),
             Request::Delete { member, force, dry_run } => self.ask_delete(id, &member, force, dry_run),
-            Request::SetRole { member, role } => self.ask_role(id, &member, role),
+            Request::SetRole { member, role } => self.ask_role(id, &member, role, within),
             Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
             Request::SetAddresses { member, addresses } => {
                 let id = self.parts().member_named(&member);
@@ -250,22 +251,29 @@ impl Core {
         Ok(None)
     }
 
-    fn ask_role(&mut self, id: RequestId, name: &MemberName, role: Role) -> Result<Option<Response>, Refusal> {
+    fn ask_role(
+        &mut self,
+        id: RequestId,
+        name: &MemberName,
+        role: Role,
+        within: Duration,
+    ) -> Result<Option<Response>, Refusal> {
         let member = self.parts().member_named(name)?;
         let change = Change::SetRole { id: member, role };
+        // The elastic voter set must not override an administrator's decision about a vote.
+        let puts = self.membership.by_order(&self.data, member, role);
+        let message = format!("{name} is {} now", called(role));
         match self.cx.roster.next(&change, self.cx.now.wall) {
             Ok(_) => {
-                // The elastic voter set must not override an administrator's decision about a vote.
-                let puts = self.membership.by_order(&self.data, member, role);
                 if !puts.is_empty() {
                     self.data.write_in_background(&mut self.cx, puts);
                 }
-                self.membership.want_change(
-                    &self.cx,
-                    change,
-                    Origin::Request(id, format!("{name} is {} now", called(role))),
-                );
+                self.membership.want_change(&self.cx, change, Origin::Request(id, message));
                 Ok(None)
+            }
+            // A member on standby has no vote on the roster either, but would get it back.
+            Err(RosterError::NoChange) if !puts.is_empty() => {
+                self.carry_out(id, PlannedWrite { puts, message, ..PlannedWrite::default() }, within)
             }
             Err(RosterError::NoChange) => Ok(Some(Response::done(format!("{name} is {} already", called(role))))),
             Err(error) => Err(refuse_change(&change, &error)),
