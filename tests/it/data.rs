@@ -155,7 +155,7 @@ fn a_write_that_touches_many_nodes_must_be_insisted_on() {
 #[test]
 fn a_large_inventory_is_taken_in_while_the_collective_goes_on() {
     const NODES: usize = 4_000;
-    let sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).wan().start());
+    let sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
     assemble(&sites);
     let columns: Vec<_> = (0..20).map(|column| format!("custom.a{column:02}")).collect();
     let mut text = format!("node,groups,collective.managercandidates,{}\n", columns.join(","));
