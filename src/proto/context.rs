@@ -297,7 +297,7 @@ impl Context {
         self.requesters.get(&id)?.limited.as_deref()
     }
 
-    /// Returns the user who sent a request, if that is known.
+    /// Returns the user who sent a request; none for the daemon's own.
     pub(crate) fn user_of(&self, id: RequestId) -> Option<String> {
         self.requesters.get(&id).map(|by| by.user.clone())
     }

@@ -182,7 +182,8 @@ impl<'a> Parts<'a> {
         self.leases.standing == Standing::Seated && self.cx.stopping.is_none() && !self.membership.is_leaving(self.cx)
     }
 
-    /// Returns whether it is of any use to wait for what other members have. With a full disk, nothing that is fetched becomes visible.
+    /// Returns whether it is of any use to wait for what other members have. With a full disk, nothing that is fetched
+    /// becomes visible.
     pub(crate) fn may_catch_up(&self) -> bool {
         self.cx.out.disk_trouble.is_none() && self.is_quorate(self.cx.now.boot)
     }
