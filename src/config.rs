@@ -17,7 +17,6 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use serde::{Deserialize, Serialize};
 
-use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 use crate::proto::roster::Timing;
 pub use host::HostName;
@@ -317,7 +316,7 @@ impl Config {
     /// [`ConfigError`] for the first error, with file, line and column.
     pub fn load(path: Option<&Path>, overrides: Overrides) -> Result<(Self, Origins), ConfigError> {
         let mut merged = Layer::default();
-        let mut origins: Origins = KEYS.iter().map(|key| (*key, Origin::Default)).into_map();
+        let mut origins: Origins = KEYS.iter().map(|key| (*key, Origin::Default)).collect();
         for file in files(path)? {
             let layer = file::read(&file)?;
             layer.over(&mut merged, &mut origins, |_, _| Origin::File(file.clone()));

@@ -22,7 +22,6 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
 use crate::proto::facts::Facts;
 use crate::proto::identity::{ClusterId, Fingerprint};
-use crate::tasks;
 use updates::Updates;
 
 mod admission;
@@ -186,7 +185,7 @@ impl Gossip {
             interval,
             news_until: Instant::now(),
         };
-        let reader = tasks::spawn(reader.run(changed, rejoin.clone(), published.clone()));
+        let reader = tokio::spawn(reader.run(changed, rejoin.clone(), published.clone()));
         Ok(Self { me, handle, admission, news, rejoin, published, reader })
     }
 

@@ -18,7 +18,6 @@
 //! | [`bmc`] | a client for the management controller of one machine, for a program of its own |
 //! | [`daemon`] | the event loop: events in, effects out, in order |
 //! | [`cli`] | the command line: builds a request, prints the response |
-//! | [`tasks`] | how all of these start a task |
 //!
 //! `nodes` imports none of the others, and `proto` only `nodes`. docs/architecture.md has the rules for imports, and `tests/it/layers.rs` checks
 //! them.
@@ -32,9 +31,11 @@ pub mod cli;
 pub mod config;
 pub mod daemon;
 pub mod gossip;
-mod maps;
 pub mod net;
 pub mod nodes;
 pub mod proto;
 pub mod store;
-pub mod tasks;
+#[doc(hidden)]
+pub mod tasks {
+    pub use tokio::spawn;
+}

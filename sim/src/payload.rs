@@ -9,7 +9,6 @@ use std::time::Duration;
 use collective::gossip::{Admission, Gossip, GossipConfig, PeerTransport};
 use collective::proto::facts::Facts;
 use collective::proto::identity::{ClusterId, Fingerprint};
-use collective::tasks;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -70,7 +69,7 @@ async fn start(
     };
     let transport = PeerTransport::new(admission.clone(), send, incoming);
     let (sender, mut events) = mpsc::channel(QUEUE_MAX);
-    tasks::spawn(async move { while events.recv().await.is_some() {} });
+    tokio::spawn(async move { while events.recv().await.is_some() {} });
     let config = GossipConfig { cluster: ClusterId([1; 16]), me, generation: 1, interval, admission };
     Gossip::start(config, &transport, sender).await
 }

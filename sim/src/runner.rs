@@ -28,7 +28,6 @@ use std::time::Duration;
 use collective::nodes::name::MemberName;
 use collective::proto::request::{ErrorCode, Request, Response, TokenText};
 use collective::proto::roster::Role;
-use collective::tasks;
 use run::Convergence;
 use tokio::task::JoinHandle;
 
@@ -228,7 +227,7 @@ impl<P: Platform> Runner<P> {
         }
         self.start_load(scenario.workload, end);
         let (runner, members, is_probed) = (self.clone(), scenario.joined(), self.lock().is_probed);
-        let probing = is_probed.then(|| tasks::spawn(async move { runner.probe(members, begin, end).await }));
+        let probing = is_probed.then(|| tokio::spawn(async move { runner.probe(members, begin, end).await }));
         for step in scenario.steps.iter().filter(|step| step.at_ms <= window_ms) {
             self.sleep_until(begin + step.at_ms * MS).await;
             if self.is_over() {

@@ -11,7 +11,6 @@ use toml::Spanned;
 use super::script;
 use super::template::{Template, Values};
 use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, shipped, trust};
-use crate::maps::IntoMap;
 use crate::nodes::count::count;
 use crate::nodes::name::{AttributeName, NodeName};
 use crate::nodes::schema;
@@ -203,7 +202,7 @@ impl Actions {
     /// one a shipped action. A file that cannot be used is recorded as a problem and does not affect the others.
     pub fn load(dir: &Path, shared: &Definitions) -> Self {
         let shipped = shipped::all().map(|action| (action.name.clone(), action.clone()));
-        let mut loaded = Self { actions: shipped.into_map(), problems: Vec::new() };
+        let mut loaded = Self { actions: shipped.collect(), problems: Vec::new() };
         for (name, text) in shared {
             match of_text(Path::new(name), name, text) {
                 Ok(action) => drop(loaded.actions.insert(name.clone(), action)),
@@ -468,7 +467,7 @@ pub(super) fn parse(name: &str, text: &str) -> Result<Action, (Option<usize>, St
             .defaults
             .into_iter()
             .map(|(name, value)| (schema::resolve(&name).to_owned(), value))
-            .into_map(),
+            .collect(),
         choices: definition.choices,
         program,
         command,

@@ -26,7 +26,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::{clock, stops, sweep};
 use crate::proto::time::Instant;
-use crate::tasks;
 
 /// The flag that runs the daemon's program as a guard.
 pub const GUARD_FLAG: &str = "--guard";
@@ -125,7 +124,7 @@ impl Guard {
         };
         let pipe = child.stdin.take().ok_or_else(|| io::Error::from(io::ErrorKind::BrokenPipe))?;
         let (sender, receiver) = mpsc::unbounded_channel();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             write(pipe, receiver).await;
             let _ = child.wait().await;
         });

@@ -16,7 +16,6 @@ use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::hooks::{End, HookQueue, Source, Start, StartId, Summary};
 use crate::proto::request::LoggedEvent;
 use crate::proto::time::Instant;
-use crate::tasks;
 
 /// How long the directory of hooks is not read again. Many events may happen within that time.
 const READ_PAUSE: Duration = Duration::from_millis(50);
@@ -69,7 +68,7 @@ impl HookRunner {
         }
         event(&mut state.queue);
         if !std::mem::replace(&mut state.is_started, true) {
-            tasks::spawn(start_hooks(self.0.clone()));
+            tokio::spawn(start_hooks(self.0.clone()));
         }
         drop(state);
         self.0.changed.notify_one();
@@ -193,7 +192,7 @@ async fn start_hooks(shared: Arc<Shared>) {
                 let (sender, control) = watch::channel(Control { deadline: start.deadline, cancelled: None });
                 state.controls.insert(start.id, sender);
                 let shared = shared.clone();
-                tasks::spawn(async move { shared.run(start, control).await });
+                tokio::spawn(async move { shared.run(start, control).await });
             }
             state.queue.summary(now).iter().for_each(tell);
             let read_at = state.queue.has_arrived().then_some(read_at);

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, script, trust};
-use crate::maps::IntoMap;
 use crate::proto::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 
 /// The hooks of one directory, and those that all members share. Clones have the same.
@@ -32,12 +31,12 @@ impl Hooks {
 
     /// Replaces the scripts that all members share.
     pub fn share(&self, scripts: &BTreeMap<&str, &str>) {
-        *self.shared() = scripts.iter().map(|(name, text)| ((*name).to_owned(), Arc::from(*text))).into_map();
+        *self.shared() = scripts.iter().map(|(name, text)| ((*name).to_owned(), Arc::from(*text))).collect();
     }
 
     /// Returns these scripts, by name.
     pub fn scripts(&self) -> BTreeMap<String, String> {
-        self.shared().iter().map(|(name, text)| (name.clone(), text.to_string())).into_map()
+        self.shared().iter().map(|(name, text)| (name.clone(), text.to_string())).collect()
     }
 
     fn shared(&self) -> MutexGuard<'_, BTreeMap<String, Arc<str>>> {

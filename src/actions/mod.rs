@@ -31,7 +31,6 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::time::Instant;
 
@@ -184,8 +183,8 @@ impl Outcome {
 /// since then.
 fn environment(authority: &Authority, node: Option<&NodeName>) -> BTreeMap<String, String> {
     let inherited = ["PATH", "HOME", "LANG"];
-    let mut env =
-        inherited.into_iter().filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?))).into_map();
+    let mut env: BTreeMap<_, _> =
+        inherited.into_iter().filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?))).collect();
     env.insert("COLLECTIVE_MEMBER".to_owned(), authority.member.to_string());
     env.insert("COLLECTIVE_TOKEN".to_owned(), authority.token.clone());
     env.insert("COLLECTIVE_DEADLINE_MS".to_owned(), (authority.deadline.as_nanos() / 1_000_000).to_string());

@@ -22,7 +22,6 @@ use super::sweep;
 use super::watchdog::{Control, Watchdog};
 use super::{Job, Outcome, Status, Stop, Stream};
 use crate::proto::time::Instant;
-use crate::tasks;
 
 /// How often a start is retried while the executable is still open for writing, and the pause before each retry.
 const BUSY_TRIES: u32 = 50;
@@ -82,7 +81,7 @@ pub(super) async fn supervise(
 /// waits even longer: more processes would only keep the daemon from renewing its leases.
 fn return_later(turn: Option<OwnedSemaphorePermit>, start_took: Duration) {
     if let Some(turn) = turn.filter(|_| start_took > QUICK_START) {
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             tokio::time::sleep((start_took * 2).min(PAUSE_MAX)).await;
             drop(turn);
         });

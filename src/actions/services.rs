@@ -17,7 +17,6 @@ use super::{Authority, Hooks, Job, OUTPUT_BYTES_MAX, Runner, Stop, Stops, TIMEOU
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::event::{JobId, Service, ServiceNews};
 use crate::proto::time::Instant;
-use crate::tasks;
 
 /// The services of a member, each from before its start until after its stop. Clones have the same.
 #[derive(Clone, Debug)]
@@ -48,7 +47,7 @@ impl ServiceRunner {
         let (sender, control) = watch::channel(Control { deadline: until, cancelled: None });
         self.running().insert(id, (service.node.clone(), sender));
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let (node, name) = (&service.node, &service.name);
             let on_started = || {
                 tracing::info!(%node, service = name, token = service.token, "service started");

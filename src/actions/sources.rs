@@ -7,7 +7,6 @@ use data_encoding::HEXLOWER;
 use ring::digest::{Context, SHA256};
 
 use super::{shipped, trust};
-use crate::maps::IntoMap;
 use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
 use crate::proto::request::{OwnFile, Sources};
 
@@ -24,7 +23,7 @@ pub fn sources(hooks_dir: &Path, actions_dir: &Path) -> Sources {
         hooks: hooks.map(|path| OwnFile { problem: problem_of_hook(&path), ..own_file(&hooks_dir, &path) }).collect(),
         actions_dir: actions_dir.to_owned(),
         actions: files_in(actions_dir).iter().map(|path| own_file(actions_dir, path)).collect(),
-        shipped: shipped::texts().map(|(name, text)| (name.to_owned(), text.to_owned())).into_map(),
+        shipped: shipped::texts().map(|(name, text)| (name.to_owned(), text.to_owned())).collect(),
     }
 }
 

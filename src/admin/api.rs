@@ -12,7 +12,6 @@ use super::Counts;
 use super::caller::{Caller, RequestOrigin};
 use crate::proto::core::Answer;
 use crate::proto::request::{ErrorCode, MachineSummary, Refusal, Request, Response, Right};
-use crate::tasks;
 
 /// How many event streams one socket serves at once: fewer than clients, so that streams never block requests.
 pub(super) const STREAMS_MAX: usize = 32;
@@ -65,7 +64,7 @@ impl Api {
     pub(super) async fn ask(&self, request: Request, caller: &Caller) -> Answer {
         let is_run = matches!(request, Request::Run { .. });
         let (api, caller) = (self.clone(), caller.clone());
-        let work = tasks::spawn(async move { api.ask_in_place(request, &caller).await });
+        let work = tokio::spawn(async move { api.ask_in_place(request, &caller).await });
         // Actions take long, so they end when their client disconnects.
         let _ends_with_client = is_run.then(|| AbortOnDrop(work.abort_handle()));
         work.await.unwrap_or_else(|error| {

@@ -13,7 +13,6 @@ use super::people::Account;
 use super::{COMMAND_HEADER, DEADLINE_HEADER, USER_HEADER};
 use crate::proto::document::Requester;
 use crate::proto::request::{ErrorCode, Needs, Person, Refusal, Request};
-use crate::tasks;
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -73,7 +72,7 @@ impl Process {
         *self.untold() = Some(0);
         self.log_writes(1);
         let process = Arc::clone(self);
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             loop {
                 sleep(LOGGED_EVERY).await;
                 let mut untold = process.untold();

@@ -18,7 +18,6 @@ use super::{
     USERS_SOCKET,
 };
 use crate::proto::request::{ErrorCode, Refusal, Request, Response};
-use crate::tasks;
 
 /// Bytes in the largest answer. Even a dump of a database far beyond its limits fits.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;
@@ -147,7 +146,7 @@ impl Client {
     async fn over(path: &Path, stream: UnixStream, read_only: bool) -> Result<Self, ClientError> {
         let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| foreign(path, &error))?;
         // This task ends when the sender is dropped or the daemon closes the connection. A request reports the error.
-        tasks::spawn(connection);
+        tokio::spawn(connection);
         Ok(Self { path: path.to_owned(), read_only, command: None, user: None, sender })
     }
 

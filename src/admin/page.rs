@@ -17,7 +17,6 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X
 use axum::response::{Html, IntoResponse, Response as HttpResponse};
 use futures_util::future::join_all;
 use serde::Deserialize;
-use tiny_sort::stable::sort_by;
 
 use self::search::Found;
 use super::api::Api;
@@ -138,6 +137,6 @@ async fn events(api: &Api, caller: &Caller, status: &Status) -> Vec<LoggedEvent>
         [of(&member.name, TOLD.to_vec(), EVENTS), of(&member.name, vec![EventKind::ManagerChanged], MOVES), networks]
     });
     let mut events: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-    sort_by(&mut events, |a, b| b.time.cmp(&a.time));
+    events.sort_by(|a, b| b.time.cmp(&a.time));
     events
 }

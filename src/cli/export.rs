@@ -19,7 +19,6 @@ use zeroize::Zeroizing;
 
 use self::formats::{Group, Node, NodeValue, Site};
 use super::context::{Context, Failure, refuse, unexpected};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
 use crate::nodes::count::count;
 use crate::nodes::inventory::DumpKey;
@@ -162,7 +161,7 @@ fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Site, Failur
         let attributes: BTreeMap<String, String> = own
             .filter_map(|(attribute, found)| Some((attribute.to_string(), found.value?)))
             .filter(|(attribute, _)| attribute != NODES && (args.has_secrets() || !schema::is_sealed(attribute)))
-            .into_map();
+            .collect();
         let nodes = if attributes.contains_key(NODERANGE) {
             match members_of(cx, args, &format!("@{name}")) {
                 Ok(nodes) => nodes,
@@ -192,7 +191,7 @@ fn managers(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<BTreeMap<Stri
     match cx.ask(&Request::Managers { nodes: args.noderange.clone(), why: false }, EXPORT_TIMEOUT)? {
         Response::Managers(found) => {
             let managed = found.nodes.into_iter().filter_map(|node| Some((node.node.to_string(), node.manager?)));
-            Ok(managed.map(|(node, manager)| (node, manager.to_string())).into_map())
+            Ok(managed.map(|(node, manager)| (node, manager.to_string())).collect())
         }
         _ => Err(unexpected()),
     }

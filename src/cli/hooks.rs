@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use serde::Serialize;
-use tiny_sort::stable::sort_by;
 
 use super::actions::read_definition;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
@@ -188,7 +187,7 @@ fn list_hooks_in(directory: &Path, prefix: &str) -> io::Result<Vec<Hook>> {
         let hook = format!("{prefix}{}", entry.file_name().to_string_lossy());
         hooks.push(Hook::new(hook, false, problem));
     }
-    sort_by(&mut hooks, |left, right| left.hook.cmp(&right.hook));
+    hooks.sort_by(|left, right| left.hook.cmp(&right.hook));
     Ok(hooks)
 }
 

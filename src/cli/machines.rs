@@ -9,6 +9,7 @@ mod sensors;
 mod shell;
 mod store;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use clap::Args;
@@ -19,7 +20,6 @@ pub(super) use self::sensors::{SensorsArgs, sensors};
 pub(super) use self::shell::{ShellArgs, quoted, shell};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::run::{Manner, Order, Run, trouble};
-use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{ActionResult, ErrorCode, Ran, Request, Response};
 
@@ -117,7 +117,8 @@ pub(super) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
     }
     let mut ran = ask_in_any_words(cx, &mut run, &order)?;
     let states = before.results.iter().filter(|result| trouble(result).is_none());
-    let states = states.filter_map(|result| Some((&result.node, result.lines(false).next()?))).into_map();
+    let states: BTreeMap<_, _> =
+        states.filter_map(|result| Some((&result.node, result.lines(false).next()?))).collect();
     for result in ran.results.iter_mut().filter(|result| trouble(result).is_none()) {
         // `on->reset` has the state before already.
         if let (Some(state), [line]) = (states.get(&result.node), &mut result.output[..])
@@ -151,7 +152,7 @@ pub(super) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     }
     let mut ran = ask_in_any_words(cx, &mut run, &order)?;
     if now {
-        let devices = ran.results.iter().map(|result| (result.node.clone(), result.clone())).into_map();
+        let devices: BTreeMap<_, _> = ran.results.iter().map(|result| (result.node.clone(), result.clone())).collect();
         run.ask_again(cx, &mut ran, |result| trouble(result).is_none(), (&boot.action, &boot.arguments))?;
         for result in &mut ran.results {
             let device = devices.get(&result.node).filter(|device| trouble(device).is_none());

@@ -10,7 +10,6 @@ use super::format::{age, age_since};
 use super::options::{Format, duration};
 use super::render::Form;
 use super::shared::{MANY_TIMEOUT, ask_members};
-use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
 use crate::nodes::schema::{MONITOR, MONITOR_OFF};
@@ -198,7 +197,7 @@ fn print_states(
     machines: &[MachineStatus],
     monitors: &BTreeSet<String>,
 ) -> Result<(), Failure> {
-    let machines = machines.iter().map(|machine| (&machine.node, machine)).into_map();
+    let machines: BTreeMap<_, _> = machines.iter().map(|machine| (&machine.node, machine)).collect();
     let row = |node: &NodeName| {
         let machine = machines.get(node);
         let cell = |monitor: &String| {

@@ -14,7 +14,6 @@ use super::format::fold_for_people;
 use super::options::Format;
 use super::render::Form;
 use super::shared::{SIGNALED, interrupted};
-use crate::maps::IntoMap;
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::noderange;
@@ -216,7 +215,7 @@ impl Work {
 
     /// Waits until nodes that others moved have arrived, and plans what is left to do then.
     fn plan_again(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-        wait_for_managers(cx, std::mem::take(&mut self.on_their_way).into_iter().map(|node| (node, None)).into_map())?;
+        wait_for_managers(cx, std::mem::take(&mut self.on_their_way).into_iter().map(|node| (node, None)).collect())?;
         let request = Request::PlanBalance { nodes: self.selected.clone() };
         let Response::Balance(plan) = cx.ask(&request, PLAN_TIMEOUT)? else { return Err(unexpected()) };
         self.waiting = moves_of(&plan);

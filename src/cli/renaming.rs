@@ -6,7 +6,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::format::fold_for_people;
 use super::shared::WRITE_TIMEOUT;
-use crate::maps::IntoMap;
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::count::count;
 use crate::nodes::expression::Expression;
@@ -73,7 +72,7 @@ fn new_names(
         found
     };
     let values: BTreeMap<&str, _> =
-        attributes.nodes.iter().map(|found| (found.node.as_str(), &found.attributes)).into_map();
+        attributes.nodes.iter().map(|found| (found.node.as_str(), &found.attributes)).collect();
     let request = Request::ListNodes { nodes: None, stale: false };
     let Response::Nodes(existing) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
     let mut taken: BTreeSet<NodeName> = existing.nodes.into_iter().collect();

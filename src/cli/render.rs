@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 
 use super::format::{age, fold_for_people, maybe_age, rtt, table, yes_no};
 use super::text::Text;
-use crate::maps::IntoMap;
 use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
@@ -564,7 +563,7 @@ fn managers_table(managers: &Managers, style: Style) -> String {
 /// Lists the nodes of each member. Candidates without nodes are included; without quorum, they may have some.
 fn by_member(managers: &Managers, style: Style) -> String {
     let candidates = managers.nodes.iter().flat_map(|node| &node.candidates);
-    let mut members: BTreeMap<_, Vec<&str>> = candidates.map(|member| (member, Vec::new())).into_map();
+    let mut members: BTreeMap<_, Vec<&str>> = candidates.map(|member| (member, Vec::new())).collect();
     let mut unmanaged = Vec::new();
     for node in &managers.nodes {
         match &node.manager {

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
 use serde::Serialize;
-use tiny_sort::stable::{sort_by, sort_by_key};
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
 use super::options::Format;
@@ -307,7 +306,7 @@ pub(super) fn judge(status: &Status) -> (Verdict, String, String) {
         findings.push((Verdict::Warning, "documents are being resynced".to_owned()));
     }
     // Put the worst first, and otherwise keep the order.
-    sort_by_key(&mut findings, |(verdict, _)| std::cmp::Reverse(*verdict));
+    findings.sort_by_key(|(verdict, _)| std::cmp::Reverse(*verdict));
     let verdict = findings.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
     let mut message: Vec<_> = findings.into_iter().map(|(_, sentence)| sentence).collect();
     message.push(votes(quorum, status.tolerance.as_ref()));
@@ -346,7 +345,7 @@ pub(super) fn events(cx: &mut Context<'_, '_>, args: &EventsArgs) -> Result<u8, 
             found.events.extend(events);
         }
         found.events.retain(|event| is_since(event, since));
-        sort_by(&mut found.events, |a, b| a.time.cmp(&b.time));
+        found.events.sort_by(|a, b| a.time.cmp(&b.time));
         let surplus = limit.map_or(0, |limit| found.events.len().saturating_sub(limit));
         found.events.drain(..surplus);
         let nothing = found.events.is_empty();

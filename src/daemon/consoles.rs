@@ -18,7 +18,6 @@ use crate::actions::{self, Busy, Outcome, Runner, Status, Stream, Terminal};
 use crate::nodes::name::NodeName;
 use crate::proto::request::{ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, Refusal, Response, whole_characters};
 use crate::store::{ConsoleWriter, read_console};
-use crate::tasks;
 
 /// How much of what was printed is kept for those who come later.
 const RECENT_BYTES: usize = 256 << 10;
@@ -151,11 +150,11 @@ impl Consoles {
         let log = is_recorded.then(|| ConsoleWriter::new(&self.state_dir, node));
         open.insert(node.clone(), console.clone());
         let (here, runner, node, holder) = (self.clone(), runner.clone(), node.clone(), Holder(console.clone()));
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let mut errors = Vec::new();
             let outcome = match connect(&mut command) {
                 Ok(stream) => {
-                    let relay = tasks::spawn(console.clone().relay(stream, keys, log));
+                    let relay = tokio::spawn(console.clone().relay(stream, keys, log));
                     let on_line = |_, line: &str| errors.push(line.to_owned());
                     let outcome = runner.run_unless(command, std::future::pending(), console.closed(), on_line).await;
                     // The last text is still on its way.

@@ -46,7 +46,6 @@ use crate::proto::protocols::invite::JoinAnswer;
 use crate::proto::protocols::lease::{OldDisk, Stamp};
 use crate::proto::request::{ActionResult, ErrorCode, EventKind, LoggedEvent, Refusal, Response};
 use crate::store::{Report, Saver, Store, StoreError, StoredRecord};
-use crate::tasks;
 
 /// How many network events may wait for the loop, and how many frames for gossip.
 const QUEUE_MAX: usize = 4_096;
@@ -218,7 +217,7 @@ impl Driver {
         net.look_at(config.seeds.iter().filter_map(|seed| facts::host_port(seed, facts::PORT)).collect());
         let may_move = config.advertise.is_some() || address.ip().is_unspecified();
         let address_watch = may_move.then(|| {
-            tasks::spawn(addresses::watch(
+            tokio::spawn(addresses::watch(
                 config.advertise.clone(),
                 address,
                 machine.clone(),
@@ -239,7 +238,7 @@ impl Driver {
         let gossip = Arc::new(Gossip::start(config_of_gossip.clone(), &transport, heard_in.clone()).await?);
         let gossip_kit = GossipKit { config: config_of_gossip, transport, heard_in, is_due: false };
         let (facts, facts_out) = watch::channel(Facts::default());
-        let publisher = tasks::spawn(publish(gossip.clone(), facts_out));
+        let publisher = tokio::spawn(publish(gossip.clone(), facts_out));
 
         let (jobs, past) = (machine.jobs(config), machine.past(config));
         let mut driver = Self {

@@ -11,7 +11,6 @@ use tokio::time::sleep;
 use super::handler::{Asked, ask};
 use crate::proto::request::{LogFilter, Request, Response};
 use crate::store::{ReceiptLimits, Receipts};
-use crate::tasks;
 
 /// How often a member looks whether it has joined: while it is alone, and after it has tried to copy.
 const LOOK_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
@@ -22,7 +21,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 
 /// Starts to look; ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<Asked>, state_dir: PathBuf) {
-    tasks::spawn(async move {
+    tokio::spawn(async move {
         let mut pause = LOOK_EVERY.0;
         loop {
             sleep(pause).await;

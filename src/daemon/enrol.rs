@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::driver::LoopEvent;
 use super::state;
-use crate::maps::IntoMap;
 use crate::net::{CloseCode, Identity, JoinClient, JoinError, JoinStream, Net};
 use crate::nodes::name::MemberName;
 use crate::proto::core::Core;
@@ -280,7 +279,7 @@ impl JoinPlan {
             addresses: addresses.iter().map(ToString::to_string).collect(),
             ..PeerRecord::default()
         };
-        let mut peers = known.iter().map(|(id, addresses)| (*id, record(addresses))).into_map();
+        let mut peers: BTreeMap<_, _> = known.iter().map(|(id, addresses)| (*id, record(addresses))).collect();
         if let Some(asked) = roster.by_fingerprint(server) {
             let names = self.places.iter().filter(|place| place.parse::<SocketAddr>().is_err());
             peers.entry(asked.id).or_default().given = names.cloned().collect();

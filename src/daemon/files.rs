@@ -9,11 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use ring::digest::{Context, SHA256};
-use tiny_sort::stable::sort_by;
 
 use crate::config::Config;
 use crate::store::{History, HistoryLimits, aside_in};
-use crate::tasks;
 
 /// How often to look.
 const EVERY: Duration = Duration::from_secs(5);
@@ -43,7 +41,7 @@ pub(super) fn watch(config: &Config) -> Arc<Mutex<Found>> {
     let (hooks, actions, state) = (config.hooks_dir.clone(), config.actions_dir.clone(), config.state_dir.clone());
     let found = Arc::<Mutex<Found>>::default();
     let kept = Arc::downgrade(&found);
-    tasks::spawn(async move {
+    tokio::spawn(async move {
         while kept.strong_count() > 0 {
             let dirs: [PathBuf; 3] = [hooks.clone(), actions.clone(), state.clone()];
             let look = move || {
@@ -84,7 +82,7 @@ fn hash_of<const N: usize>(dirs: [&Path; N]) -> [u8; 8] {
         let mut files: Vec<_> =
             entries.filter_map(|entry| Some((entry.file_name(), entry.path().metadata().ok()?))).collect();
         files.retain(|(_, about): &(_, Metadata)| about.is_file());
-        sort_by(&mut files, |(a, _), (b, _)| a.cmp(b));
+        files.sort_by(|(a, _), (b, _)| a.cmp(b));
         add(&files.len().to_be_bytes());
         for (name, about) in files {
             add(name.as_encoded_bytes());

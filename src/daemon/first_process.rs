@@ -8,8 +8,6 @@ use anyhow::Context;
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::tasks;
-
 /// The signals that are passed on to the daemon.
 const PASSED_ON: [Signal; 6] = [Signal::TERM, Signal::INT, Signal::QUIT, Signal::HUP, Signal::USR1, Signal::USR2];
 
@@ -31,7 +29,7 @@ pub fn run_as_first_process() -> anyhow::Result<ExitCode> {
             Command::new(program).args(std::env::args_os().skip(1)).spawn().context("the daemon cannot start")?;
         let daemon = Pid::from_child(&child);
         for (passed_on, mut received) in signals {
-            tasks::spawn(async move {
+            tokio::spawn(async move {
                 while received.recv().await.is_some() {
                     let _ = kill_process(daemon, passed_on);
                 }

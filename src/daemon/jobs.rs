@@ -21,7 +21,6 @@ use crate::actions::{
 };
 use crate::admin::{ADMIN_SOCKET, Counts};
 use crate::config::Config;
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::event::{Job, JobId, Service, Work};
 use crate::proto::hooks::Source;
@@ -31,7 +30,6 @@ use crate::proto::request::{
 use crate::proto::roster::Roster;
 use crate::proto::time::{Instant, millis};
 use crate::store::{ReceiptLimits, Receipts};
-use crate::tasks;
 
 /// How many actions may run at the same time, and how many may wait.
 const ACTIONS: (usize, usize) = (32, 4_000);
@@ -185,7 +183,7 @@ impl Jobs for Commands {
         let consoles = has_terminal.then(|| self.consoles.clone());
         let is_recorded = !matches!(attribute("console.logging").as_deref(), Some("none" | "memory"));
         counts.action_begins();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let (mut output, mut stderr) = (Vec::new(), Vec::new());
             let on_line = |stream, line: &str| {
                 if stream == Stream::Stderr {
@@ -264,7 +262,7 @@ impl Jobs for Commands {
     }
 
     fn share(&mut self, actions: &BTreeMap<&str, &str>, hooks: &BTreeMap<&str, &str>) {
-        self.shared = actions.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).into_map();
+        self.shared = actions.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
         self.hooks.share(hooks);
     }
 

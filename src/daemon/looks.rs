@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use tiny_sort::stable::sort_by;
 use tokio::sync::oneshot;
 
 use super::jobs::{Cause, judge, refusal_of};
@@ -15,7 +14,6 @@ use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::core::{Answer, OwnCopy};
 use crate::proto::request::{ActionResult, ErrorCode, Ran, Refusal, Response, TOKEN_WITHOUT_QUORUM};
 use crate::proto::time::Instant;
-use crate::tasks;
 
 /// At how many machines one request looks at a time.
 const AT_ONCE: usize = 64;
@@ -50,7 +48,7 @@ impl Look {
     /// Looks at the nodes of a noderange beside the loop, and answers. It ends when nobody waits any more.
     pub(super) fn begin(self, copy: OwnCopy, nodes: String, within: Duration, mut answer: oneshot::Sender<Answer>) {
         let until = actions::now() + within;
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             tokio::select! {
                 biased;
                 () = answer.closed() => {}
@@ -70,7 +68,7 @@ impl Look {
         tracing::info!(action = self.action.name, nodes = nodes.len(), "looking at machines without quorum");
         let looks = stream::iter(nodes).map(|(attributes, node)| self.at_one(&member, node, attributes, until));
         let mut results: Vec<_> = looks.buffer_unordered(AT_ONCE).collect().await;
-        sort_by(&mut results, |a, b| a.node.cmp(&b.node));
+        results.sort_by(|a, b| a.node.cmp(&b.node));
         Ok(Response::Ran(Ran { results, ..Ran::default() }))
     }
 

@@ -37,7 +37,6 @@ use crate::proto::hooks::Source;
 use crate::proto::request::{ActionResult, Actions, LoggedEvent};
 use crate::proto::time::{Instant, Now};
 use crate::store::{self, History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread};
-use crate::tasks;
 
 /// Returns the first message on each new link.
 pub type MakeHello = Arc<dyn Fn() -> Vec<u8> + Send + Sync>;
@@ -290,7 +289,7 @@ impl Host {
         let socket::Bound { socket, early } = socket::listen_as_before(config.listen, &config.state_dir)?;
         let address = config.listen.ip();
         if !address.is_unspecified() && !address.is_loopback() {
-            tasks::spawn(watch_address(address, !early, self.missing.clone(), self.service.clone()));
+            tokio::spawn(watch_address(address, !early, self.missing.clone(), self.service.clone()));
         }
         *kept = Some(socket.try_clone()?);
         Ok(socket)

@@ -47,7 +47,6 @@ use crate::actions::Stops;
 use crate::admin::{ADMIN_SOCKET, AdminSockets, Counts, STATUS_SOCKET, ServerThread, USERS_SOCKET};
 use crate::config::{Config, HostName};
 use crate::net::Switch;
-use crate::tasks;
 pub use demo::demo;
 use driver::{Driver, Ended};
 pub use first_process::run_as_first_process;
@@ -116,7 +115,7 @@ async fn serve(
     let joining = Joining::default();
     let (handler, inner, requests) = handler::channel();
     if let Some(service) = service {
-        tasks::spawn(service::tell_status(service.clone(), inner.clone()));
+        tokio::spawn(service::tell_status(service.clone(), inner.clone()));
     }
     let left = Stops::in_runtime_dir(&config.runtime_dir);
     tokio::task::spawn_blocking(move || {

@@ -8,10 +8,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::handler::{Asked, ask};
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::request::{MachineStatus, Request, Response, SERVICE_STATE};
-use crate::tasks;
 
 /// How often to find out which monitors watch which nodes.
 const PLAN_EVERY: Duration = Duration::from_secs(10);
@@ -104,13 +102,13 @@ impl Monitors {
 
 /// Starts to monitor; ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<Asked>, monitors: Arc<Monitors>) {
-    tasks::spawn(async move {
+    tokio::spawn(async move {
         while let Some(plan) = plan(&requests).await {
             let (next, is_idle) = (Instant::now() + PLAN_EVERY, plan.is_empty());
             monitors.follow(plan);
             while Instant::now() < next {
                 for (action, nodes) in monitors.take_due() {
-                    tasks::spawn(look(requests.clone(), monitors.clone(), action, nodes));
+                    tokio::spawn(look(requests.clone(), monitors.clone(), action, nodes));
                 }
                 sleep(if is_idle { PLAN_EVERY } else { TICK }).await;
             }
@@ -175,7 +173,7 @@ fn watching<'a>(
         let ms = own.and_then(|own| own.get(action)).or(for_all.get(action)).filter(|ms| **ms > 0)?;
         Some((action, Duration::from_millis(*ms)))
     };
-    actions.into_iter().filter_map(every).into_map()
+    actions.into_iter().filter_map(every).collect()
 }
 
 /// Returns the nodes that this member manages, of all or of a noderange; returns `None` if the daemon ends.

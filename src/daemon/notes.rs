@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime};
 use crate::proto::request::{ChangeLine, ReceiptLine};
 use crate::proto::roster::Roster;
 use crate::store::Receipts;
-use crate::tasks;
 
 /// How soon a note is written down.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
@@ -46,7 +45,7 @@ impl Notes {
         waiting.extend(line);
         if is_first {
             let notes = Arc::clone(self);
-            tasks::spawn(async move {
+            tokio::spawn(async move {
                 tokio::time::sleep(WRITTEN_WITHIN).await;
                 notes.write().await;
             });

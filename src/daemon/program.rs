@@ -1,5 +1,6 @@
 //! The program `collectived`: parses the arguments, sets up logging, runs.
 
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, ExitCode};
@@ -17,8 +18,6 @@ use tracing_subscriber::{Registry, reload};
 use crate::actions;
 use crate::config::{Config, DaemonArgs, KEYS};
 use crate::daemon::{self, Options};
-use crate::maps::IntoMap;
-use crate::tasks;
 
 /// Makes the C library's allocator return free memory to the system at once: one arena, and a mapping of its own for
 /// every block of 128 KiB or more. By default these thresholds grow with the largest block ever freed, and an import
@@ -60,7 +59,7 @@ pub fn main() -> ExitCode {
             ExitCode::FAILURE
         });
     }
-    let environment = std::env::vars().into_map();
+    let environment: BTreeMap<_, _> = std::env::vars().collect();
     let for_signals = arguments.daemon.clone();
     let config = match arguments.daemon.load(environment) {
         Ok((config, _)) => config,
@@ -98,8 +97,8 @@ fn run(config: Config, options: Options, signals: Signals) -> anyhow::Result<()>
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // A spawned task: waking the future that `block_on` itself polls goes through the kernel, even on one thread.
     let result = runtime.block_on(async {
-        tasks::spawn(signals.heed(config.clone()));
-        tasks::spawn(daemon::run(config, options)).await
+        tokio::spawn(signals.heed(config.clone()));
+        tokio::spawn(daemon::run(config, options)).await
     });
     // One of its threads may wait forever, for an action on a dead disk or for a name server.
     runtime.shutdown_background();
@@ -143,7 +142,7 @@ impl Signals {
 
     /// Applies the levels of the log, and names the other settings that changed.
     fn read_again(&self, config: &mut Config) {
-        let changed = match self.arguments.clone().load(std::env::vars().into_map()) {
+        let changed = match self.arguments.clone().load(std::env::vars().collect()) {
             Ok((changed, _)) => changed,
             Err(error) => return tracing::warn!("the configuration was not read again: {error}"),
         };

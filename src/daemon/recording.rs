@@ -11,7 +11,6 @@ use super::handler::{Asked, ask};
 use super::monitoring::{ANSWER_WITHIN, own_nodes};
 use crate::nodes::name::NodeName;
 use crate::proto::request::{CONSOLE_ACTION, Request, Response};
-use crate::tasks;
 
 /// How often to look for consoles to open.
 const LOOK: Duration = Duration::from_secs(10);
@@ -22,7 +21,7 @@ const CONSOLE_WITHIN: Duration = Duration::from_secs(86_400);
 
 /// Starts to keep consoles open; ends with the daemon.
 pub(super) fn start(requests: mpsc::Sender<Asked>) {
-    tasks::spawn(async move {
+    tokio::spawn(async move {
         let mut open = BTreeMap::new();
         while keep_consoles(&requests, &mut open).await.is_some() {
             sleep(LOOK).await;
@@ -54,7 +53,7 @@ async fn keep_consoles(
         let (nodes, action) = (node.to_string(), CONSOLE_ACTION.to_owned());
         let request = Request::run(nodes, action, Vec::new());
         let requests = requests.clone();
-        open.insert(node, tasks::spawn(async move { ask(&requests, request, CONSOLE_WITHIN).await }));
+        open.insert(node, tokio::spawn(async move { ask(&requests, request, CONSOLE_WITHIN).await }));
     }
     Some(())
 }

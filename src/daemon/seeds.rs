@@ -10,7 +10,6 @@ use super::handler::{Asked, ask};
 use super::state::State;
 use crate::config::Config;
 use crate::proto::request::{ErrorCode, Request, Response, TokenText};
-use crate::tasks;
 
 /// The first and the longest pause between two rounds over all seeds.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
@@ -24,7 +23,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 /// module looks for the other members at the seeds.
 pub(super) fn start(config: &Config, state: &State, requests: mpsc::Sender<Asked>, joining: Joining) {
     if !config.seeds.is_empty() && state.is_alone() {
-        tasks::spawn(join(config.clone(), requests, joining));
+        tokio::spawn(join(config.clone(), requests, joining));
     }
 }
 

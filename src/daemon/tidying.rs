@@ -11,14 +11,13 @@ use super::handler::{Asked, ask};
 use super::monitoring::ANSWER_WITHIN;
 use crate::proto::request::{Request, Response};
 use crate::store::drop_aside;
-use crate::tasks;
 
 /// How often to look for them.
 const EVERY: Duration = Duration::from_secs(3_600);
 
 /// Starts to look for them; ends with the daemon. They stay as long as this member lacks data.
 pub(super) fn start(requests: mpsc::Sender<Asked>, state_dir: PathBuf) {
-    tasks::spawn(async move {
+    tokio::spawn(async move {
         loop {
             sleep(EVERY).await;
             match ask(&requests, Request::Status, ANSWER_WITHIN).await {

@@ -8,7 +8,6 @@ use std::time::Duration;
 use data_encoding::HEXLOWER;
 use tokio::time::Instant;
 
-use crate::maps::IntoMap;
 use crate::proto::identity::Fingerprint;
 
 /// How many records are kept of all members together. chitchat panics when a digest of them, at 61 bytes each, exceeds
@@ -71,7 +70,7 @@ impl Admission {
     /// Sets whose records are accepted: the fingerprints of the roster, including this member's own.
     pub fn set_members(&self, members: impl IntoIterator<Item = Fingerprint>) {
         let mut state = self.state();
-        state.members = members.into_iter().map(|member| (address_of(member), member)).into_map();
+        state.members = members.into_iter().map(|member| (address_of(member), member)).collect();
         let State { members, heartbeats, .. } = &mut *state;
         heartbeats.retain(|member, _| members.contains_key(&address_of(*member)));
     }

@@ -26,7 +26,6 @@ use super::paths::Paths;
 use super::slot::{Slot, Verdict, judge};
 use super::tls::{Identity, Pins, Protocol, Standing, Tls, peer_of};
 use super::{CloseCode, NetConfig, NetEvent, Peer, RefusedPeer, Resolver, Stall, join};
-use crate::maps::IntoMap;
 use crate::proto::identity::Fingerprint;
 
 /// Every secret and random start value of an endpoint. The caller supplies them, so that a simulation is repeatable.
@@ -227,20 +226,20 @@ impl Inner {
     /// Returns every slot once.
     pub(crate) fn slots(&self) -> Vec<Arc<Slot>> {
         let slots = self.slots.read().unwrap_or_else(PoisonError::into_inner);
-        let unique: BTreeMap<u64, Arc<Slot>> = slots.values().map(|slot| (slot.id, slot.clone())).into_map();
+        let unique: BTreeMap<u64, Arc<Slot>> = slots.values().map(|slot| (slot.id, slot.clone())).collect();
         unique.into_values().collect()
     }
 
     /// Applies the peers of a roster: dials new ones, and closes the links of those that are gone.
     pub(crate) fn set_peers(self: &Arc<Self>, peers: Vec<Peer>, removed: BTreeMap<Fingerprint, Vec<u8>>) {
         let members = peers.iter().flat_map(|peer| peer.fingerprints.iter().copied()).collect();
-        let removed = removed
+        let removed: BTreeMap<_, _> = removed
             .into_iter()
             .map(|(fingerprint, mut message)| {
                 message.truncate(CLOSE_MESSAGE_BYTES_MAX);
                 (fingerprint, Bytes::from(message))
             })
-            .into_map();
+            .collect();
         self.pins.set(members, removed);
         let mut index = self.slots.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::take(&mut *index);

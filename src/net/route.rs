@@ -15,8 +15,6 @@ mod tests;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tiny_sort::stable::sort_by_key;
-
 use crate::proto::event::{HeardAt, RouteReport};
 use crate::proto::identity::Fingerprint;
 use crate::proto::safeguards::ADDRESSES_TAKE_TURNS;
@@ -231,7 +229,7 @@ impl Route {
         let has_turn = |place: &&Place| place.address == self.in_use || place.was_heard_lately(pace, now);
         let mut turns: Vec<_> = self.places.iter().filter(has_turn).map(|place| place.address).collect();
         // A cable often carries both families, so another address of the same family is more likely on another one.
-        sort_by_key(&mut turns, |address| (*address != self.in_use, address.is_ipv4() != self.in_use.is_ipv4()));
+        turns.sort_by_key(|address| (*address != self.in_use, address.is_ipv4() != self.in_use.is_ipv4()));
         turns.into_iter().skip_while(|address| *address != tried).nth(1).unwrap_or(self.in_use)
     }
 }

@@ -19,7 +19,6 @@ use minicbor::{Decode, Encode};
 
 use super::name::{AttributeName, GroupName, NameError, NodeName};
 use super::schema;
-use crate::maps::IntoMap;
 
 pub use changed::{Changed, ChangedRow};
 pub(crate) use circle::circle;
@@ -154,7 +153,7 @@ impl<'a> Row<'a> for CollectedRow<'a> {
 
 /// Returns every node with its own attributes, for sources that have no faster way.
 pub fn collected_rows<'a>(source: &'a impl Source) -> Rows<'a, CollectedRow<'a>> {
-    Box::new(source.nodes().map(|node| (node, source.node_attributes(node).into_map())))
+    Box::new(source.nodes().map(|node| (node, source.node_attributes(node).collect())))
 }
 
 /// Returns whether a group exists: it is defined, or it is `everything`.

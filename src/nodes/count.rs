@@ -1,7 +1,5 @@
 //! Counts in messages for people.
 
-use tiny_sort::stable::sort_by_key;
-
 /// Formats a count: `1 node`, `2 nodes`.
 pub fn count(number: usize, thing: &str) -> String {
     format!("{number} {thing}{}", if number == 1 { "" } else { "s" })
@@ -11,7 +9,7 @@ pub fn count(number: usize, thing: &str) -> String {
 pub fn tally(numbers: impl IntoIterator<Item = (impl std::fmt::Display, usize)>) -> String {
     const NAMED_MAX: usize = 6;
     let mut numbers: Vec<_> = numbers.into_iter().collect();
-    sort_by_key(&mut numbers, |(_, number)| std::cmp::Reverse(*number));
+    numbers.sort_by_key(|(_, number)| std::cmp::Reverse(*number));
     let named = numbers.iter().take(NAMED_MAX).map(|(name, number)| format!("{name} ({number})"));
     let others: usize = numbers.iter().skip(NAMED_MAX).map(|(_, number)| number).sum();
     named.chain((others > 0).then(|| format!("others ({others})"))).collect::<Vec<_>>().join(", ")

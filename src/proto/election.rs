@@ -34,7 +34,6 @@ use ring::digest;
 use super::identity::{ClusterId, MemberId};
 use super::roster::Role;
 use super::safeguards::SKIP_UNKNOWN_CANDIDATES;
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::noderange;
 
@@ -136,9 +135,9 @@ pub struct Candidates {
 
 impl FromIterator<(MemberName, Candidate)> for Candidates {
     fn from_iter<I: IntoIterator<Item = (MemberName, Candidate)>>(candidates: I) -> Self {
-        let candidates = candidates.into_iter().into_map();
+        let candidates: BTreeMap<_, _> = candidates.into_iter().collect();
         let names = Arc::new(candidates.keys().cloned().collect());
-        let ids = candidates.iter().map(|(name, candidate)| (candidate.id, name.clone())).into_map();
+        let ids: BTreeMap<_, _> = candidates.iter().map(|(name, candidate)| (candidate.id, name.clone())).collect();
         Self { members: candidates, ids, names }
     }
 }

@@ -5,7 +5,6 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::secrets::{self, MemberKey};
 use crate::proto::document::{Actor, Documents, PastChange, Requester, ShardId};
@@ -449,7 +448,8 @@ impl Job {
 impl fmt::Debug for Job {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { node, work, token, attributes } = self;
-        let attributes = attributes.iter().map(|(name, value)| (name, secrets::shown(name, value))).into_map();
+        let attributes: BTreeMap<_, _> =
+            attributes.iter().map(|(name, value)| (name, secrets::shown(name, value))).collect();
         f.debug_struct("Job")
             .field("node", node)
             .field("work", work)

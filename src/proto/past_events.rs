@@ -2,8 +2,6 @@
 
 use std::collections::VecDeque;
 
-use tiny_sort::stable::sort_by_key;
-
 use crate::proto::request::{EventKind, LoggedEvent};
 
 /// How many events of each sort are kept.
@@ -35,7 +33,7 @@ impl PastEvents {
     /// Returns the events, the oldest first.
     pub(crate) fn iter(&self) -> impl DoubleEndedIterator<Item = &LoggedEvent> {
         let mut events: Vec<_> = self.of_nodes.iter().chain(&self.of_machines).chain(&self.others).collect();
-        sort_by_key(&mut events, |event| event.seq);
+        events.sort_by_key(|event| event.seq);
         events.into_iter()
     }
 }

@@ -18,7 +18,6 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 use ring::digest;
 use serde::{Deserialize, Serialize};
-use tiny_sort::stable::sort_by;
 
 pub use change::{Change, RosterError};
 pub use member::{Member, Role};
@@ -27,7 +26,6 @@ pub use timing::Timing;
 
 use super::identity::{ClusterId, Fingerprint, InviteId, MemberId, RosterHash, RosterMark};
 use super::time::WallTime;
-use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 
 /// The maximum number of members.
@@ -211,7 +209,7 @@ impl Roster {
         self.derived.index.get_or_init(|| {
             let members = self.members.values();
             let mut by_name: Vec<_> = members.clone().collect();
-            sort_by(&mut by_name, |a, b| a.name.cmp(&b.name));
+            by_name.sort_by(|a, b| a.name.cmp(&b.name));
             let keys = |member: &Member| member.fingerprints.clone().into_iter();
             let ids = |of: &dyn Fn(&Member) -> bool| {
                 by_name.iter().filter(|member| of(member)).map(|member| member.id).collect()
@@ -221,7 +219,7 @@ impl Roster {
                 by_name: ids(&|_| true),
                 voters_by_name: ids(&|member| member.is_voter()),
                 learners: ids(&|member| member.learner),
-                by_fingerprint: members.flat_map(|member| keys(member).map(|key| (key, member.id))).into_map(),
+                by_fingerprint: members.flat_map(|member| keys(member).map(|key| (key, member.id))).collect(),
             }
         })
     }

@@ -54,18 +54,7 @@ const CRATES: &[(&str, &[&str])] = &[
     ("maud", &["src/admin"]),
     (
         "tokio",
-        &[
-            "src/admin",
-            "src/actions",
-            "src/bin",
-            "src/cli",
-            "src/daemon",
-            "src/gossip",
-            "src/net",
-            "src/store",
-            "src/tasks",
-            "sim",
-        ],
+        &["src/admin", "src/actions", "src/bin", "src/cli", "src/daemon", "src/gossip", "src/net", "src/store", "sim"],
     ),
     ("tracing", &["src/admin", "src/actions", "src/bin", "src/daemon", "src/gossip", "src/net", "src/store", "sim"]),
 ];

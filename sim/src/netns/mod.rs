@@ -23,7 +23,6 @@ use collective::actions::now;
 use collective::config::DaemonArgs;
 use collective::daemon::{self, Options};
 use collective::proto::planted::{Bug, Planted};
-use collective::tasks;
 use ring::digest;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -155,7 +154,7 @@ async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Resul
     let _ends = Ends(cluster.clone());
     let runner = Runner(Namespaces(cluster.clone()));
     for at in 0..scenario.machines() {
-        tasks::spawn(watch::watch(cluster.clone(), at));
+        tokio::spawn(watch::watch(cluster.clone(), at));
     }
     // Missing connections are missing from the beginning.
     runner.rewire(0).await;

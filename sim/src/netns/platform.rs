@@ -9,7 +9,6 @@ use collective::admin::{Client, ClientError};
 use collective::nodes::name::NodeName;
 use collective::proto::protocols::invite::InviteToken;
 use collective::proto::request::{ErrorCode, MemberStatus, Request, Response, Standing, Target};
-use collective::tasks;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -127,7 +126,7 @@ impl Platform for Namespaces {
         self.lock().sites[at].is_stopping = true;
         self.0.machine(at).ask_to_stop();
         let cluster = self.0.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let is_clean = gone(&cluster.machines[at]).await;
             cluster.lock().ended(at, if is_clean { Death::Stopped } else { Death::Killed });
         });

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use collective::actions::now;
-use collective::tasks;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
@@ -76,7 +75,7 @@ impl Switch {
         let thread = std::thread::Builder::new().name("switch".into()).spawn(move || {
             runtime.block_on(async {
                 for way in carries.sockets.keys().copied() {
-                    tasks::spawn(carry(carries.clone(), way));
+                    tokio::spawn(carry(carries.clone(), way));
                 }
                 let _ = stopped.await;
             });
@@ -130,7 +129,7 @@ async fn carry(carrier: Arc<Carrier>, (from, to): (usize, usize)) {
         };
         for (delay, bytes) in carrier.decide((from, to), &buffer[..length]) {
             let carrier = carrier.clone();
-            tasks::spawn(async move {
+            tokio::spawn(async move {
                 tokio::time::sleep(Duration::from_nanos(delay)).await;
                 carrier.deliver(from, to, &bytes).await;
             });

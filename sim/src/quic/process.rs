@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use collective::tasks;
 use quinn::{AsyncTimer, AsyncUdpSocket, Runtime, TokioRuntime};
 use tokio::task::AbortHandle;
 use tokio::time::{Sleep, sleep_until};
@@ -44,7 +43,7 @@ impl Process {
         if state.tasks.len() >= 64 {
             state.tasks.retain(|task| !task.is_finished());
         }
-        state.tasks.push(tasks::spawn(gated).abort_handle());
+        state.tasks.push(tokio::spawn(gated).abort_handle());
     }
 
     /// Pauses the process, or resumes it.
@@ -71,7 +70,7 @@ impl Process {
         state.busy_until = Some(state.busy_until.unwrap_or(now) + long);
         drop(state);
         if is_first {
-            tasks::spawn(self.clone().rest());
+            tokio::spawn(self.clone().rest());
         }
     }
 

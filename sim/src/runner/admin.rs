@@ -3,8 +3,6 @@
 
 use std::time::Duration;
 
-use collective::tasks;
-
 use super::run::NOTICED_AFTER;
 use super::{LOOK, Platform, Runner, View};
 
@@ -19,7 +17,7 @@ impl<P: Platform> Runner<P> {
         self.lock().has_admin = true;
         self.watch_joins();
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             while !runner.is_over() {
                 runner.sleep(LOOKS_AT_ALL).await;
                 (0..members).for_each(|member| runner.look_after(member));
@@ -44,7 +42,7 @@ impl<P: Platform> Runner<P> {
             host
         };
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             // A new daemon first needs a moment to found its own collective, which it leaves when it joins.
             runner.sleep(LOOK).await;
             if let Err(why) = runner.enrol(member, host).await {

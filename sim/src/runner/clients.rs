@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use collective::proto::request::{Request, Target};
-use collective::tasks;
 
 use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::fault::{Kind, MS};
@@ -45,7 +44,7 @@ impl<P: Platform> Runner<P> {
                     Errand::draw(state.mix.fork(Purpose::Client, turn), turn, &state.nodes, state.members())
                 };
                 for errand in errands {
-                    tasks::spawn(runner.clone().run_errand(errand, end));
+                    tokio::spawn(runner.clone().run_errand(errand, end));
                 }
             });
             let begin = self.lock().begun.unwrap_or_default();
@@ -67,7 +66,7 @@ impl<P: Platform> Runner<P> {
             // A third write would be made above both.
             errand.edits.truncate(2);
             let (runner, at) = (self.clone(), begin + fault.at + MS);
-            tasks::spawn(async move {
+            tokio::spawn(async move {
                 runner.sleep_until(at).await;
                 runner.run_errand(errand, end).await;
             });

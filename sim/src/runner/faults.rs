@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective::proto::request::{Request, Response};
-use collective::tasks;
 use tokio::task::JoinHandle;
 
 use super::{Platform, Runner, View};
@@ -41,7 +40,7 @@ impl<P: Platform> Runner<P> {
             due
         };
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             for (time, what) in due {
                 let left = time.saturating_sub(runner.lock().time());
                 runner.sleep(Duration::from_nanos(left)).await;
@@ -163,7 +162,7 @@ impl<P: Platform> Runner<P> {
     /// Asks a member to change its key.
     fn rotate(&self, member: usize) {
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let rotated = runner.request(member, Request::Gencert { rotate: true }, P::DECIDED_WITHIN).await;
             // Elsewhere, the change itself is seen.
             if P::IS_REAL && matches!(rotated, Some(Response::Done(_))) {
@@ -199,7 +198,7 @@ impl<P: Platform> Runner<P> {
     /// Stops a daemon and starts it again. At level `core`, it starts as the release that is then installed.
     fn restart(&self, member: usize) {
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             runner.stop_or_kill(member).await;
             runner.boot(member);
         });

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use collective::proto::event::{Effect, Event};
 use collective::proto::protocols::invite::JoinAnswer;
-use collective::tasks;
 use tokio::sync::mpsc;
 
 use super::run::Run;
@@ -23,10 +22,10 @@ impl<P: Platform> Runner<P> {
         let (sender, mut crashes) = mpsc::unbounded_channel::<PendingCrash>();
         self.lock().crashes = Some(sender);
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             while let Some((host, delay)) = crashes.recv().await {
                 let runner = runner.clone();
-                tasks::spawn(async move {
+                tokio::spawn(async move {
                     runner.sleep(delay).await;
                     runner.lock().count("join disturbed");
                     runner.bring_down(&[host], Death::Killed);

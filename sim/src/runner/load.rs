@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use collective::proto::request::Request;
-use collective::tasks;
 use tokio::task::JoinHandle;
 
 use super::quiet::moves_nothing;
@@ -37,7 +36,7 @@ impl<P: Platform> Runner<P> {
         work: impl Fn(&Self, u64) + Send + 'static,
     ) {
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             for turn in 1.. {
                 let pause = pause(runner.lock().mix, turn);
                 runner.sleep(Duration::from_nanos(pause)).await;
@@ -67,7 +66,7 @@ impl<P: Platform> Runner<P> {
             (number, crate::step::set(node.as_str(), &format!("{key}={value}")))
         };
         let runner = self.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let (life, late) = {
                 let state = runner.lock();
                 (state.life(member), Duration::from_nanos(standstill(&state.faults, member)))
@@ -98,7 +97,7 @@ impl<P: Platform> Runner<P> {
     /// Sends a request and ignores its answer.
     pub(crate) fn ask_aside(&self, member: usize, request: Request) {
         let runner = self.clone();
-        tasks::spawn(async move { drop(runner.request(member, request, WITHIN).await) });
+        tokio::spawn(async move { drop(runner.request(member, request, WITHIN).await) });
     }
 
     /// Performs one turn of the random workload.

@@ -1,7 +1,6 @@
 //! What users would notice, second by second: on which members a write succeeds, and who manages each node.
 
 use collective::proto::request::ErrorCode;
-use collective::tasks;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +43,7 @@ impl<P: Platform> Runner<P> {
             state.probes.push(Probe { writes: vec![None; members], managers });
             for member in 0..members {
                 let runner = self.clone();
-                tasks::spawn(async move {
+                tokio::spawn(async move {
                     let write = set("n0", &format!("custom.probe{member}={second}"));
                     let outcome = runner.request(member, write, WITHIN).await.as_ref().map(Outcome::of);
                     // A step may have removed the node. Only a member that takes writes says so.

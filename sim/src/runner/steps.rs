@@ -5,7 +5,6 @@ use std::time::Duration;
 use collective::nodes::name::MemberName;
 use collective::proto::request::{ErrorCode, Request, Response};
 use collective::proto::roster::Role;
-use collective::tasks;
 
 use super::backup::{Command, Next};
 use super::{LOOK, Platform, Runner, View, WITHIN};
@@ -68,7 +67,7 @@ impl<P: Platform> Runner<P> {
     async fn act(&self, act: &Act) -> Result<(), String> {
         let runner = self.clone();
         let (via, what) = (act.via, act.what.clone());
-        let done = tasks::spawn(async move { runner.carry_out(via, what).await });
+        let done = tokio::spawn(async move { runner.carry_out(via, what).await });
         let Some(wanted) = act.answer else { return Ok(()) };
         let within = Duration::from_millis(act.within_ms).max(Self::ON_THE_SPOT);
         let outcome = match self.in_time(within, done).await {
@@ -155,7 +154,7 @@ impl<P: Platform> Runner<P> {
         };
         let join = |joiner: &usize| {
             let (runner, joiner, token) = (self.clone(), *joiner, invited.token.0.clone());
-            tasks::spawn(async move { P::join(&runner, joiner, via, token, own_names).await })
+            tokio::spawn(async move { P::join(&runner, joiner, via, token, own_names).await })
         };
         let racing: Vec<_> = joiners.iter().map(join).collect();
         for joiner in racing {
@@ -221,7 +220,7 @@ impl<P: Platform> Runner<P> {
             };
         }
         let runner = self.clone();
-        tasks::spawn(async move { runner.join(joiner, via, token).await });
+        tokio::spawn(async move { runner.join(joiner, via, token).await });
         // The joiner crashes as soon as it is let in.
         if !self.wait(20, |state| state.is_let_in(joiner, via)).await {
             return Outcome::Refused(ErrorCode::Failure);

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use maud::{DOCTYPE, Markup, html};
-use tiny_sort::stable::sort_by_key;
 
 use super::search::{Found, FoundNode};
 use super::{Content, MOVES, machines, problems};
@@ -244,7 +243,7 @@ fn members(status: &Status, view: &View) -> Markup {
 
 fn troubled_first(members: &[MemberStatus]) -> Vec<&MemberStatus> {
     let mut members: Vec<_> = members.iter().collect();
-    sort_by_key(&mut members, |member| member.state == "alive");
+    members.sort_by_key(|member| member.state == "alive");
     members
 }
 

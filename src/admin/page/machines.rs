@@ -1,7 +1,6 @@
 //! The states and reservations of machines on the page. Who made a reservation is left out, as all names of users are.
 
 use maud::{Markup, html};
-use tiny_sort::stable::sort_by_key;
 
 use super::Content;
 use super::html::{clock, shortened};
@@ -16,7 +15,7 @@ const STATES_SHOWN: usize = 30;
 pub(super) fn all(content: &Content) -> Markup {
     let (machines, nodes) = (&content.status.machines, content.status.data.nodes);
     let mut states: Vec<_> = machines.states.iter().collect();
-    sort_by_key(&mut states, |found| (tone(found) != Some("critical"), tone(found).is_none(), found.state != "off"));
+    states.sort_by_key(|found| (tone(found) != Some("critical"), tone(found).is_none(), found.state != "off"));
     let unwatched = |monitor: &str| {
         nodes.saturating_sub(machines.states.iter().filter(|it| it.monitor == monitor).map(|it| it.nodes).sum())
     };

@@ -1,7 +1,6 @@
 //! What is wrong, of servers and machines together, the worst first; and the headline that names it.
 
 use maud::{Markup, html};
-use tiny_sort::stable::sort_by_key;
 
 use super::html::shortened;
 use crate::nodes::count::count;
@@ -51,7 +50,7 @@ impl Problem<'_> {
 fn problems(status: &Status) -> Vec<Problem<'_>> {
     let machines = status.machines.troubles().into_iter().take(TROUBLES_MAX).map(Problem::Machines);
     let mut problems: Vec<_> = status.health.iter().map(Problem::Finding).chain(machines).collect();
-    sort_by_key(&mut problems, |problem| (problem.severity() != "critical", problem.severity() != "warning"));
+    problems.sort_by_key(|problem| (problem.severity() != "critical", problem.severity() != "warning"));
     problems
 }
 

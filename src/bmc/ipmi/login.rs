@@ -11,8 +11,6 @@
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
-use tiny_sort::stable::sort_by_key;
-
 use super::link::{Link, random};
 use super::packet::{Keys, SUITES, Suite};
 use crate::bmc::{Access, BmcError};
@@ -94,7 +92,7 @@ pub(super) fn log_in(access: &Access, port: u16) -> Result<Login, BmcError> {
 /// Returns the addresses to try. IPv4 comes first: many controllers that have both speak IPMI only there.
 fn one_of_each_family(addresses: impl Iterator<Item = SocketAddr>) -> Vec<SocketAddr> {
     let mut addresses: Vec<_> = addresses.collect();
-    sort_by_key(&mut addresses, SocketAddr::is_ipv6);
+    addresses.sort_by_key(SocketAddr::is_ipv6);
     addresses.dedup_by_key(|address| address.is_ipv6());
     addresses
 }

@@ -3,8 +3,6 @@
 use std::fmt;
 use std::time::Duration;
 
-use tiny_sort::stable::sort_by_key;
-
 use super::{Severity, Unread, not_read, one_line};
 use crate::proto::time::{WallTime, time_text};
 
@@ -82,7 +80,7 @@ impl Log {
             (last, event)
         });
         let mut timed: Vec<_> = timed.collect();
-        sort_by_key(&mut timed, |(time, _)| *time);
+        timed.sort_by_key(|(time, _)| *time);
         self.events = timed.into_iter().map(|(_, event)| event).collect();
     }
 

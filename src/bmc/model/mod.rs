@@ -8,8 +8,6 @@ mod tests;
 
 use std::fmt;
 
-use tiny_sort::stable::sort_by_key;
-
 pub(super) use events::{Event, Log, When};
 pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
 pub(super) use parts::{Kind, Limits, Part, Picture, Quantity, State, unknown};
@@ -74,7 +72,7 @@ impl fmt::Display for Unread {
 pub(super) fn not_read(unread: &[Unread]) -> Option<String> {
     const NAMED_MAX: usize = 3;
     let mut unread: Vec<_> = unread.iter().collect();
-    sort_by_key(&mut unread, |unread| unread.failure.is_none());
+    unread.sort_by_key(|unread| unread.failure.is_none());
     unread.dedup();
     let named: Vec<_> = unread.iter().take(NAMED_MAX).map(ToString::to_string).collect();
     let more = unread.len() - named.len();

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use tiny_sort::stable::sort_by_key;
-
 use super::{Severity, Unread, not_read, one_line, rounded};
 use crate::bmc::{Answer, lines};
 
@@ -211,7 +209,7 @@ impl Picture {
             return unknown(gaps.as_deref().unwrap_or(nothing));
         };
         parts.retain(|part| part.severity() > Some(Severity::Good));
-        sort_by_key(&mut parts, |part| std::cmp::Reverse(part.severity()));
+        parts.sort_by_key(|part| std::cmp::Reverse(part.severity()));
         let causes: Vec<_> = parts.iter().map(Part::line).collect();
         let causes = if causes.is_empty() { String::new() } else { format!(": {}", causes.join(", ")) };
         let gaps = gaps.map(|gaps| format!("; {gaps}")).unwrap_or_default();

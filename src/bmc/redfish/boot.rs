@@ -1,7 +1,6 @@
 //! What a machine starts from next.
 
 use serde_json::{Value, json};
-use tiny_sort::stable::sort_by_key;
 
 use super::Machine;
 use super::document::Fields as _;
@@ -91,7 +90,7 @@ fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, 
         return Ok("UsbCd");
     }
     // Firmware without a field for the mode has it in the name.
-    sort_by_key(&mut names, |name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
+    names.sort_by_key(|name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
     names.into_iter().find(|name| knows(name)).ok_or_else(|| {
         BmcError::Refused(format!("the machine cannot start from {usual}; it knows {}", printable(&known.join(", "))))
     })

@@ -2,8 +2,6 @@
 //!
 //! Services link them from the machine, to the machine, or not at all.
 
-use tiny_sort::stable::sort_by_key;
-
 use super::document::{Document, Fields as _, bare};
 use super::tree::Tree;
 
@@ -56,7 +54,7 @@ pub(super) fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a
     });
     let all = all.unwrap_or_default();
     let (mut own, mut rest): (Vec<_>, Vec<_>) = all.iter().partition(|chassis| system.owns(**chassis));
-    sort_by_key(&mut own, |chassis| (is_small(*chassis), !system.document.leads_to("/Links/Chassis", chassis.path)));
+    own.sort_by_key(|chassis| (is_small(*chassis), !system.document.leads_to("/Links/Chassis", chassis.path)));
     let is_in = |inner: Document<'_>, outer: Document<'_>| {
         inner.leads_to("/Links/ContainedBy", outer.path) || outer.leads_to("/Links/Contains", inner.path)
     };
@@ -70,7 +68,7 @@ pub(super) fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a
         own.extend(rest.extract_if(.., |inner| is_only_ours(outer) && is_in(*inner, outer)));
         at += 1;
     }
-    sort_by_key(&mut rest, |chassis| is_small(*chassis));
+    rest.sort_by_key(|chassis| is_small(*chassis));
     let is_shared = |chassis: &Document<'_>| {
         let stands_alone = chassis.at("/Links/ContainedBy").is_none() && chassis.links("/Links/Contains").is_empty();
         own.iter().any(|inner| is_in(*inner, *chassis))
@@ -99,7 +97,7 @@ pub(super) fn managers<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'
     } else {
         tree.report(gaps);
     }
-    sort_by_key(&mut managers, |manager| {
+    managers.sort_by_key(|manager| {
         (
             manager.at("/Actions/#Manager.Reset").is_none(),
             manager.text("/ManagerType") == Some("AuxiliaryController"),

@@ -1,7 +1,6 @@
 //! What the machine is.
 
 use serde_json::Value;
-use tiny_sort::stable::sort_by_key;
 
 use super::document::{Document, Fields as _, id_of, plain};
 use super::family::{self, System};
@@ -30,7 +29,7 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Inventory {
             !system.has_neighbours() || system.owns(*chassis) && !is_shared
         };
         let mut all = chassis(tree, system);
-        sort_by_key(&mut all, |chassis| !own.path.is_empty() || chassis.text("/ChassisType") != Some("Enclosure"));
+        all.sort_by_key(|chassis| !own.path.is_empty() || chassis.text("/ChassisType") != Some("Enclosure"));
         if let Some(housing) = all.into_iter().find(is_its_own).map(|chassis| label(&chassis)) {
             if inventory.serial.is_none() {
                 inventory.part_number = inventory.part_number.or(housing.part_number);

@@ -1,6 +1,6 @@
 //! Which of a controller's logs has the machine's events.
 
-use tiny_sort::stable::sort_by_key;
+use std::collections::BTreeMap;
 
 use super::document::{Document, Fields as _, bare, id_of, plain};
 use super::family::{self, System};
@@ -8,7 +8,6 @@ use super::service::ROOT;
 use super::tree::Tree;
 use super::{events, sentence};
 use crate::bmc::model::{Event, Severity};
-use crate::maps::IntoMap;
 
 /// The names of event logs, the best first.
 const NAMES: [&str; 10] =
@@ -36,12 +35,12 @@ fn candidates<'a>(tree: &'a Tree, mut logs: Vec<&'a str>) -> Vec<&'a str> {
     let rank = |log: &str| NAMES.iter().position(|name| *name == plain(id_of(log)));
     if logs.iter().any(|log| rank(log).is_some()) {
         logs.retain(|log| rank(log).is_some());
-        sort_by_key(&mut logs, |log| rank(log));
+        logs.sort_by_key(|log| rank(log));
         return logs;
     }
     logs.retain(|log| !OTHERS.iter().any(|other| plain(id_of(log)).contains(other)));
     let mut logs = tree.settled(|| tree.find_all(logs)).unwrap_or_default();
-    sort_by_key(&mut logs, |log| log.text("/LogEntryType") != Some("SEL"));
+    logs.sort_by_key(|log| log.text("/LogEntryType") != Some("SEL"));
     logs.iter().map(|log| log.path).collect()
 }
 
@@ -104,7 +103,7 @@ fn add_sensors<'a>(tree: &'a Tree, system: System<'a>, entries: &mut [Document<'
     let sel = listed(tree, system).into_iter().flatten().find(|log| is_sel(log));
     let key = |entry: Document<'a>| Some((entry.json.text("/Id")?, entry.json.text("/Created")?));
     let copies = tree.entries(tree.find(sel).and_then(|sel| sel.json.link("/Entries")));
-    let copies = copies.into_iter().filter_map(|copy| Some((key(copy)?, copy))).into_map();
+    let copies: BTreeMap<_, _> = copies.into_iter().filter_map(|copy| Some((key(copy)?, copy))).collect();
     for entry in entries.iter_mut().filter(|entry| sentence::is_mute(entry)) {
         *entry = key(*entry).and_then(|key| copies.get(&key)).copied().unwrap_or(*entry);
     }

@@ -16,7 +16,6 @@ use super::part;
 use super::service::ROOT;
 use super::tree::Tree;
 use crate::bmc::model::{Kind, Limits, Part, Quantity, Severity, State};
-use crate::maps::IntoMap;
 
 /// A list in `Thermal` or `Power`.
 struct List {
@@ -81,7 +80,7 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>, all: &[Document<'a>])
         // A board may repeat sensors of the housing that it is in.
         let outer = chassis.link("/Links/ContainedBy").map(id_of).filter(|_| is_small(*chassis));
         let repeated = found.iter().filter(|(of, _)| Some(*of) == outer);
-        let repeated = repeated.map(|(_, part)| ((&part.name, &part.unit), part.severity())).into_map();
+        let repeated: BTreeMap<_, _> = repeated.map(|(_, part)| ((&part.name, &part.unit), part.severity())).collect();
         parts.retain(|part| repeated.get(&(&part.name, &part.unit)).is_none_or(|known| part.severity() > *known));
         found.extend(parts.into_iter().map(|part| (chassis.id(), part)));
     }

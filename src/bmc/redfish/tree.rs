@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
-use tiny_sort::stable::sort_by_key;
 
 use super::document::{Document, Fields as _, bare, link_of};
 use super::service::{Found, ROOT, Resource, Service};
@@ -94,7 +93,7 @@ impl Tree {
             if wanted.is_empty() {
                 return (result, gaps);
             }
-            sort_by_key(&mut wanted, |(need, _)| *need);
+            wanted.sort_by_key(|(need, _)| *need);
             // Extras would hold up the others at a controller that answers in turn.
             if (self.widest < 3 || self.is_uneven()) && wanted.iter().any(|(need, _)| *need != Need::IfTime) {
                 wanted.retain(|(need, _)| *need != Need::IfTime);

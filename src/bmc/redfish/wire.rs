@@ -2,7 +2,6 @@
 
 use data_encoding::BASE64;
 use serde_json::Value;
-use tiny_sort::stable::sort_by_key;
 
 use super::document::Fields as _;
 use super::http::Answer;
@@ -96,7 +95,7 @@ pub(super) fn own_words(access: &Access, answer: &Answer) -> Option<String> {
     let lists = ["/error/@Message.ExtendedInfo", "/@Message.ExtendedInfo"].map(|place| json.list(place));
     // The last message of a task tells how it ended.
     let mut messages: Vec<_> = lists.into_iter().flatten().chain(json.list("/Messages").iter().rev()).collect();
-    sort_by_key(&mut messages, |message| message.text("/Severity").or(message.text("/MessageSeverity")) == Some("OK"));
+    messages.sort_by_key(|message| message.text("/Severity").or(message.text("/MessageSeverity")) == Some("OK"));
     let field = |place: &str| messages.iter().find_map(|message| message.text(place));
     let general = json.text("/error/message");
     let telling = general.filter(|text| !text.contains("ExtendedInfo"));

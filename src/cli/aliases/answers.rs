@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES, parse_assignment};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::AttributeName;
@@ -71,7 +70,7 @@ impl Changed {
                 let mut lines = String::new();
                 for node in &found.nodes {
                     let values: BTreeMap<&str, _> =
-                        node.attributes.iter().map(|(name, value)| (name.as_str(), &value.value)).into_map();
+                        node.attributes.iter().map(|(name, value)| (name.as_str(), &value.value)).collect();
                     for name in names.iter().map(|name| schema::canonical(name)) {
                         let value = values.get(name).and_then(|value| value.as_deref()).unwrap_or_default();
                         lines.push_str(&format!("{}: {value}\n", node.node));

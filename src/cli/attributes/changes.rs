@@ -6,7 +6,6 @@ use std::time::Duration;
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 use crate::cli::render::Form;
 use crate::cli::shared::{may_pass, pause};
-use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::proto::request::{Attributes, EntityAttributes, ErrorCode, EventKind, Request, Response, Target};
 
@@ -89,7 +88,7 @@ fn last_change(cx: &mut Context<'_, '_>, after: Option<u64>) -> Result<Option<u6
 fn difference(before: &[EntityAttributes], now: &[EntityAttributes]) -> Vec<EntityAttributes> {
     let nothing = BTreeMap::new();
     let of = |all: &'_ [EntityAttributes]| -> BTreeMap<String, usize> {
-        all.iter().enumerate().map(|(place, found)| (found.node.clone(), place)).into_map()
+        all.iter().enumerate().map(|(place, found)| (found.node.clone(), place)).collect()
     };
     let (places, still) = (of(before), of(now));
     let gone = before.iter().filter(|found| !still.contains_key(&found.node));

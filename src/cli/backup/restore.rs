@@ -17,7 +17,6 @@ use crate::cli::import::note_undo;
 use crate::cli::import::summary::{shorten, summary};
 use crate::cli::shared::{MANY_TIMEOUT, is_attended};
 use crate::cli::text::Text;
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{self, GROUPS};
 use crate::nodes::inventory::{FileFormat, Reading, Replace};
 use crate::nodes::noderange::{self, NoderangeError};
@@ -182,7 +181,7 @@ fn site_of(values: &Values, keys: &Keyring) -> Site {
     let readable = |name: &str, value: &str| keys.open(name, value).unwrap_or_else(|| value.to_owned());
     let own = |entity: &Entity| -> BTreeMap<String, String> {
         let own = values.entity(entity).into_iter().flatten().filter(|(name, _)| !schema::is_internal(name));
-        own.map(|(name, value)| (name.to_owned(), readable(name, value))).into_map()
+        own.map(|(name, value)| (name.to_owned(), readable(name, value))).collect()
     };
     let mut site = Site::default();
     for name in values.nodes() {

@@ -7,7 +7,6 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
-use tiny_sort::stable::sort_by;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -556,7 +555,7 @@ fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last
         }
     }
     // Lines of one member with the same time keep their order.
-    sort_by(&mut log.lines, |a, b| a.at.cmp(&b.at));
+    log.lines.sort_by(|a, b| a.at.cmp(&b.at));
     let surplus = log.lines.len().saturating_sub(last);
     log.lines.drain(..surplus);
     if log.lines.is_empty() {

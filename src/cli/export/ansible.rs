@@ -17,7 +17,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value as Json, json};
 
 use super::formats::{Node, Site, pretty};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
 use crate::nodes::expression::has_braces;
 use crate::nodes::inventory::{OUR_SECTION, ansible_host};
@@ -60,7 +59,7 @@ impl Names {
     /// Returns the names that differ from the real ones.
     fn changed(&self) -> BTreeMap<&str, &str> {
         let names = self.given.iter().map(|(given, name)| (given.as_str(), name.as_str()));
-        names.filter(|(given, name)| given != name).into_map()
+        names.filter(|(given, name)| given != name).collect()
     }
 }
 
@@ -113,9 +112,9 @@ fn inventory(site: &Site) -> Json {
         site.nodes.iter().map(|node| node.name.as_str()).filter(|name| !in_groups.contains(name)).collect();
     inventory.insert("ungrouped", json!({"hosts": ungrouped}));
     let hosts: BTreeMap<&str, BTreeMap<&str, &str>> =
-        site.nodes.iter().map(|node| (node.name.as_str(), host_variables(site, node))).into_map();
+        site.nodes.iter().map(|node| (node.name.as_str(), host_variables(site, node))).collect();
     let our_hosts = site.nodes.iter().map(|node| (node.name.as_str(), our_part(site, node)));
-    let our_hosts: BTreeMap<&str, Texts<'_>> = our_hosts.filter(|(_, ours)| !ours.is_empty()).into_map();
+    let our_hosts: BTreeMap<&str, Texts<'_>> = our_hosts.filter(|(_, ours)| !ours.is_empty()).collect();
     inventory.insert("_meta", json!({OUR_SECTION: {"groups": our_groups, "hosts": our_hosts}, "hostvars": hosts}));
     json!(inventory)
 }

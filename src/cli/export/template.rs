@@ -12,7 +12,6 @@ use super::formats::Site;
 use super::networks::{self, Network, is_word};
 use super::{EXPORT_TIMEOUT, ExportArgs, read_site, write_file};
 use crate::cli::context::{Context, Failure, refuse, unexpected};
-use crate::maps::IntoMap;
 use crate::nodes::schema;
 use crate::proto::request::{ErrorCode, Request, Response};
 
@@ -61,7 +60,7 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
     let candidates =
         found.nodes.iter().map(|node| (node.node.as_str(), node.candidates.iter().map(|name| name.as_str()).collect()));
     let mut notes = Vec::new();
-    let known = variables(&site, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.into_map(), &mut notes);
+    let known = variables(&site, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.collect(), &mut notes);
     let text = fill(&template, known, &mut notes).map_err(|error| {
         let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
         let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
@@ -119,7 +118,7 @@ fn variables(site: &Site, member: &str, candidates: &BTreeMap<&str, Vec<&str>>, 
             |text: &str| text.replace(|sign: char| sign.is_control() || matches!(sign, '\u{2028}' | '\u{2029}'), " ");
         let values =
             node.attributes.iter().filter_map(|(name, held)| Some((name.clone(), one_line(held.value.as_deref()?))));
-        let values: BTreeMap<String, String> = values.filter(|(_, value)| !value.is_empty()).into_map();
+        let values: BTreeMap<String, String> = values.filter(|(_, value)| !value.is_empty()).collect();
         let networks = networks::of(&node.name, &values, notes);
         let candidates = candidates.get(node.name.as_str()).map_or(&[][..], Vec::as_slice);
         let controller = networks::controller(&node.name, &values)

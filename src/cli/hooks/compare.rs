@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 use crate::cli::format::{fold_for_people, table};
-use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 use crate::proto::request::{ErrorCode, OwnFile, Request, Response, Sources};
 
@@ -79,7 +78,7 @@ fn checksums(sources: Sources) -> Checksums {
         .into_iter()
         .map(in_dir("hooks.d"))
         .chain(sources.actions.into_iter().map(in_dir("actions.d")))
-        .into_map()
+        .collect()
 }
 
 fn differences(known: &BTreeMap<MemberName, Checksums>) -> Vec<Version> {

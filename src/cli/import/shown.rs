@@ -1,7 +1,5 @@
 //! The reading of an inventory as text, on half a screen.
 
-use tiny_sort::stable::sort_by_key;
-
 use crate::cli::format::{fold_for_people, table};
 use crate::nodes::count::count;
 use crate::nodes::inventory::{ColumnReading, Inventory, NODE};
@@ -40,7 +38,7 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
     let is_custom =
         |column: &&ColumnReading| column.to.starts_with("custom.") && !is_sealed(&column.to) && column.why.is_empty();
     let (left_out, mut kept): (Vec<_>, Vec<_>) = inventory.columns.iter().partition(|column| column.to.is_empty());
-    sort_by_key(&mut kept, |column| (column.to != NODE, !column.is_guess, is_custom(column)));
+    kept.sort_by_key(|column| (column.to != NODE, !column.is_guess, is_custom(column)));
     // Every column that becomes one of our attributes matters more than the length.
     let rows = kept.iter().filter(|column| !is_custom(column)).count().clamp(ROWS_MIN, ROWS_MAX);
     let (listed, rest) = kept.split_at(most(rows).min(kept.len()));

@@ -1,7 +1,5 @@
 //! Changes of a few nodes that have no receipt: a member of an earlier release made them, or their receipts are gone.
 
-use tiny_sort::stable::sort_by_key;
-
 use super::ASK_WITHIN;
 use crate::cli::context::clock::ms_of;
 use crate::cli::context::{ANSWER_TIMEOUT, Context};
@@ -59,7 +57,7 @@ pub(super) fn complete(
         ..line
     };
     lines.extend(more.into_iter().map(whole));
-    sort_by_key(lines, |line| line.at_ms);
+    lines.sort_by_key(|line| line.at_ms);
 }
 
 /// Returns whether a line of the log stands for a change of the history. A folded line has no label, and one of a member that

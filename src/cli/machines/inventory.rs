@@ -1,5 +1,7 @@
 //! `inventory`: what machines are, as lines or in the JSON of Confluent.
 
+use std::collections::BTreeMap;
+
 use clap::Args;
 use serde_json::json;
 
@@ -7,7 +9,6 @@ use super::{HELP, NOT_READ, listed, note_unread, store};
 use crate::cli::context::{Context, Failure};
 use crate::cli::options::Format;
 use crate::cli::run::{Manner, Order, Run, trouble};
-use crate::maps::IntoMap;
 use crate::proto::request::{ActionResult, Ran};
 
 /// What to learn of which machines.
@@ -81,7 +82,7 @@ fn as_in_confluent(ran: &Ran) -> serde_json::Value {
             };
             (name, value)
         });
-        let information = named.into_map();
+        let information: BTreeMap<_, _> = named.collect();
         (result.node.to_string(), json!({"System": {"name": "System", "present": true, "information": information}}))
     };
     ran.results.iter().filter(|result| trouble(result).is_none()).map(machine).collect()

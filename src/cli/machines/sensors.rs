@@ -10,7 +10,6 @@ use crate::cli::export::formats::cell;
 use crate::cli::options::Format;
 use crate::cli::run::{Manner, Order, Run};
 use crate::cli::text::shown;
-use crate::maps::IntoMap;
 use crate::proto::request::{ActionResult, Ran};
 
 /// Which sensors of which machines.
@@ -111,7 +110,7 @@ fn table(ran: &Ran) -> Vec<u8> {
     // Writing into memory cannot fail.
     let _ = writer.write_record(["node".to_owned()].into_iter().chain(columns.iter().map(title)));
     for result in &ran.results {
-        let own = readings(result).map(|reading| (reading.name, reading)).into_map();
+        let own: BTreeMap<_, _> = readings(result).map(|reading| (reading.name, reading)).collect();
         let cells = columns.iter().map(|(name, unit)| match own.get(name) {
             Some(Reading { value, unit: None, .. }) => text(value),
             Some(Reading { value, unit: Some(own), .. }) if own == unit => (*value).to_owned(),

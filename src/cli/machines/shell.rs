@@ -14,7 +14,6 @@ use crate::cli::options::Format;
 use crate::cli::run::{Manner, Order, Run, may_be_sent};
 use crate::cli::shared::MANY_TIMEOUT;
 use crate::cli::text::Text;
-use crate::maps::IntoMap;
 use crate::proto::request::{EntityAttributes, Request, Response, Target};
 
 /// A command for the operating systems of machines.
@@ -97,5 +96,5 @@ fn attributes(
     let request =
         Request::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
     let Response::Attributes(found) = cx.ask(&request, MANY_TIMEOUT)? else { return Err(unexpected()) };
-    Ok(found.nodes.into_iter().map(|node| (node.node.clone(), node)).into_map())
+    Ok(found.nodes.into_iter().map(|node| (node.node.clone(), node)).collect())
 }

@@ -14,7 +14,6 @@ use crate::cli::options::Format;
 use crate::cli::run::trouble;
 use crate::cli::shared::MANY_TIMEOUT;
 use crate::cli::text::Text;
-use crate::maps::IntoMap;
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::count::count;
 use crate::nodes::expression::Expression;
@@ -90,7 +89,7 @@ pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Resul
 
 /// Returns what to store, given the attributes of all nodes.
 fn compare<'a>(ran: &'a Ran, site: &'a [EntityAttributes]) -> Stored<'a> {
-    let known = site.iter().map(|node| (node.node.as_str(), node)).into_map();
+    let known: BTreeMap<_, _> = site.iter().map(|node| (node.node.as_str(), node)).collect();
     let mut holders = BTreeMap::new();
     for node in site {
         holders.extend(stored_macs(node).map(|(attribute, mac)| (mac, (node.node.as_str(), attribute))));

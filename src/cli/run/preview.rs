@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde::Serialize;
-use tiny_sort::stable::sort_by;
 
 use super::{Order, takeover, trouble};
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
@@ -110,7 +109,7 @@ impl Preview {
         });
         for (word, places) in PLACES.iter().filter_map(|(_, word)| Some((word, self.places.get(word)?))) {
             let mut places: Vec<_> = places.iter().collect();
-            sort_by(&mut places, |(a, of_a), (b, of_b)| of_b.cmp(of_a).then_with(|| natural_cmp(a, b)));
+            places.sort_by(|(a, of_a), (b, of_b)| of_b.cmp(of_a).then_with(|| natural_cmp(a, b)));
             let more = places.len().checked_sub(NAMED_MAX + 1).map(|more| format!("and {} more", more + 1));
             let named = places.iter().take(NAMED_MAX).map(|(place, nodes)| format!("{place} ({nodes})"));
             text.line(format!("  {word:<9} {}", named.chain(more).collect::<Vec<_>>().join(", ")));

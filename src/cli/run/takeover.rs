@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use tiny_sort::stable::sort_by;
-
 use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
@@ -50,7 +48,7 @@ pub(super) fn replace(ran: &mut Ran, newer: Vec<ActionResult>) {
     let nodes: BTreeSet<_> = newer.iter().map(|result| &result.node).collect();
     ran.results.retain(|result| !nodes.contains(&result.node));
     ran.results.extend(newer);
-    sort_by(&mut ran.results, |a, b| a.node.cmp(&b.node));
+    ran.results.sort_by(|a, b| a.node.cmp(&b.node));
 }
 
 /// Returns whether the action was not started because there was no manager, so that it may be requested again.

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tiny_sort::stable::sort_by_key;
 
 use super::model::Model;
 use crate::cli::format::fold_for_people;
@@ -91,7 +90,7 @@ pub(super) fn notices(model: &Model, probes: &[Probe]) -> Vec<Notice> {
         let what = if span.is_takeover { "while others take over" } else { "without a manager" };
         tell(&span, !span.is_takeover, nodes, format!("{wait} {what}"));
     }
-    sort_by_key(&mut found, |notice| notice.from_s);
+    found.sort_by_key(|notice| notice.from_s);
     found
 }
 

@@ -23,7 +23,6 @@ use crate::proto::request::{
     ErrorCode, Import, ImportFormat, Refusal, Request, Response, Show, Status, Target, TokenText, Wait,
 };
 use crate::proto::roster::Role;
-use crate::tasks;
 
 const INVENTORY: &str = include_str!("inventory.json");
 const NAMES: [&str; 3] = ["mgt1", "mgt2", "mgt3"];
@@ -130,7 +129,7 @@ impl Site {
         let (stop, stopped) = oneshot::channel();
         let options =
             Options { ready: Some(ready), stop: Some(stopped), switch: Some(switch.clone()), ..Options::default() };
-        let task = tasks::spawn(run(config, options));
+        let task = tokio::spawn(run(config, options));
         match serves.await {
             Ok(address) => Ok(Self { name, dir, address, switch, stop, task }),
             Err(_) => Err(match task.await {

@@ -13,7 +13,6 @@ use crate::proto::event::Event;
 use crate::proto::identity::{Fingerprint, MemberId};
 use crate::proto::request::{Done, ErrorCode, Refusal, Request, Response, Standing};
 use crate::proto::roster::Roster;
-use crate::tasks;
 
 impl Driver {
     /// Handles a request. `gencert` without `--rotate` leaves the key as it is.
@@ -61,7 +60,7 @@ impl Driver {
             Ok((plan, identity)) => {
                 self.enrolling = true;
                 let (net, to_loop) = (self.net.clone(), self.to_loop.clone());
-                tasks::spawn(async move {
+                tokio::spawn(async move {
                     let outcome = plan.carry_out(&net, identity, until).await.map(Box::new);
                     let _ = to_loop.send(LoopEvent::Enrolled(outcome, pending));
                 });

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use super::{Driver, GossipKit, LoopEvent, publish};
 use crate::daemon::enrol;
 use crate::gossip::{Gossip, GossipEvent};
-use crate::maps::IntoMap;
 use crate::net::limits::DATAGRAM_FRAME_BYTES_MAX;
 use crate::net::{CloseCode, NetEvent};
 use crate::proto::event::{Event, Peer};
@@ -17,7 +16,6 @@ use crate::proto::identity::Fingerprint;
 use crate::proto::liveness::Liveness;
 use crate::proto::message::{Channel, Hello, Message};
 use crate::proto::protocols::lease;
-use crate::tasks;
 
 /// How long to wait before restarting gossip.
 const GOSSIP_AGAIN: Duration = Duration::from_secs(1);
@@ -63,7 +61,8 @@ impl Driver {
                 published: peer.published,
             })
             .collect();
-        let removed = removed.into_iter().map(|(fingerprint, notice)| (fingerprint, notice.into_bytes())).into_map();
+        let removed: BTreeMap<_, _> =
+            removed.into_iter().map(|(fingerprint, notice)| (fingerprint, notice.into_bytes())).collect();
         self.net.set_peers(peers, removed);
     }
 
@@ -117,7 +116,7 @@ impl Driver {
             }
             NetEvent::Join(stream) => {
                 self.last_join = self.last_join.next();
-                tasks::spawn(enrol::serve(stream, self.last_join, self.to_loop.clone()));
+                tokio::spawn(enrol::serve(stream, self.last_join, self.to_loop.clone()));
             }
         }
     }
@@ -144,7 +143,7 @@ impl Driver {
                 // No decision depends on gossip. Only discovery suffers.
                 tracing::warn!(reason, "gossip ended; restarting it");
                 let to_loop = self.to_loop.clone();
-                tasks::spawn(async move {
+                tokio::spawn(async move {
                     tokio::time::sleep(GOSSIP_AGAIN).await;
                     let _ = to_loop.send(LoopEvent::GossipAgain);
                 });
@@ -177,7 +176,7 @@ impl Driver {
                 self.gossip = Arc::new(gossip);
                 let mut facts = self.facts.subscribe();
                 facts.mark_changed();
-                self.publisher = tasks::spawn(publish(self.gossip.clone(), facts));
+                self.publisher = tokio::spawn(publish(self.gossip.clone(), facts));
                 tracing::info!("gossip restarted");
             }
             Err(error) => self.on_gossip(GossipEvent::Ended(error.to_string())),

@@ -15,7 +15,6 @@ use crate::nodes::name::MemberName;
 use crate::proto::document::{PastChange, ReadPast, ShardId, unpack};
 use crate::proto::event::Event;
 use crate::proto::request::{PastChanges, Request, Response};
-use crate::tasks;
 
 /// How often a member looks whether it lacks something.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -120,7 +119,7 @@ impl Driver {
             let others = others.map(|member| member.name.clone()).collect();
             let (lost, heard) = (watch.lost.clone(), watch.heard.clone());
             let copying = Copying { own, others, lost, heard, to_loop: self.to_loop.clone() };
-            watch.task = Some(tasks::spawn(async move {
+            watch.task = Some(tokio::spawn(async move {
                 for shard in lacking {
                     copying.copy(shard).await;
                 }

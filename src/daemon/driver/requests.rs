@@ -19,7 +19,6 @@ use crate::proto::core::Answer;
 use crate::proto::event::{Event, Job, JobId, MachineTrouble, RequestId, Work};
 use crate::proto::request::{ActionResult, Done, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, Target};
 use crate::proto::time::Instant;
-use crate::tasks;
 
 /// The length of the pieces in which an answer goes to another member.
 const PIECE_CHARS: usize = 16 << 10;
@@ -118,7 +117,7 @@ impl Driver {
         let asked = Asked { request: question, by: RequestOrigin::default(), within, answer };
         let _ = self.to_loop.send(LoopEvent::Asked(asked));
         let to_loop = self.to_loop.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let response = answered.await.ok().map(Answer::whole);
             let text = response.and_then(|response| serde_json::to_string(&response).ok()).unwrap_or_default();
             let letters: Vec<char> = text.chars().collect();
@@ -134,7 +133,7 @@ impl Driver {
             let refusal = Refusal::new(ErrorCode::NotFound, "this member has no consoles", "collective members");
             return drop(answer.send(refusal.into()));
         };
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let response = match request {
                 Request::Console(ask) => Some(consoles.attend(ask).await),
                 Request::ConsoleLog { node, since, last } => {
@@ -170,7 +169,7 @@ impl Driver {
         let (answer, answered) = oneshot::channel();
         self.pass_on(Asked { request: Request::CatchUp, by: RequestOrigin::default(), within: asked.within, answer });
         let to_loop = self.to_loop.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             match answered.await.map(Answer::whole) {
                 Ok(Response::Done(_)) => drop(to_loop.send(LoopEvent::Asked(asked))),
                 Ok(refusal) => drop(asked.answer.send(refusal.into())),
@@ -206,7 +205,7 @@ impl Driver {
         let now = self.machine.now();
         if self.core.parts().must_wait_for_grants(&asked.request) {
             let to_loop = self.to_loop.clone();
-            tasks::spawn(async move {
+            tokio::spawn(async move {
                 tokio::time::sleep(ASK_AGAIN).await;
                 let _ =
                     to_loop.send(LoopEvent::Asked(Asked { within: asked.within.saturating_sub(ASK_AGAIN), ..asked }));
@@ -220,7 +219,7 @@ impl Driver {
             let _ = answer.send(moment.answer(&request).into());
             return None;
         }
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             let _turn = TURN.acquire().await;
             if !answer.is_closed() {
                 let answered = tokio::task::spawn_blocking(move || moment.answer_in_parts(&request)).await;
@@ -258,7 +257,7 @@ impl Driver {
     fn stop_without_asker(&self, id: RequestId, mut answer: oneshot::Sender<Answer>) -> oneshot::Sender<Answer> {
         let (reply, replied) = oneshot::channel();
         let to_loop = self.to_loop.clone();
-        tasks::spawn(async move {
+        tokio::spawn(async move {
             tokio::select! {
                 biased;
                 response = replied => {

@@ -6,7 +6,6 @@ use super::Driver;
 use crate::daemon::handler::Asked;
 use crate::proto::core::Answer;
 use crate::proto::request::{Request, Response, Right};
-use crate::tasks;
 
 /// What stands for the text of an action or a hook, which may contain passwords.
 const HIDDEN: &str = "# Only who has the right `programs` may read this.\n";
@@ -38,7 +37,7 @@ fn lists_programs(request: &Request) -> bool {
 /// Returns a sender that passes its answer on without the texts of actions and hooks.
 fn without_programs(answer: oneshot::Sender<Answer>) -> oneshot::Sender<Answer> {
     let (reply, replied) = oneshot::channel::<Answer>();
-    tasks::spawn(async move {
+    tokio::spawn(async move {
         let Ok(mut response) = replied.await.map(Answer::whole) else { return };
         if let Response::Actions(found) = &mut response {
             let texts = found.actions.iter_mut().filter_map(|action| action.shared.as_mut());

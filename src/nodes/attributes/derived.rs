@@ -7,7 +7,6 @@ use std::rc::Rc;
 
 use super::lineage::{Effective, Lineage, Origin, all_typed};
 use super::{GROUPS, NODERANGE, Owner, Source};
-use crate::maps::IntoMap;
 use crate::nodes::expression::{Expression, Failure, has_braces};
 use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, Values};
@@ -34,7 +33,7 @@ pub fn shown<'a>(source: &'a impl Source, owner: &'a Owner) -> BTreeMap<&'a str,
         Owner::Group(group) => {
             let own = source.group_attributes(group).filter(|(name, _)| !schema::is_internal(name));
             own.map(|(name, value)| (name, Shown { value: Ok(value.into()), expression: None, from: Origin::Own }))
-                .into_map()
+                .collect()
         }
     }
 }
@@ -50,7 +49,7 @@ pub fn all_of<'a>(source: &'a impl Source, node: &'a NodeName) -> BTreeMap<&'a s
         let is_derived = !matches!(value, Ok(Cow::Borrowed(_)));
         (*name, Shown { value, expression: is_derived.then_some(found.value), from: found.from.clone() })
     };
-    typed.iter().map(show).into_map()
+    typed.iter().map(show).collect()
 }
 
 /// Returns some values of a node as users read them, blank where it has none.

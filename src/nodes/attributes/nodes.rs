@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use super::derived::{Derivation, Texts};
 use super::lineage::{is_inherited, listed};
 use super::{EVERYTHING, GROUPS, NODERANGE, Row, Source};
-use crate::maps::IntoMap;
 use crate::nodes::expression::has_braces;
 use crate::nodes::name::{GroupName, NodeName};
 use crate::nodes::noderange::{self, Comparison, NoderangeError, NoderangeProblem, Universe};
@@ -166,7 +165,7 @@ impl<'a, S: Source> Nodes<'a, S> {
         let groups = self.source.groups().chain(&self.everything);
         let size =
             |group: &GroupName| Universe::group(self, group.as_str()).ok().flatten().map_or(0, |nodes| nodes.len());
-        groups.map(|group| (group.clone(), size(group))).into_map()
+        groups.map(|group| (group.clone(), size(group))).collect()
     }
 
     /// Returns the compared attributes of the groups in a list. The first group takes precedence.

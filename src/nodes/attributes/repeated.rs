@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::derived::{Derivation, Texts, may_be_derived};
 use super::lineage::is_inherited;
 use super::{EVERYTHING, Source};
-use crate::maps::IntoMap;
 use crate::nodes::expression::{Expression, has_braces};
 use crate::nodes::name::{AttributeName, GroupName, NodeName};
 use crate::nodes::schema;
@@ -27,7 +26,7 @@ pub(crate) fn leave_repeated(
         let inherited = || groups.find_map(|group| source.group_attribute(group, name));
         source.node_attribute(node, name).or_else(inherited)
     };
-    let said_of: BTreeMap<&str, &str> = said.iter().map(|(name, value)| (name.as_str(), value.as_str())).into_map();
+    let said_of: BTreeMap<&str, &str> = said.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let texts = Texts::default();
     let is_needed = |(name, value): &(AttributeName, String)| {
         let name = name.as_str();

@@ -11,7 +11,6 @@ use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::intake::{Intake, Weight};
 use super::tree::{Place, Tree, Value};
 use super::{InventoryError, InventoryProblem, OUR_SECTION, exported, fields};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::Owner;
 use crate::nodes::name::NodeName;
 use crate::nodes::schema;
@@ -264,9 +263,10 @@ fn keep_shared(shared: &mut Option<BTreeMap<String, String>>, variables: &Tree<'
     if shared.as_ref().is_some_and(BTreeMap::is_empty) {
         return;
     }
-    let own = variables.entries().into_iter().filter_map(|(name, tree)| Some((name, tree.text()?))).into_map();
+    let own: BTreeMap<_, _> =
+        variables.entries().into_iter().filter_map(|(name, tree)| Some((name, tree.text()?))).collect();
     match shared {
-        None => *shared = Some(own.iter().map(|(name, value)| (name.to_string(), value.to_string())).into_map()),
+        None => *shared = Some(own.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()),
         Some(shared) => shared.retain(|name, value| own.get(name.as_str()).is_some_and(|own| **own == **value)),
     }
 }

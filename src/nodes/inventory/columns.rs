@@ -2,8 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use tiny_sort::stable::sort_by_key;
-
 use super::fields::{self, ADDRESS, FAR, HWADDR, NODE, OF_OTHERS};
 use super::intake::Intake;
 use super::table::Table;
@@ -108,7 +106,7 @@ pub(super) fn naming(table: &mut Table<'_>, intake: &mut Intake) -> Result<usize
     };
     let mut unknown: Vec<usize> = free().filter(is_unknown).collect();
     // Serial numbers have capitals. Without a header the first one counts, because a later one may have passwords.
-    sort_by_key(&mut unknown, |at| !is_unnamed(&names[*at]) && is_most(*at, &|text| text.contains(char::is_uppercase)));
+    unknown.sort_by_key(|at| !is_unnamed(&names[*at]) && is_most(*at, &|text| text.contains(char::is_uppercase)));
     let weigh = |at: &usize| (!has_names(*at), has_names(*at) && !has_own(*at));
     let Some(best) = named.iter().chain(&unknown).copied().min_by_key(weigh) else {
         let shown: Vec<String> = names.iter().take(12).map(|name| name.chars().take(40).collect()).collect();

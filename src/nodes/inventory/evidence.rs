@@ -3,8 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tiny_sort::stable::sort_by_key;
-
 use super::fields::{self, KEY, NODE};
 use super::intake::{Intake, Weight};
 use super::records::{Record, Records, VALUE};
@@ -45,7 +43,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     let form = |records: &[Record<'_>]| {
         records[0].1.entries().into_iter().map(|(name, _)| name.into_owned()).collect::<Vec<_>>()
     };
-    sort_by_key(&mut found, |(path, records)| std::cmp::Reverse((named_list(path).is_some(), records.len())));
+    found.sort_by_key(|(path, records)| std::cmp::Reverse((named_list(path).is_some(), records.len())));
     let Some(best) = found.first().map(|(_, records)| form(records)) else {
         let names = first
             .as_ref()

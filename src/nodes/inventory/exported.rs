@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use super::intake::Intake;
 use super::tree::{Place, Tree, Value};
 use super::{Inventory, InventoryError};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{
     self, CollectedRow, EVERYTHING, GROUPS, Owner, Rows, Source, collected_rows, leave_repeated,
 };
@@ -58,13 +57,13 @@ pub(super) fn read_hosts(
     intake: &mut Intake,
 ) -> Result<(), InventoryError> {
     let hosts = section.get("hosts").map(|hosts| hosts.entries()).unwrap_or_default();
-    let hosts: BTreeMap<&str, &Tree<'_>> = hosts.iter().map(|(name, tree)| (&**name, tree)).into_map();
+    let hosts: BTreeMap<&str, &Tree<'_>> = hosts.iter().map(|(name, tree)| (&**name, tree)).collect();
     for (name, variables) in variables.entries() {
         let place = place.key(&name, &variables);
         let Some(node) = intake.node(&name, place)? else { continue };
         let ours = hosts.get(&*name).map(|tree| tree.entries()).unwrap_or_default();
         let ours: BTreeMap<&str, String> =
-            ours.iter().filter_map(|(name, tree)| Some((&**name, tree.text()?.into_owned()))).into_map();
+            ours.iter().filter_map(|(name, tree)| Some((&**name, tree.text()?.into_owned()))).collect();
         if let Some(order) = ours.get(GROUPS) {
             intake.rank_groups(&node, &order.split(',').collect::<Vec<_>>());
         }
@@ -96,7 +95,7 @@ fn read_host(
     }
     let typed = ours.iter().filter(|(name, typed)| **name != GROUPS && schema::check_value(name, typed).is_ok());
     let typed = typed.filter_map(|(name, typed)| Some((AttributeName::new(name).ok()?, typed.clone())));
-    let mut own: BTreeMap<AttributeName, String> = typed.into_map();
+    let mut own: BTreeMap<AttributeName, String> = typed.collect();
     let mut said = intake.plan.assignments.remove(&owner).unwrap_or_default();
     let plan = &intake.plan;
     let groups = plan.nodes.get(node).map_or(&[][..], Vec::as_slice);
@@ -126,7 +125,7 @@ fn read_host(
 /// Returns the real name of each name that the export changed.
 pub(super) fn names(section: &Tree<'_>) -> BTreeMap<String, String> {
     let entries = section.entries().into_iter();
-    entries.filter_map(|(name, real)| Some((name.into_owned(), real.text()?.into_owned()))).into_map()
+    entries.filter_map(|(name, real)| Some((name.into_owned(), real.text()?.into_owned()))).collect()
 }
 
 /// Gives variables the names that they had before the export.

@@ -1,7 +1,6 @@
 //! Fields: what the name of a column, key or variable says about its values.
 
 use deunicode::deunicode;
-use tiny_sort::stable::sort_by_key;
 
 use super::secrets::words;
 use super::values;
@@ -162,7 +161,7 @@ fn split(letters: &str, words: &mut Vec<&'static str>) -> bool {
     // A single letter is a word only by itself.
     let fits = |text: &str| letters.starts_with(text) && (text.len() > 1 || letters.len() == 1);
     let mut found: Vec<_> = spellings.filter(|(_, text)| fits(text)).collect();
-    sort_by_key(&mut found, |(_, text)| std::cmp::Reverse(text.len()));
+    found.sort_by_key(|(_, text)| std::cmp::Reverse(text.len()));
     found.into_iter().any(|(word, text)| {
         words.push(word);
         let is_split = split(&letters[text.len()..], words);

@@ -1,7 +1,5 @@
 //! Grids: finds the tables in lines of cells, as texts and workbooks have them, with titles, rules and sums around them.
 
-use tiny_sort::stable::sort_by_key;
-
 use super::fields::{self, FAR, NODE};
 use super::intake::{Intake, Weight};
 use super::table::{Cell, Row, Table};
@@ -157,7 +155,7 @@ fn is_sum(cells: &[String]) -> bool {
 /// As [`Table::read`].
 pub(super) fn read(mut tables: Vec<Table<'_>>, intake: &mut Intake) -> Result<(), InventoryError> {
     // Among those of xCAT, the table with the groups tells what is a group in the others.
-    sort_by_key(&mut tables, |table| !(xcat::is_header(&table.names) && xcat::has_groups(table)));
+    tables.sort_by_key(|table| !(xcat::is_header(&table.names) && xcat::has_groups(table)));
     let is_naming = |name: &String| fields::rank(name).is_some() || intake.reading.told(name) == Some(NODE);
     let mut are_read: Vec<bool> = tables.iter().map(|table| table.names.iter().any(is_naming)).collect();
     if let (false, Some(first)) = (are_read.contains(&true), are_read.first_mut()) {

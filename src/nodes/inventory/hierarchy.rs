@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::intake::{Intake, Weight};
 use super::{InventoryError, InventoryProblem};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::EVERYTHING;
 use crate::nodes::name::NodeName;
 
@@ -138,7 +137,7 @@ impl Hierarchy {
 
     /// Returns the depth of each group below `all`: one more than that of the deepest group that contains it.
     fn depths(&self) -> Result<BTreeMap<&str, usize>, InventoryError> {
-        let mut containers: BTreeMap<&str, usize> = self.groups.keys().map(|name| (name.as_str(), 0)).into_map();
+        let mut containers: BTreeMap<&str, usize> = self.groups.keys().map(|name| (name.as_str(), 0)).collect();
         for child in self.groups.values().flat_map(|members| &members.children) {
             *containers.entry(child).or_default() += 1;
         }

@@ -10,7 +10,6 @@ use std::fmt::Display;
 use std::rc::Rc;
 
 pub use self::shown::ColumnReading;
-use tiny_sort::stable::sort_by_key;
 
 use self::shown::Name;
 use super::compared::kept_as;
@@ -77,7 +76,7 @@ impl Intake {
     pub(super) fn rank_groups(&mut self, node: &NodeName, list: &[&str]) {
         let rank = |group: &GroupName| list.iter().position(|name| *name == group.as_str()).unwrap_or(list.len());
         if let Some(groups) = self.plan.nodes.get_mut(node) {
-            sort_by_key(groups, rank);
+            groups.sort_by_key(rank);
         }
     }
 

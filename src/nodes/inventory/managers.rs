@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Inventory;
-use crate::maps::IntoMap;
 use crate::nodes::attributes::Owner;
 use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::nodes::noderange;
@@ -25,7 +24,7 @@ impl Inventory {
                 let named = words.collect::<Vec<_>>().join(",");
                 (named != value).then_some((value, named))
             })
-            .into_map();
+            .collect();
         for (value, named) in &named {
             let again = "import again after you invited others";
             self.warnings.push(format!("{CANDIDATES}={value}: set to the members in this group, {named}; {again}"));

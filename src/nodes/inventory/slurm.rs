@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use super::hierarchy::Hierarchy;
 use super::intake::Intake;
 use super::{InventoryError, ranges, values};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::Owner;
 
 /// The settings that describe a machine, in lowercase.
@@ -128,7 +127,7 @@ fn node_sets(entries: &[Entry<'_>]) -> BTreeMap<String, Vec<String>> {
         nodes.get_or_insert_default().extend(entry.get("Feature").map(with).unwrap_or_default());
         (name, nodes.unwrap_or_default())
     })
-    .into_map()
+    .collect()
 }
 
 /// Reads the output of `sinfo`: the nodes and their partitions.

@@ -3,8 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use tiny_sort::stable::sort_by_key;
-
 use super::columns::{self, Column};
 use super::fields::{self, ADDRESS, HWADDR, NODE};
 use super::intake::{Intake, Weight};
@@ -93,7 +91,7 @@ impl<'a> Table<'a> {
         let columns = columns::destinations(&self, naming, intake);
         let mut first = BTreeMap::new();
         for row in &mut self.rows {
-            sort_by_key(&mut row.cells, |cell| columns[cell.column].precedence);
+            row.cells.sort_by_key(|cell| columns[cell.column].precedence);
             let controller = row.cells.iter().find(|cell| columns[cell.column].to.as_deref() == Some(CONTROLLER));
             let controller = controller.and_then(|cell| ip(&cell.text));
             for owner in owners(row, naming, &self.names[naming], intake)? {

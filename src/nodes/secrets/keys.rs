@@ -13,8 +13,6 @@ use ring::aead::{self, Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::hmac::{self, HMAC_SHA256};
 use zeroize::Zeroizing;
 
-use crate::maps::IntoMap;
-
 /// The prefix of a sealed value. The id of its data key follows.
 const SEALED: &str = "sealed";
 /// Binds a sealed data key to its purpose.
@@ -177,7 +175,7 @@ pub(crate) struct Keyring(BTreeMap<KeyId, DataKey>);
 
 impl FromIterator<DataKey> for Keyring {
     fn from_iter<I: IntoIterator<Item = DataKey>>(keys: I) -> Self {
-        Self(keys.into_iter().map(|key| (key.id.clone(), key)).into_map())
+        Self(keys.into_iter().map(|key| (key.id.clone(), key)).collect())
     }
 }
 

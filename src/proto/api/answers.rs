@@ -8,8 +8,6 @@ mod tolerance;
 
 use std::collections::BTreeSet;
 
-use tiny_sort::stable::sort_by;
-
 use crate::nodes::count::count;
 use crate::nodes::name::MemberName;
 use crate::proto::facts;
@@ -261,7 +259,7 @@ impl Parts<'_> {
         if let Some(own) = self.peers.published.as_ref().map(|published| &published.facts) {
             rows.push(row(self.cx.me, &own.sees, 0, own.view));
         }
-        sort_by(&mut rows, |a, b| a.member.cmp(&b.member));
+        rows.sort_by(|a, b| a.member.cmp(&b.member));
         View { schema: Default::default(), rows, health: self.unreachable_members(|_| true) }
     }
 

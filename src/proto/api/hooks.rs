@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::api::plans::PlannedWrite;
 use crate::proto::document::{Entity, Put};
@@ -25,7 +24,7 @@ impl Parts<'_> {
     /// Returns the script of each shared hook, by its name.
     pub fn shared_hooks(&self) -> BTreeMap<&str, &str> {
         let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();
-        settings.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value))).into_map()
+        settings.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value))).collect()
     }
 
     /// Computes what stores or removes a shared hook. The daemon has checked its script.

@@ -10,8 +10,6 @@ mod writes;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use tiny_sort::stable::sort_by;
-
 use crate::nodes::attributes::{self, EVERYTHING, Source};
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
@@ -71,7 +69,7 @@ fn all_grants(values: &Values) -> Vec<Grant<'_>> {
             grants.push(Grant { to: to.clone(), right: right.clone(), noderange });
         }
     }
-    sort_by(&mut grants, |a, b| (&a.to, &a.right).cmp(&(&b.to, &b.right)));
+    grants.sort_by(|a, b| (&a.to, &a.right).cmp(&(&b.to, &b.right)));
     grants
 }
 

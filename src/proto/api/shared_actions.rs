@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::proto::api::plans::PlannedWrite;
 use crate::proto::document::{Entity, Put};
@@ -16,7 +15,7 @@ impl Parts<'_> {
     /// Returns the text of each shared definition, by the name of its action.
     pub fn shared_actions(&self) -> BTreeMap<&str, &str> {
         let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();
-        settings.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value))).into_map()
+        settings.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value))).collect()
     }
 
     /// Computes what stores or removes a definition. The daemon has checked its text.

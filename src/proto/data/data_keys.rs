@@ -18,7 +18,6 @@ use rand_chacha::ChaCha20Rng;
 use rand_core::Rng;
 use zeroize::Zeroizing;
 
-use crate::maps::IntoMap;
 use crate::nodes::schema;
 use crate::nodes::secrets::{DataKey, KeyId, Keyring, MemberKey, PublicKey, sealed_with};
 use crate::proto::context::Context;
@@ -288,7 +287,7 @@ impl Data {
 /// Returns the members for which data keys can be sealed, with their public keys.
 fn holders(cx: &Context, peers: &Peers) -> BTreeMap<MemberId, PublicKey> {
     let public = |id| if id == cx.me { Some(cx.public_key) } else { peers.facts.get(&id)?.0.public_key };
-    cx.roster.ids().filter_map(|id| Some((id, public(id)?))).into_map()
+    cx.roster.ids().filter_map(|id| Some((id, public(id)?))).collect()
 }
 
 fn name_of(key: &KeyId, member: MemberId) -> String {

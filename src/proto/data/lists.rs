@@ -8,7 +8,6 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::maps::IntoMap;
 use crate::nodes::attributes::GROUPS;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
@@ -45,7 +44,7 @@ impl Lists {
     /// Finds the lists that were left when this member stopped.
     pub(crate) fn of(documents: &Documents) -> Self {
         let left = [GROUPS, EDITS].into_iter().flat_map(|attribute| documents.values().contested(attribute));
-        let noted = left.map(|node| (Entity::Node(node.clone()), Noted::default())).into_map();
+        let noted: BTreeMap<_, _> = left.map(|node| (Entity::Node(node.clone()), Noted::default())).collect();
         Self { noted, merged_at: Instant::ZERO }
     }
 
@@ -68,7 +67,7 @@ impl Data {
         let named: BTreeSet<_> = named.map(|put| &put.entity).collect();
         let stored = self.documents.ahead();
         let lists = lists.filter(|put| !named.contains(&put.entity) && stored.get(&put.entity, PRESENT).is_some());
-        lists.map(|put| (put.entity.clone(), stored.get(&put.entity, GROUPS).unwrap_or_default().to_owned())).into_map()
+        lists.map(|put| (put.entity.clone(), stored.get(&put.entity, GROUPS).unwrap_or_default().to_owned())).collect()
     }
 
     /// Makes edits of the lists of a batch, which keep what others changed since `before`. Also returns whether they changed

@@ -8,7 +8,6 @@ use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{EVERYTHING, Lineage, Source};
 use crate::nodes::name::{GroupName, NodeName};
 use crate::proto::document::{Entity, Put, Values};
@@ -82,7 +81,7 @@ impl StateRecord {
     pub(crate) fn all_of<'a>(values: &'a Values, node: &NodeName) -> BTreeMap<&'a str, Self> {
         let entity = Entity::Node(node.clone());
         let of = |(name, _): (&'a str, _)| Some((name.strip_prefix(STATE)?, Self::latest(&values.all(&entity, name))?));
-        values.node_attributes(node).filter_map(of).into_map()
+        values.node_attributes(node).filter_map(of).collect()
     }
 
     /// Returns the record that counts if several managers wrote one without knowing the other: that of the later manager.
@@ -110,5 +109,5 @@ pub(crate) fn family<'a>(values: &'a Values, node: &'a NodeName, beginning: &str
     let inherited = lineage.groups().iter().chain(&everything).flat_map(|group| values.group_attributes(group));
     let names = values.node_attributes(node).chain(inherited).map(|(name, _)| name);
     let names: BTreeSet<_> = names.filter(|name| name.starts_with(beginning)).collect();
-    names.into_iter().filter_map(|name| Some((&name[beginning.len()..], lineage.get(name)?.filled()?))).into_map()
+    names.into_iter().filter_map(|name| Some((&name[beginning.len()..], lineage.get(name)?.filled()?))).collect()
 }

@@ -12,7 +12,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::maps::IntoMap;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::data::repeats::CHAIN_MAX;
@@ -60,7 +59,7 @@ impl Renamed {
         let names: Vec<_> = nodes.chain(values.groups().cloned().map(Entity::Group)).collect();
         let mut found = Self { later: BTreeMap::new(), doubled: BTreeMap::new(), forget_at: now, old: BTreeMap::new() };
         names.iter().for_each(|new| found.add(values, new));
-        found.doubled = names.into_iter().filter(|new| found.is_doubled(values, new)).map(|new| (new, now)).into_map();
+        found.doubled = names.into_iter().filter(|new| found.is_doubled(values, new)).map(|new| (new, now)).collect();
         found
     }
 
@@ -125,7 +124,7 @@ impl Renamed {
     pub(super) fn second_names(&self, values: &Values, is_left: impl Fn(Instant) -> bool) -> BTreeMap<Entity, Entity> {
         let mut left: Vec<_> = self.doubled.iter().filter(|(_, since)| is_left(**since)).map(|(new, _)| new).collect();
         let ended = |new: &Entity| not_ended(values, new).into_iter().map(|old| (old, new.clone())).collect::<Vec<_>>();
-        let mut second = left.iter().flat_map(|new| ended(new)).into_map();
+        let mut second: BTreeMap<_, _> = left.iter().flat_map(|new| ended(new)).collect();
         left.retain(|new| !second.contains_key(new));
         // A member of the previous release passes the note on as it is. The end of the older name is still to come then.
         let is_later = |gone: &Entity, stays: &Entity| {

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::key::{Entity, PRESENT, RENAMED_TO, SHARDS};
 use super::vet::{Op, OpId};
 use super::{Documents, ShardId};
-use crate::maps::IntoMap;
 use crate::nodes::name::{GroupName, NodeName};
 
 /// A view of the documents that includes changes which are not durable yet; created by [`Documents::ahead`].
@@ -83,7 +82,7 @@ impl<'a> Ahead<'a> {
     /// Returns the attributes of an entity with their values, ordered by name; none if the entity is not present.
     pub fn entity<'s>(&'s self, entity: &Entity) -> Option<impl Iterator<Item = (&'s str, &'s str)> + use<'s, 'a>> {
         self.is_present(entity).then(|| {
-            let mut values = self.documents.stored_attributes(entity).into_map();
+            let mut values: BTreeMap<_, _> = self.documents.stored_attributes(entity).collect();
             let written = self.written_with(entity).into_iter().flat_map(|written| written.range((entity, "")..));
             let written = written.take_while(|((of, _), _)| *of == entity);
             for ((_, attribute), versions) in written {

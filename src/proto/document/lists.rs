@@ -13,12 +13,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use tiny_sort::stable::sort_by_key;
-
 use super::ahead::Ahead;
 use super::key::{Actor, EDITS, Entity};
 use super::{Put, VALUE_BYTES_MAX};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::GROUPS;
 
 /// For how many groups the last edit is kept, and for how many edits all their groups are.
@@ -147,13 +144,13 @@ fn edits_in(text: &str) -> (u64, BTreeMap<&str, Edit>) {
         let (sign, group) = what.split_at_checked(1)?;
         Some((group, (number.parse().ok()?, sign == "+")))
     });
-    (last, edits.into_map())
+    (last, edits.collect())
 }
 
 /// Writes a value of [`EDITS`], the latest edits first.
 fn text_of(last: u64, edits: &BTreeMap<String, Edit>) -> String {
     let mut edits: Vec<_> = edits.iter().collect();
-    sort_by_key(&mut edits, |(_, (number, _))| Reverse(*number));
+    edits.sort_by_key(|(_, (number, _))| Reverse(*number));
     // Merges do not count: members that merge more often than others must keep the same.
     let newest = edits.first().map_or(0, |(_, (number, _))| *number);
     let mut text = last.to_string();

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{available_parallelism, scope};
 
 use automerge::{ActorId, Automerge, ChangeHash, ChangeMetadata, ObjId, ReadDoc, ScalarValueRef, ValueRef};
-use tiny_sort::stable::sort_by_key;
 
 use super::StoredSnapshot;
 use super::genesis::GENESIS_DOCUMENT;
@@ -16,7 +15,6 @@ use super::key::{Actor, Entity, ShardId};
 use super::read::Values;
 use super::snapshot::Snapshot;
 use super::vet::{Op, OpId};
-use crate::maps::IntoMap;
 
 /// From which size on several threads load snapshots.
 const THREADS_FROM_BYTES: usize = 256 << 10;
@@ -62,7 +60,7 @@ pub(super) fn open_all<'a>(
     let bytes: usize = snapshots.iter().map(|snapshot| snapshot.bytes.len()).sum();
     let threads = if bytes < THREADS_FROM_BYTES { 1 } else { available_parallelism().map_or(1, NonZero::get) };
     // The largest first, so that no thread has one left when the others have ended.
-    sort_by_key(&mut snapshots, |snapshot| Reverse(snapshot.bytes.len()));
+    snapshots.sort_by_key(|snapshot| Reverse(snapshot.bytes.len()));
     let next = AtomicUsize::new(0);
     let work = || {
         let mut opened = Vec::new();
@@ -73,7 +71,7 @@ pub(super) fn open_all<'a>(
     };
     scope(|scope| {
         let others: Vec<_> = (1..threads).map(|_| scope.spawn(work)).collect();
-        let mut opened = work().into_iter().into_map();
+        let mut opened: BTreeMap<_, _> = work().into_iter().collect();
         opened.extend(others.into_iter().filter_map(|other| other.join().ok()).flatten());
         opened
     })

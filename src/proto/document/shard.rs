@@ -21,7 +21,6 @@ use super::saved::{self, actor_of};
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of};
 use super::vet::{self, GENESIS, Op, OpId, Parsed};
 use super::{DocumentError, Lacking, Missing, NewChange, Put, Received, Rejected, Replaces, Vector};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::GROUPS;
 use crate::proto::time::WallTime;
 
@@ -94,7 +93,7 @@ pub(super) struct Taken {
 impl Shard {
     /// Creates the document in its initial state, which is the same on every member.
     pub(super) fn genesis(id: ShardId) -> Self {
-        let tips: Tips = GENESIS_DOCUMENT.heads.iter().map(|head| (*head, GENESIS_TIP)).into_map();
+        let tips: Tips = GENESIS_DOCUMENT.heads.iter().map(|head| (*head, GENESIS_TIP)).collect();
         Self {
             id,
             applied: Reached::new(),
@@ -145,7 +144,7 @@ impl Shard {
             shard.restore(&parsed, bytes, read)?;
         }
         shard.durable = shard.applied();
-        shard.durable_ops = shard.applied.iter().map(|(actor, reach)| (*actor, reach.max_op)).into_map();
+        shard.durable_ops = shard.applied.iter().map(|(actor, reach)| (*actor, reach.max_op)).collect();
         shard.heads = shard.tips.clone();
         Ok(shard)
     }
@@ -154,7 +153,7 @@ impl Shard {
         for WrittenValue { op, id, time } in &snapshot.values {
             read.apply(op, *id, *time);
         }
-        self.forgotten = snapshot.reached.iter().map(|(actor, reach)| (*actor, reach.seq)).into_map();
+        self.forgotten = snapshot.reached.iter().map(|(actor, reach)| (*actor, reach.seq)).collect();
         self.snapped = self.forgotten.clone();
         self.snapshot_bytes = bytes;
         self.lacks_past = snapshot.lacks_past;
@@ -165,7 +164,7 @@ impl Shard {
     /// Takes over a whole document of Automerge, as earlier releases store it. Its changes stay in the log until every
     /// member can do without them.
     fn take_over(&mut self, doc: &Automerge, read: &mut Values) -> Result<(), String> {
-        let mut tips: Tips = doc.get_heads().into_iter().map(|head| (head, GENESIS_TIP)).into_map();
+        let mut tips: Tips = doc.get_heads().into_iter().map(|head| (head, GENESIS_TIP)).collect();
         let genesis: Vec<_> = GENESIS_DOCUMENT.heads.iter().copied().collect();
         for change in doc.get_changes(&genesis) {
             let actor = actor_of(change.actor_id()).ok_or("a change has a foreign actor")?;
@@ -472,7 +471,7 @@ impl Shard {
         let reach = |(actor, seq): (&Actor, &u64)| {
             (*actor, Reach { seq: *seq, max_op: self.durable_ops.get(actor).copied().unwrap_or_default() })
         };
-        let reached = self.durable.iter().map(reach).into_map();
+        let reached: BTreeMap<_, _> = self.durable.iter().map(reach).collect();
         Snapshot::of(read, self.id, reached, self.heads.clone(), self.lacks_past)
     }
 
@@ -637,7 +636,7 @@ impl Shard {
 }
 
 fn vector_of(reached: &Reached) -> Vector {
-    reached.iter().map(|(actor, reach)| (*actor, reach.seq)).into_map()
+    reached.iter().map(|(actor, reach)| (*actor, reach.seq)).collect()
 }
 
 /// Returns the heads of two documents together. Of each, `heads` have no follower in it, and `has` tells its changes.
@@ -647,7 +646,7 @@ fn join(heads: &Tips, has: &Vector, others: &Tips, other_has: &Vector) -> Tips {
     };
     let own = heads.iter().filter(|(hash, tip)| others.contains_key(hash) || !is_in(other_has, tip));
     let new = others.iter().filter(|(hash, tip)| heads.contains_key(hash) || !is_in(has, tip));
-    own.chain(new).map(|(hash, tip)| (*hash, *tip)).into_map()
+    own.chain(new).map(|(hash, tip)| (*hash, *tip)).collect()
 }
 
 /// Returns what a merged snapshot replaced, for the history: as changes of the authors of the new values. Values that replace

@@ -8,7 +8,6 @@ use std::net::SocketAddr;
 
 use data_encoding::HEXLOWER;
 
-use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 use crate::proto::context::{AfterSave, Context, Sharing};
 use crate::proto::data::Data;
@@ -113,7 +112,7 @@ impl Membership {
     /// Saves the book, and then has the settings follow it.
     fn save_and_share(&mut self, cx: &mut Context, data: &Data, (request, until): Waiting, response: Response) {
         let book = self.invites.list().into_iter().filter(|invite| invite.shared_by.is_some());
-        let mut new = book.map(|invite| (invite.id, invite)).into_map();
+        let mut new: BTreeMap<_, _> = book.map(|invite| (invite.id, invite)).collect();
         let gone: Vec<_> = shared(data).into_keys().filter(|id| new.remove(id).is_none()).collect();
         let put = |id: InviteId, value| Put::setting(format!("{PREFIX}{id}"), value);
         let text = |invite: &Invite| minicbor::to_vec(invite).ok().map(|bytes| HEXLOWER.encode(&bytes));
@@ -127,7 +126,7 @@ impl Membership {
         if !self.invites.take_changed() && after.is_empty() {
             return;
         }
-        let kept = self.invites.list().into_iter().map(|invite| (invite.id, invite.clone())).into_map();
+        let kept: BTreeMap<_, _> = self.invites.list().into_iter().map(|invite| (invite.id, invite.clone())).collect();
         let gone =
             self.saved_invites.iter().filter(|(id, _)| !kept.contains_key(id)).map(|(id, _)| Record::DropInvite(*id));
         let new = kept.iter().filter(|(id, invite)| self.saved_invites.get(id) != Some(invite));
@@ -173,7 +172,7 @@ fn shared(data: &Data) -> BTreeMap<InviteId, Invite> {
         let invite: Invite = minicbor::decode(&HEXLOWER.decode(text.as_bytes()).ok()?).ok()?;
         (invite.id.to_string() == id).then_some((invite.id, invite))
     };
-    data.documents.ahead().entity(&Entity::Settings).into_iter().flatten().filter_map(read).into_map()
+    data.documents.ahead().entity(&Entity::Settings).into_iter().flatten().filter_map(read).collect()
 }
 
 fn update(invites: &mut Invites, cx: &Context, data: &Data) {

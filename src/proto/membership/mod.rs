@@ -12,7 +12,6 @@ use changes::PendingChange;
 use joining::Joining;
 use voters::Voters;
 
-use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 use crate::proto::context::{About, Context};
 use crate::proto::data::Data;
@@ -85,7 +84,7 @@ impl Membership {
             fingerprint,
             second_key_since: None,
             next_run: 0,
-            saved_invites: invites.list().into_iter().map(|invite| (invite.id, invite.clone())).into_map(),
+            saved_invites: invites.list().into_iter().map(|invite| (invite.id, invite.clone())).collect(),
             invites,
             joins: BTreeMap::new(),
             newcomers: BTreeMap::new(),

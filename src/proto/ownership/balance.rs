@@ -8,9 +8,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use tiny_sort::stable::sort_by_key;
-
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::election::{Candidates, ElectionResult, Expressions, FailBack, Home};
 
@@ -145,7 +142,7 @@ impl Places {
 
     /// Returns whether each member has at least half as many nodes as any other one.
     pub(crate) fn are_similar(&self, electorate: &Candidates) -> bool {
-        let mut loads: BTreeMap<&MemberName, usize> = electorate.available().map(|member| (member, 0)).into_map();
+        let mut loads: BTreeMap<&MemberName, usize> = electorate.available().map(|member| (member, 0)).collect();
         for (place, count) in &self.counts {
             loads.entry(&place.manager).and_modify(|load| *load += count);
         }
@@ -189,7 +186,7 @@ impl Places {
         for kind in &kinds {
             plan.moves.extend(kind.moves(&names));
         }
-        plan.loads = names.into_iter().zip(now.into_iter().zip(then)).into_map();
+        plan.loads = names.into_iter().zip(now.into_iter().zip(then)).collect();
         plan
     }
 
@@ -199,7 +196,7 @@ impl Places {
         let mut moves = Moves::new();
         // The plan has the same places as the nodes, so their addresses tell them apart.
         let mut left: BTreeMap<*const Place, VecDeque<(MemberName, usize)>> =
-            plan.moves.into_iter().map(|(place, targets)| (Arc::as_ptr(&place), targets.into())).into_map();
+            plan.moves.into_iter().map(|(place, targets)| (Arc::as_ptr(&place), targets.into())).collect();
         for (node, place) in &self.by_node {
             if left.is_empty() {
                 break;
@@ -306,7 +303,7 @@ fn level(loads: &mut [usize], kinds: &mut [Kind]) {
     let mut sources: Vec<usize> = (0..loads.len()).collect();
     loop {
         let mut has_changed = false;
-        sort_by_key(&mut sources, |member| std::cmp::Reverse(loads[*member]));
+        sources.sort_by_key(|member| std::cmp::Reverse(loads[*member]));
         for &source in &sources {
             while let Some((target, chain)) = best_chain(source, loads, kinds) {
                 let half = ((loads[source] - loads[target]) / 2).max(1);

@@ -9,7 +9,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::maps::IntoMap;
 use crate::nodes::attributes;
 use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, SERVICE, SERVICE_TIMEOUT};
@@ -113,7 +112,8 @@ impl Ownership {
         if has_stopped_before(data, node, token) {
             of_node.free_at = Instant::ZERO;
         }
-        let wanted = wanted.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).into_map();
+        let wanted: BTreeMap<_, _> =
+            wanted.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         if of_node.wanted != wanted {
             of_node.again_at.clear();
             of_node.wanted = wanted;

@@ -1,8 +1,8 @@
 //! Stored knowledge of other members: their addresses and their highest counters.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 use crate::proto::context::Context;
 use crate::proto::event::{Effect, Peer};
@@ -34,7 +34,7 @@ impl Peers {
                 }
             })
             .collect();
-        let removed = cx.roster
+        let removed: BTreeMap<_, _> = cx.roster
             .removed_ids()
             .filter_map(|id| cx.roster.removed(id))
             .flat_map(|removed| {
@@ -46,7 +46,7 @@ impl Peers {
             })
             // A removed key may be on the roster again, under a new id.
             .filter(|(fingerprint, _)| cx.roster.by_fingerprint(*fingerprint).is_none())
-            .into_map();
+            .collect();
         cx.out.push(Effect::Peers { peers, removed });
     }
 

@@ -7,8 +7,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use tiny_sort::stable::sort_by_key;
-
 use crate::proto::context::{About, Context};
 use crate::proto::event::{HeardAt, OwnNetworks, RouteReport, Routes};
 use crate::proto::identity::MemberId;
@@ -119,7 +117,7 @@ impl Networks {
     fn expect(&mut self, id: MemberId, route: &RouteReport, sign_interval: Duration) {
         let anywhere = route.addresses.iter().map(|at| at.silent).min().unwrap_or_default();
         let mut latest_first = route.addresses.clone();
-        sort_by_key(&mut latest_first, |at| (!at.was_heard, at.silent));
+        latest_first.sort_by_key(|at| (!at.was_heard, at.silent));
         for at in latest_first {
             if !at.has_sent_signs && self.own_with(at.address.ip()).is_none() {
                 continue;

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use tiny_sort::stable::sort_by_key;
 
 use super::refusal::{ErrorCode, Refusal};
 use super::shapes::MachinesSchema;
@@ -106,7 +105,7 @@ impl MachineSummary {
     /// Returns the states that need attention and are known to hold, the critical ones first.
     pub fn troubles(&self) -> Vec<&NodesInState> {
         let mut troubles: Vec<_> = self.states.iter().filter(|it| it.watched && it.severity().is_some()).collect();
-        sort_by_key(&mut troubles, |found| (found.severity() != Some("critical"), found.state != "warning"));
+        troubles.sort_by_key(|found| (found.severity() != Some("critical"), found.state != "warning"));
         troubles
     }
 }

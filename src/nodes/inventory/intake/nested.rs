@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use super::Intake;
-use crate::maps::IntoMap;
 use crate::nodes::attributes::Owner;
 use crate::nodes::inventory::secrets;
 use crate::nodes::inventory::tree::{Place, Tree, Value};
@@ -103,7 +102,7 @@ impl Intake {
                     .then(|| format!("[{}]", texts.join(",")));
             }
             Value::Map(entries) if entries.iter().all(|(key, _)| key != "__ansible_vault") => {
-                let mut sorted: BTreeMap<&str, &Tree<'_>> = entries.iter().map(|(key, tree)| (&**key, tree)).into_map();
+                let mut sorted: BTreeMap<&str, &Tree<'_>> = entries.iter().map(|(key, tree)| (&**key, tree)).collect();
                 if let Some(inner) = sorted.get("__ansible_unsafe") {
                     return self.json(at, name, inner, found, depth + 1);
                 }

@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use super::{Intake, Weight, cut};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{GROUPS, Owner};
 use crate::nodes::inventory::fields::{self, NODE};
 use crate::nodes::inventory::reading::is_called;
@@ -126,7 +125,7 @@ impl Intake {
         };
         let unused: Vec<&String> = unused.map(|(_, word)| word).filter(|word| !is_listed(word)).collect();
         let lacking = self.reading.columns.keys().chain(unused.iter().copied()).filter(|name| !is_there(name));
-        self.plan.absent = lacking.map(|name| (name.clone(), absent(name))).into_map();
+        self.plan.absent = lacking.map(|name| (name.clone(), absent(name))).collect();
         let told = self.reading.columns.keys().filter(|name| !is_there(name) && !naming.contains(name));
         let unused = unused.iter().map(|word| format!("no group is made of {word:?}: no node has such a value"));
         for message in told.map(absent).chain(unused).collect::<Vec<_>>() {

@@ -6,7 +6,6 @@ use std::io::Cursor;
 use calamine::{Dimensions, Sheets};
 
 use super::open_document::OdsSheet;
-use crate::maps::IntoMap;
 
 /// The cells that display one above them: maps the column and first row of each merged area to its last row.
 #[derive(Debug, Default)]
@@ -21,7 +20,7 @@ impl Merged {
 
     /// Keeps the first column of each area. A cell that is merged with the one on its right is usually a title.
     fn of(areas: impl IntoIterator<Item = Dimensions>) -> Self {
-        Self(areas.into_iter().map(|area| ((area.start.1, area.start.0), area.end.0)).into_map())
+        Self(areas.into_iter().map(|area| ((area.start.1, area.start.0), area.end.0)).collect())
     }
 }
 

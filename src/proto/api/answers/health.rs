@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use tiny_sort::stable::sort_by_key;
-
 use crate::nodes::name::MemberName;
 use crate::nodes::noderange;
 use crate::proto::facts;
@@ -94,7 +92,7 @@ impl Parts<'_> {
         }
         // Two votes are at risk all the time, which is a finding of its own.
         health.extend(self.even_votes(&BTreeSet::new()).filter(|_| votes.expected > 2));
-        sort_by_key(&mut health, |finding| (finding.severity != CRITICAL, finding.severity != WARNING));
+        health.sort_by_key(|finding| (finding.severity != CRITICAL, finding.severity != WARNING));
         health
     }
 

@@ -5,8 +5,6 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tiny_sort::stable::sort_by;
-
 use super::health::{CRITICAL, WARNING, finding};
 use crate::nodes::name::{MemberName, NodeName};
 use crate::nodes::schema::{CANDIDATES, MANAGER};
@@ -61,7 +59,7 @@ impl Parts<'_> {
         }
         let spot = |(members, nodes): (Vec<_>, _)| WeakSpot { members: self.names_of(members), nodes };
         let mut weakest: Vec<_> = smallest.into_iter().map(spot).collect();
-        sort_by(&mut weakest, |a, b| b.nodes.cmp(&a.nodes).then_with(|| a.members.cmp(&b.members)));
+        weakest.sort_by(|a, b| b.nodes.cmp(&a.nodes).then_with(|| a.members.cmp(&b.members)));
         let more_weak = weakest.len().saturating_sub(WEAK_NAMED);
         weakest.truncate(WEAK_NAMED);
         Some((Tolerance { servers, weakest, more_weak }, stranded))

@@ -5,8 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tiny_sort::stable::sort_by_key;
-
 use crate::nodes::attributes::{GROUPS, NODES, listed};
 use crate::nodes::name::{GroupName, NodeName};
 use crate::proto::api::lookups::fold;
@@ -229,7 +227,7 @@ impl EntityHistory {
             }
         }
         let mut commands: Vec<_> = commands.into_iter().collect();
-        sort_by_key(&mut commands, |(_, writings)| (writings[0].time, request_of(&writings[0])));
+        commands.sort_by_key(|(_, writings)| (writings[0].time, request_of(&writings[0])));
         for (command, writings) in commands {
             let same = self.entries.iter().rposition(|entry| command_of(&entry.writing) == command);
             let change = same.map_or(writings[0].change, |place| self.entries[place].writing.change);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use super::fold;
 use super::moment::Moment;
-use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, MONITOR, SERVICE};
 use crate::proto::data::machines::{ReservationRecord, StateRecord, family};
@@ -28,11 +27,11 @@ impl Moment {
     /// Returns what is known about a machine; none if that is nothing.
     fn machine(&self, node: NodeName) -> Option<MachineStatus> {
         let every = |(name, value): (&str, &str)| (name.to_owned(), schema::time(value).map_or(0, millis));
-        let monitors = family(&self.values, &node, MONITOR).into_iter().map(every).into_map();
+        let monitors: BTreeMap<_, _> = family(&self.values, &node, MONITOR).into_iter().map(every).collect();
         let services = family(&self.values, &node, SERVICE).into_keys().map(|name| format!("{SERVICE_STATE}{name}"));
         let watching = monitors.iter().filter(|(_, every)| **every > 0).map(|(name, _)| name.clone());
         let awaited = || KnownState { state: STATE_AWAITED.to_owned(), since: None, detail: String::new() };
-        let mut states = watching.chain(services).map(|name| (name, awaited())).into_map();
+        let mut states: BTreeMap<_, _> = watching.chain(services).map(|name| (name, awaited())).collect();
         for (name, StateRecord { since_ms, state, detail, .. }) in StateRecord::all_of(&self.values, &node) {
             // The file of an action may let it watch all nodes.
             if states.contains_key(name) || !name.starts_with(SERVICE_STATE) {

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::maps::IntoMap;
 use crate::nodes::attributes::lineage::is_inherited;
 use crate::nodes::attributes::{
     Assignment, Change, EVERYTHING, Effective, GROUPS, NODES, Origin, Owner, Row, Source, effective, listed,
@@ -44,7 +43,7 @@ pub(super) fn notes_on_overrides(
         Some((.., value)) => value.as_deref(),
         None => source.group_attribute(group, name),
     };
-    let values: BTreeMap<&str, &str> = names.filter_map(|name| Some((name, value_of(name)?))).into_map();
+    let values: BTreeMap<&str, &str> = names.filter_map(|name| Some((name, value_of(name)?))).collect();
     if values.is_empty() {
         return Vec::new();
     }
@@ -86,7 +85,7 @@ fn find<'a, 'v>(
         Owner::Node(node) if &**attribute == GROUPS => Some((node, value.as_deref().unwrap_or_default())),
         _ => None,
     });
-    let new_lists = new_lists.into_map();
+    let new_lists: BTreeMap<_, _> = new_lists.collect();
     // Most nodes have the same list as many others.
     let mut before: BTreeMap<&str, Option<Vec<GroupName>>> = BTreeMap::new();
     let (mut size, mut missed) = (0, BTreeMap::<_, Missed<'a>>::new());

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{ActionInputs, Actions, Batch, Lane, Weight};
-use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::proto::calls::words::{self, Task};
 use crate::proto::calls::{self, Arrived};
@@ -214,7 +213,7 @@ impl Actions {
         }
         let until = batch.until.min(cx.now.boot + WRITTEN_WITHIN);
         let voters = cx.roster.voters().clone();
-        let missing = voters.iter().map(|voter| (*voter, lines.len())).into_map();
+        let missing: BTreeMap<_, _> = voters.iter().map(|voter| (*voter, lines.len())).collect();
         batch.receipt = Receipt::Writing { id, missing, after: inputs.data.comparisons.round, until };
         let others: Vec<_> = voters.into_iter().filter(|id| *id != cx.me && cx.links.contains_key(id)).collect();
         for line in lines {

@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ActionInputs, Actions, Batch};
-use crate::maps::IntoMap;
 use crate::nodes::name::NodeName;
 use crate::nodes::secrets::Keyring;
 use crate::nodes::{attributes, schema};
@@ -218,7 +217,7 @@ pub(crate) fn attributes_for_job(
         }
         Some((name.to_owned(), ring.get_or_insert_with(&keyring).read(name, &value)?))
     });
-    attributes.into_map()
+    attributes.collect()
 }
 
 fn not_managed(cx: &Context, node: &NodeName) -> Refusal {

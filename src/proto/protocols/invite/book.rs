@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
-use tiny_sort::stable::sort_by;
 use zeroize::Zeroizing;
 
 use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify, voucher};
 use super::token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX};
-use crate::maps::IntoMap;
 use crate::nodes::name::MemberName;
 use crate::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId};
 use crate::proto::roster::{Change, Member, Role, Roster};
@@ -200,7 +198,7 @@ impl Invites {
     /// Restores the invitations from what was saved. `decoy` is random, secret, and should not change between starts.
     pub fn restore(decoy: Seed, saved: Vec<Invite>) -> Self {
         let decoy_public = decoy.public();
-        let invites = saved.into_iter().map(|invite| (invite.id, invite)).into_map();
+        let invites: BTreeMap<_, _> = saved.into_iter().map(|invite| (invite.id, invite)).collect();
         Self { invites, decoy, decoy_public, changed: false }
     }
 
@@ -261,7 +259,7 @@ impl Invites {
     /// Returns every invitation, open or remembered, ordered by name.
     pub fn list(&self) -> Vec<&Invite> {
         let mut list: Vec<_> = self.invites.values().collect();
-        sort_by(&mut list, |a, b| a.name.cmp(&b.name).then(a.created.cmp(&b.created)));
+        list.sort_by(|a, b| a.name.cmp(&b.name).then(a.created.cmp(&b.created)));
         list
     }
 

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
 use super::{Probe, Relay, Suspicion};
-use crate::maps::IntoMap;
 use crate::proto::identity::MemberId;
 use crate::proto::time::Instant;
 
@@ -104,7 +103,7 @@ impl Relays {
     /// Returns the due relays, ordered by number.
     pub(super) fn due_by(&self, now: Instant) -> BTreeMap<u32, Relay> {
         let due = self.due.iter().take_while(|(due, _)| *due <= now);
-        due.filter_map(|(_, seq)| Some((*seq, *self.by_seq.get(seq)?))).into_map()
+        due.filter_map(|(_, seq)| Some((*seq, *self.by_seq.get(seq)?))).collect()
     }
 
     pub(super) fn next_due(&self) -> Option<Instant> {

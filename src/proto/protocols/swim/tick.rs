@@ -4,7 +4,6 @@ use super::{
     ASK_AGAIN_PERIODS, Cause, LARGE_CLUSTER, REPROBE_FIRST, REPROBE_MAX, Relay, SCANS_A_PERIOD, Swim, SwimFrame,
     SwimOut,
 };
-use crate::maps::IntoMap;
 use crate::proto::identity::MemberId;
 use crate::proto::liveness::Liveness;
 use crate::proto::time::Instant;
@@ -36,7 +35,7 @@ impl Swim {
         self.probes.change(id, |probe| {
             probe.escalate = None;
             probe.reliable_seq = Some(reliable_seq);
-            probe.helpers = helpers.into_iter().map(|helper| (helper, false)).into_map();
+            probe.helpers = helpers.into_iter().map(|helper| (helper, false)).collect();
         });
     }
 

@@ -9,7 +9,6 @@ mod tests;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
-use tiny_sort::stable::sort_by_key;
 
 use super::{LogFilter, Outcome, ReceiptLine};
 use crate::nodes::name::{MemberName, NodeName};
@@ -109,7 +108,7 @@ pub(super) fn tell(receipts: &[ReceiptLine], filter: &LogFilter, silent: &[Membe
     lines.extend(actions::lines(receipts, silent, filter.details));
     lines.extend(nodes::states(receipts, filter.details));
     lines.retain(|line| !filter.failed || line.outcome != Outcome::Done);
-    sort_by_key(&mut lines, |line| line.at_ms);
+    lines.sort_by_key(|line| line.at_ms);
     lines
 }
 

@@ -4,7 +4,6 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Restoration, Reverted, Told, Undo, check_kept, is_by_member};
-use crate::maps::IntoMap;
 use crate::nodes::attributes::{self, Assignment, EVERYTHING, Owner};
 use crate::nodes::count::count;
 use crate::nodes::inventory::Inventory;
@@ -163,7 +162,7 @@ impl Undo<'_> {
         let reverted = Reverted::find(&entries, is_earlier);
         let mut back = Restoration::default();
         // A command writes a value twice if that of another member hid it.
-        let last = of_command().map(|of| (&of.attribute, of.change)).into_map();
+        let last: BTreeMap<_, _> = of_command().map(|of| (&of.attribute, of.change)).collect();
         let is_last = |of: &&Writing| last.get(&of.attribute) == Some(&of.change);
         for writing in of_command().filter(|of| !schema::is_internal(&of.attribute)).filter(is_last) {
             self.give_back(writing, &entries, &reverted, &mut back);

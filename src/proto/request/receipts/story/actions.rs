@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tiny_sort::stable::sort_by_key;
-
 use super::{LineKind, LogLine, Outcome, ReceiptLine, fold};
 use crate::nodes::name::{MemberName, NodeName};
 
@@ -51,7 +49,7 @@ pub(super) fn lines(receipts: &[ReceiptLine], silent: &[MemberName], details: bo
             _ => {}
         }
     }
-    sort_by_key(&mut begun, |(at_ms, id, _)| (*at_ms, *id));
+    begun.sort_by_key(|(at_ms, id, _)| (*at_ms, *id));
     let (mut commands, mut latest) = (Vec::<Command<'_>>::new(), BTreeMap::new());
     // The lines of one receipt stay together.
     let mut places: BTreeMap<&str, usize> = BTreeMap::new();

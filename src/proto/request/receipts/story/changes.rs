@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tiny_sort::stable::sort_by_key;
-
 use super::super::ChangeLine;
 use super::{LineKind, LogLine, Outcome, RENAME_NODE, ReceiptLine, fold};
 use crate::nodes::name::NodeName;
@@ -79,7 +77,7 @@ fn joined(receipts: &[ReceiptLine]) -> Vec<Change<'_>> {
         change.nodes.extend(&line.nodes);
     }
     let mut changes: Vec<_> = changes.into_values().collect();
-    sort_by_key(&mut changes, |change| change.line.at_ms);
+    changes.sort_by_key(|change| change.line.at_ms);
     changes
 }
 

@@ -2,10 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tiny_sort::stable::sort_by_key;
-
 use super::{LineKind, LogLine, RENAME_NODE, ReceiptLine, fold};
-use crate::maps::IntoMap;
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::election::FencingToken;
 
@@ -55,7 +52,7 @@ fn managing(receipts: &[ReceiptLine]) -> Vec<(u64, &NodeName, &MemberName, Optio
         _ => None,
     });
     let mut found: Vec<_> = found.collect();
-    sort_by_key(&mut found, |(at_ms, _, _, token)| (*at_ms, token.is_some()));
+    found.sort_by_key(|(at_ms, _, _, token)| (*at_ms, token.is_some()));
     found
 }
 
@@ -66,7 +63,7 @@ pub(super) fn takeovers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
         ReceiptLine::Change(change) if change.request == RENAME_NODE => Some(change),
         _ => None,
     });
-    let renamed = renamings.flat_map(|it| it.nodes.iter().map(|node| (node, it.at_ms))).into_map();
+    let renamed: BTreeMap<_, _> = renamings.flat_map(|it| it.nodes.iter().map(|node| (node, it.at_ms))).collect();
     let moves = managing(receipts).into_iter().filter_map(|(at_ms, node, manager, token)| {
         let Some(token) = token else {
             last.entry(node.as_str()).or_insert(manager);
