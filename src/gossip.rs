@@ -25,13 +25,12 @@ use crate::proto::identity::{ClusterId, Fingerprint};
 use updates::Updates;
 
 mod admission;
-mod facts;
 mod transport;
 mod updates;
 mod wire;
 
+pub use crate::proto::facts::keys::{ADDRESSES_MAX, VALUE_BYTES_MAX};
 pub use admission::{Admission, RECORDS_MAX, address_of};
-pub use facts::{ADDRESSES_MAX, VALUE_BYTES_MAX};
 pub use transport::{Outgoing, PeerTransport};
 pub use wire::MESSAGE_BYTES_MAX;
 

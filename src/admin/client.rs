@@ -13,7 +13,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{
+use super::transport::{
     ADMIN_SOCKET, COMMAND_HEADER, DEADLINE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER,
     USERS_SOCKET,
 };

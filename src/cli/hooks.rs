@@ -15,8 +15,8 @@ use super::format::table;
 use super::local::load;
 use super::rights;
 use super::shared::WRITE_TIMEOUT;
-use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
 use crate::proto::request::{Actions, ErrorCode, OwnFile, Request, Response};
+use crate::proto::request::{BATCH_DIR, SERVICE_DIR, is_hook_file};
 
 /// What to do with hooks.
 #[derive(Debug, Subcommand)]

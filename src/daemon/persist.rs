@@ -230,7 +230,7 @@ mod tests {
     use crate::nodes::name::MemberName;
     use crate::proto::identity::InviteId;
     use crate::proto::roster::Role;
-    use crate::proto::roster::tests::voters;
+    use crate::proto::roster::testing::voters;
     use crate::proto::time::WallTime;
     use crate::store::{MemoryStore, Store};
 

@@ -335,7 +335,7 @@ mod tests {
         let config = Config::from(Layer { name: MemberName::new("m1").ok(), state_dir, ..Layer::default() });
         let open = || State::open(&config, &Host::default()).expect("others have its data");
         let mut state = open();
-        let roster = crate::proto::roster::tests::voters(2);
+        let roster = crate::proto::roster::testing::voters(2);
         let broken =
             StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: b"no change".to_vec() };
         state

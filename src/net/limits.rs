@@ -8,6 +8,7 @@ use quinn::{IdleTimeout, TransportConfig, VarInt};
 use tokio::time::Instant;
 
 pub use crate::proto::message::FRAME_BYTES_MAX;
+pub use crate::proto::message::SYNC_FRAME_BYTES_MAX;
 
 /// A link is down after this time without a packet.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -50,9 +51,6 @@ pub(crate) const CALL_LASTS: Duration =
 /// window lets only probes through, at growing intervals, so a path that works again would stay unused for seconds.
 const INITIAL_WINDOW: u64 = 1 << 18;
 
-/// Bytes in the largest frame of [`Channel::Sync`](super::Channel::Sync), small enough that nothing waits long behind
-/// it.
-pub const SYNC_FRAME_BYTES_MAX: usize = 512 << 10;
 /// Bytes in the largest frame sent as [`Delivery::Datagram`](super::Delivery::Datagram).
 pub const DATAGRAM_FRAME_BYTES_MAX: usize = 128 << 10;
 /// Bytes in the largest hello.

@@ -369,7 +369,7 @@ async fn write_channel(
 
 async fn open_channel(connection: &Connection, channel: Channel) -> Result<SendStream, FrameError> {
     let (mut send, _) = connection.open_bi().await?;
-    let _ = send.set_priority(channel.priority());
+    let _ = send.set_priority(priority(channel));
     send.write_all(&[channel as u8]).await?;
     Ok(send)
 }
@@ -380,7 +380,7 @@ async fn write_large_datagrams(link: &Link, mut outlet: mpsc::UnboundedReceiver<
         let length = tagged.len();
         let Ok(mut stream) = link.connection.open_uni().await else { return };
         if let Some(channel) = tagged.first().and_then(|tag| Channel::from_tag(*tag)) {
-            let _ = stream.set_priority(channel.priority());
+            let _ = stream.set_priority(priority(channel));
         }
         // If the peer stops this stream, it may still accept the next one.
         if stream.write_all_chunks(&mut [tagged]).await.is_ok() {
@@ -507,7 +507,7 @@ impl Inlet<'_> {
 
     /// Waits until a bulk frame of that length may be delivered.
     async fn permit(&self, channel: Channel, length: usize) -> Option<OwnedSemaphorePermit> {
-        if !channel.is_bulk() {
+        if !is_bulk(channel) {
             return None;
         }
         let count = u32::try_from(length).unwrap_or(u32::MAX);
@@ -533,25 +533,18 @@ fn owned(frame: Vec<u8>, permit: Option<OwnedSemaphorePermit>) -> Bytes {
     }
 }
 
-impl Channel {
-    /// Returns the maximum number of bytes in a stream frame.
-    pub fn frame_bytes_max(self) -> usize {
-        if self == Self::Sync { SYNC_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX }
-    }
+/// Returns whether the frames of a channel can be so many and so large that they need backpressure.
+fn is_bulk(channel: Channel) -> bool {
+    matches!(channel, Channel::Gossip | Channel::Sync | Channel::Request)
+}
 
-    /// Returns whether frames can be so many and so large that they must wait for the reader.
-    fn is_bulk(self) -> bool {
-        matches!(self, Self::Gossip | Self::Sync | Self::Request)
-    }
-
-    /// Returns the priority of the channel's stream. Higher ones are sent first.
-    fn priority(self) -> i32 {
-        match self {
-            Self::Swim | Self::Lease | Self::Epoch => 3,
-            Self::Gossip => 2,
-            Self::Request => 1,
-            Self::Sync => 0,
-        }
+/// Returns the priority of a channel's stream. Higher priorities are sent first.
+fn priority(channel: Channel) -> i32 {
+    match channel {
+        Channel::Swim | Channel::Lease | Channel::Epoch => 3,
+        Channel::Gossip => 2,
+        Channel::Request => 1,
+        Channel::Sync => 0,
     }
 }
 
@@ -584,11 +577,11 @@ mod tests {
     fn leases_go_before_bulk() {
         for urgent in [Channel::Swim, Channel::Lease, Channel::Epoch] {
             for bulk in [Channel::Gossip, Channel::Request, Channel::Sync] {
-                assert!(urgent.priority() > bulk.priority());
-                assert!(bulk.is_bulk() && !urgent.is_bulk());
+                assert!(priority(urgent) > priority(bulk));
+                assert!(is_bulk(bulk) && !is_bulk(urgent));
             }
         }
-        assert!(Channel::Sync.priority() < Channel::Request.priority());
+        assert!(priority(Channel::Sync) < priority(Channel::Request));
     }
 
     #[test]

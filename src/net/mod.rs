@@ -50,9 +50,9 @@ use rustls::crypto::CryptoProvider;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::proto::event::Routes;
 use crate::proto::identity::Fingerprint;
 pub use crate::proto::message::{Channel, Delivery};
+use crate::proto::routes::Routes;
 pub use endpoint::EndpointSeeds;
 pub use join::{JoinClient, JoinError, JoinStream};
 pub use switch::Switch;

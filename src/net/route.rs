@@ -15,8 +15,8 @@ mod tests;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::proto::event::{HeardAt, RouteReport};
 use crate::proto::identity::Fingerprint;
+use crate::proto::routes::{HeardAt, RouteReport};
 use crate::proto::safeguards::ADDRESSES_TAKE_TURNS;
 
 /// For how many intervals between signs of life an address counts as heard lately.

@@ -306,8 +306,8 @@ pub fn check_of_node(attribute: &str) -> Result<(), AttributeError> {
 }
 
 /// A store in memory for tests that need a [`Source`].
-#[cfg(test)]
-pub(crate) mod testing {
+#[cfg(any(test, feature = "testing"))]
+pub mod testing {
     use std::collections::BTreeMap;
 
     use super::*;

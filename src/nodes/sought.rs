@@ -2,8 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::inventory::hardware_address;
-use super::schema::address;
+use super::schema::address::{self, hardware_address};
 
 /// A text in the one form in which it is compared.
 #[derive(Debug, PartialEq, Eq)]

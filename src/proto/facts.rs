@@ -1,12 +1,14 @@
 //! The small public facts that every member publishes by gossip. They are hints: nothing is decided by them alone.
 
+pub mod keys;
+
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use minicbor::{Decode, Encode};
 
 use super::identity::{MemberId, SessionId};
-use super::request::Standing;
+use super::quorum::Standing;
 use super::roster::{MEMBERS_MAX, Version};
 use crate::nodes::secrets::PublicKey;
 

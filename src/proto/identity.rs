@@ -21,7 +21,7 @@ pub struct IdError {
 
 /// Compares byte arrays of equal length, eight bytes at a time. Ids are the keys of most maps, and for arrays this
 /// short a general comparison call takes longer.
-pub(super) fn cmp_bytes<const N: usize>(left: &[u8; N], right: &[u8; N]) -> Ordering {
+fn cmp_bytes<const N: usize>(left: &[u8; N], right: &[u8; N]) -> Ordering {
     const { assert!(N.is_multiple_of(8), "every id is of whole words") };
     let (left, right) = (left.as_chunks::<8>().0, right.as_chunks::<8>().0);
     for at in 0..N / 8 {
@@ -124,6 +124,58 @@ id!(
     /// The first bytes of a [`RosterHash`]. They distinguish two rosters of one version, which nobody makes on purpose.
     RosterMark, 8
 );
+
+/// The author of a change: one run of one member's daemon.
+///
+/// It must never be used twice. Two different changes with the same actor and number would split the collective
+/// forever.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
+#[cbor(transparent)]
+pub struct Actor(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
+
+impl Ord for Actor {
+    fn cmp(&self, other: &Self) -> Ordering {
+        cmp_bytes(&self.0, &other.0)
+    }
+}
+
+impl PartialOrd for Actor {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Actor {
+    /// Creates the actor for one run of a member's daemon. `run` must be random for each run.
+    pub fn new(member: MemberId, run: [u8; 8]) -> Self {
+        let mut bytes = [0; 16];
+        bytes[..8].copy_from_slice(&actor_prefix(member));
+        bytes[8..].copy_from_slice(&run);
+        Self(bytes)
+    }
+
+    /// Returns the half that identifies the member; compare it with [`actor_prefix`].
+    pub fn prefix(self) -> [u8; 8] {
+        std::array::from_fn(|i| self.0[i])
+    }
+}
+
+impl fmt::Display for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&HEXLOWER.encode(&self.0))
+    }
+}
+
+impl fmt::Debug for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&HEXLOWER.encode(&self.0[..10]))
+    }
+}
+
+/// Returns the first half of every actor of a member.
+pub fn actor_prefix(member: MemberId) -> [u8; 8] {
+    std::array::from_fn(|i| member.0[i])
+}
 
 #[cfg(test)]
 mod tests {

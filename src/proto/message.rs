@@ -18,6 +18,8 @@ pub const WIRE_MIN: u16 = 1;
 pub const WIRE_MAX: u16 = 1;
 /// The maximum length of a frame, in bytes.
 pub const FRAME_BYTES_MAX: usize = 1 << 20;
+/// The maximum length of a frame on [`Channel::Sync`], small enough that no other frame waits long behind it.
+pub const SYNC_FRAME_BYTES_MAX: usize = 512 << 10;
 /// The number of bytes that fit into a datagram on every path.
 pub const DATAGRAM_BYTES_MAX: usize = 1_100;
 
@@ -45,6 +47,11 @@ impl Channel {
     /// Returns the channel of a tag byte, or none if the tag is unknown.
     pub fn from_tag(tag: u8) -> Option<Self> {
         Self::ALL.get(usize::from(tag)).copied()
+    }
+
+    /// Returns the maximum number of bytes in a stream frame.
+    pub fn frame_bytes_max(self) -> usize {
+        if self == Self::Sync { SYNC_FRAME_BYTES_MAX } else { FRAME_BYTES_MAX }
     }
 }
 

@@ -29,6 +29,7 @@ mod ownership;
 pub mod parts;
 mod past_events;
 mod peers;
+mod person;
 pub mod planted;
 pub mod protocols;
 pub mod quorum;
@@ -38,6 +39,7 @@ pub mod request;
 #[cfg(test)]
 mod restart_tests;
 pub mod roster;
+pub mod routes;
 pub(crate) mod safeguards;
 pub mod subnet;
 pub mod time;

@@ -1,5 +1,6 @@
 //! Quorum: unexpired grants from a strict majority of the roster's voters.
 
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// Returns the size of a majority of that many voters: more than half.
@@ -42,6 +43,19 @@ impl Quorum {
         let granted = voters.iter().filter(|id| live.contains(id) && !lost.contains(id)).count();
         Self { granted, voters: voters.len() }
     }
+}
+
+/// The standing of a session (R12).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Standing {
+    /// No quorum.
+    #[default]
+    Isolated,
+    /// Quorum, but not yet resynced with a majority since then.
+    Rejoining,
+    /// Quorum and resynced: may claim, elect and accept writes.
+    Seated,
 }
 
 #[cfg(test)]

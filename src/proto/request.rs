@@ -35,11 +35,11 @@ pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleT
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
 pub use machines::*;
 pub use receipts::*;
-pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused};
+pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused, http_status};
 pub use response::Response;
 pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
 pub use shapes::*;
-pub use sources::{OwnFile, Sources};
+pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
 pub use table::Needs;
 pub(crate) use table::ServedBy;
 

@@ -13,7 +13,7 @@ use super::identity::{Fingerprint, InviteId, MemberId, SessionId};
 use super::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
 use super::record::Record;
 use super::request::{Request, Standing, Target, Wait};
-use super::roster::tests::{add, member, voters};
+use super::roster::testing::{add, member, voters};
 use super::roster::{Change, Role, Roster};
 use super::time::{Instant, Now, WallTime};
 use crate::nodes::name::MemberName;

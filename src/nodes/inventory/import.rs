@@ -71,31 +71,3 @@ impl ImportFormat {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::nodes::inventory::Replace;
-    use crate::proto::request::Request;
-
-    #[test]
-    fn a_request_of_the_first_form_reads_and_writes_as_before() {
-        let text = r#"{"request":"import","format":"csv","document":"node\nn1\n","dry_run":true}"#;
-        let request: Request = serde_json::from_str(text).expect("readable");
-        let import = Import { format: ImportFormat::Csv, document: "node\nn1\n".to_owned(), dry_run: true };
-        assert_eq!(request, Request::Import(import));
-        assert_eq!(serde_json::to_string(&request).expect("serializable"), text);
-    }
-
-    #[test]
-    fn what_else_is_said_about_a_document_has_its_keys() {
-        let text = r#"{"request":"import","document":"UEsD","dry_run":false,"strict":true,"file":"a.xlsx","encoding":"utf-8","base64":true,"replace":"nodes"}"#;
-        let request: Request = serde_json::from_str(text).expect("readable");
-        let Request::Import(import) = &request else { panic!("{request:?}") };
-        let reading = import.format.reading();
-        assert!(reading.format.is_none() && reading.base64 && reading.strict);
-        assert_eq!(reading.replace, Replace::Nodes);
-        assert_eq!((reading.file.as_deref(), reading.encoding.as_deref()), (Some("a.xlsx"), Some("utf-8")));
-        assert_eq!(serde_json::to_string(&request).expect("serializable"), text);
-    }
-}

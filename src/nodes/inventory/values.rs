@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use super::fields::{ADDRESS, METHOD};
 use crate::nodes::expression::Expression;
+pub use crate::nodes::schema::address::hardware_address;
 use crate::nodes::schema::{self, CONTROLLER};
 
 /// Attributes with whole numbers. Spreadsheets and data frames also write 12 as `12.0` or `1.2E+01`.
@@ -136,14 +137,6 @@ fn method(driver: &str) -> &str {
         () if ["redfish", "idrac", "ilo"].iter().any(|name| small.starts_with(name)) => "redfish",
         () => driver,
     }
-}
-
-/// Returns a hardware address in the usual spelling, `52:54:00:12:34:56`; none if the text is not one.
-pub fn hardware_address(text: &str) -> Option<String> {
-    let digits: String = text.trim().chars().filter(|sign| !matches!(sign, ':' | '-' | '.' | ' ')).collect();
-    let is_one = matches!(digits.len(), 12 | 16 | 40) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
-    let pairs = || digits.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_lowercase());
-    is_one.then(|| pairs().collect::<Vec<_>>().join(":"))
 }
 
 /// Returns whether a text can only be a hardware address. Twelve digits alone may be a serial number.

@@ -102,6 +102,14 @@ fn looks_like_one(word: &str) -> bool {
             && is_made_of(|byte| byte.is_ascii_hexdigit() || matches!(byte, b':' | b'.'))
 }
 
+/// Returns a hardware address in the usual spelling, `52:54:00:12:34:56`; none if the text is not one.
+pub fn hardware_address(text: &str) -> Option<String> {
+    let digits: String = text.trim().chars().filter(|sign| !matches!(sign, ':' | '-' | '.' | ' ')).collect();
+    let is_one = matches!(digits.len(), 12 | 16 | 40) && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    let pairs = || digits.as_bytes().chunks(2).map(|pair| String::from_utf8_lossy(pair).to_lowercase());
+    is_one.then(|| pairs().collect::<Vec<_>>().join(":"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use crate::nodes::name::{MemberName, NodeName};
 use crate::proto::api::plans::PlannedWrite;
+use crate::proto::document::internal_keys::HOOK_PREFIX;
 use crate::proto::document::{Entity, Put};
 use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, Source, is_hook_file};
 use crate::proto::liveness::Liveness;
@@ -15,8 +16,6 @@ use crate::proto::request::{ErrorCode, Refusal};
 use crate::proto::roster::Member;
 use crate::proto::time::Instant;
 
-/// The beginning of the settings' names. The hook's name follows.
-pub(super) const PREFIX: &str = "!hook/";
 /// How long a member waits to learn whether one before it is there. In a large collective, most seldom hear each other.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
@@ -24,7 +23,7 @@ impl Parts<'_> {
     /// Returns the script of each shared hook, by its name.
     pub fn shared_hooks(&self) -> BTreeMap<&str, &str> {
         let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();
-        settings.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value))).collect()
+        settings.filter_map(|(name, value)| Some((name.strip_prefix(HOOK_PREFIX)?, value))).collect()
     }
 
     /// Computes what stores or removes a shared hook. The daemon has checked its script.
@@ -52,7 +51,7 @@ impl Parts<'_> {
         if script.is_some() {
             self.refuse_earlier("shared hooks")?;
         }
-        let put = Put::setting(format!("{PREFIX}{hook}"), script.cloned());
+        let put = Put::setting(format!("{HOOK_PREFIX}{hook}"), script.cloned());
         Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
     }
 

@@ -26,9 +26,10 @@ use crate::proto::api::lookups::{place, unserved};
 use crate::proto::api::refusals::refuse_attribute;
 use crate::proto::data::asked::{Asked, Wish};
 use crate::proto::data::records::{put_record, record_ahead};
+use crate::proto::document::internal_keys::DRAIN_PREFIX;
 use crate::proto::document::{Entity, PRESENT, Put, ShardId};
 use crate::proto::election::ManagerRecord;
-use crate::proto::ownership::candidates::{DRAIN, DRAIN_NOW};
+use crate::proto::ownership::candidates::DRAIN_NOW;
 use crate::proto::parts::Parts;
 use crate::proto::quorum::majority;
 use crate::proto::request::{ErrorCode, Refusal, Request, Target, Wait};
@@ -236,7 +237,7 @@ impl Parts<'_> {
         let member = self.member_named(name)?;
         let put = Put {
             entity: Entity::Settings,
-            attribute: format!("{DRAIN}{member}").into(),
+            attribute: format!("{DRAIN_PREFIX}{member}").into(),
             value: drain.then(|| if now { DRAIN_NOW } else { "1" }.to_owned()),
         };
         let message = if drain {

@@ -14,11 +14,9 @@ use crate::nodes::attributes::{self, EVERYTHING, Source};
 use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
 use crate::proto::api::lookups::{fold, nodes_of, some_of};
+use crate::proto::document::internal_keys::RIGHT_PREFIX;
 use crate::proto::document::{Entity, Values};
 use crate::proto::request::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights};
-
-/// The beginning of the settings' names.
-pub(super) const PREFIX: &str = "!right/";
 
 /// One right of a group or user, for one noderange.
 #[derive(Clone, Debug)]
@@ -31,7 +29,7 @@ struct Grant<'a> {
 
 /// Returns the name of the setting for a right. Only visible ASCII may stand in it.
 fn setting(to: &Grantee, right: &Right) -> String {
-    let mut name = PREFIX.to_owned();
+    let mut name = RIGHT_PREFIX.to_owned();
     for byte in to.to_string().bytes() {
         match byte {
             b'!'..=b'~' if !b"%/".contains(&byte) => name.push(char::from(byte)),
@@ -44,7 +42,7 @@ fn setting(to: &Grantee, right: &Right) -> String {
 
 /// Reads the name of a setting; none if it is no right, or one of a later release.
 fn read_setting(name: &str) -> Option<(Grantee, Right)> {
-    let (to, right) = name.strip_prefix(PREFIX)?.split_once('/')?;
+    let (to, right) = name.strip_prefix(RIGHT_PREFIX)?.split_once('/')?;
     let mut pieces = to.split('%');
     let mut bytes = pieces.next()?.as_bytes().to_vec();
     for piece in pieces {

@@ -4,18 +4,16 @@ use std::collections::BTreeMap;
 
 use crate::nodes::name::NodeName;
 use crate::proto::api::plans::PlannedWrite;
+use crate::proto::document::internal_keys::ACTION_PREFIX;
 use crate::proto::document::{Entity, Put};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal};
-
-/// The beginning of the settings' names. The action's name follows.
-pub(super) const PREFIX: &str = "action.";
 
 impl Parts<'_> {
     /// Returns the text of each shared definition, by the name of its action.
     pub fn shared_actions(&self) -> BTreeMap<&str, &str> {
         let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();
-        settings.filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?, value))).collect()
+        settings.filter_map(|(name, value)| Some((name.strip_prefix(ACTION_PREFIX)?, value))).collect()
     }
 
     /// Computes what stores or removes a definition. The daemon has checked its text.
@@ -26,7 +24,7 @@ impl Parts<'_> {
             let hint = "use letters, digits, dots, dashes and underscores";
             return Err(Refusal::new(ErrorCode::BadData, message, hint));
         }
-        let is_known = self.data.documents.get(&Entity::Settings, &format!("{PREFIX}{action}")).is_some();
+        let is_known = self.data.documents.get(&Entity::Settings, &format!("{ACTION_PREFIX}{action}")).is_some();
         let message = match definition {
             Some(_) if is_known => format!("{action} is replaced on all members"),
             Some(_) => format!("all members have {action} now"),
@@ -36,7 +34,7 @@ impl Parts<'_> {
                 return Err(Refusal::new(ErrorCode::NotFound, message, "collective action list"));
             }
         };
-        let put = Put::setting(format!("{PREFIX}{action}"), definition.cloned());
+        let put = Put::setting(format!("{ACTION_PREFIX}{action}"), definition.cloned());
         Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
     }
 }

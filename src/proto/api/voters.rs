@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use crate::proto::api::plans::PlannedWrite;
 use crate::proto::document::Put;
+use crate::proto::document::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER};
 use crate::proto::elastic::VoterPolicy;
-use crate::proto::membership::voters::{IDEAL, REPLACE_AFTER, VoterSettings};
+use crate::proto::membership::voters::VoterSettings;
 use crate::proto::parts::Parts;
 use crate::proto::request::{Done, Response};
 use crate::proto::roster::Member;
@@ -13,9 +14,9 @@ use crate::proto::roster::Member;
 impl Parts<'_> {
     pub(crate) fn plan_voters(&self, ideal: Option<usize>, replace_after_ms: Option<u64>) -> PlannedWrite {
         let mut puts = Vec::new();
-        puts.extend(ideal.map(|ideal| Put::setting(IDEAL, (ideal > 0).then(|| ideal.to_string()))));
+        puts.extend(ideal.map(|ideal| Put::setting(IDEAL_VOTERS, (ideal > 0).then(|| ideal.to_string()))));
         let seconds = replace_after_ms.map(|after| after.div_ceil(1_000));
-        puts.extend(seconds.map(|after| Put::setting(REPLACE_AFTER, (after > 0).then(|| after.to_string()))));
+        puts.extend(seconds.map(|after| Put::setting(REPLACE_VOTER_AFTER, (after > 0).then(|| after.to_string()))));
         let wish = VoterSettings(&self.data.documents).policy();
         let wish = VoterPolicy {
             ideal: ideal.unwrap_or(wish.ideal),

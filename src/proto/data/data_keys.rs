@@ -22,6 +22,7 @@ use crate::nodes::schema;
 use crate::nodes::secrets::{DataKey, KeyId, Keyring, MemberKey, PublicKey, sealed_with};
 use crate::proto::context::Context;
 use crate::proto::data::Data;
+use crate::proto::document::internal_keys::{DATA_KEY, DATA_KEY_RENEWAL};
 use crate::proto::document::{Entity, Put, ShardId};
 use crate::proto::identity::MemberId;
 use crate::proto::peers::Peers;
@@ -30,10 +31,6 @@ use crate::proto::request::{ErrorCode, Refusal};
 use crate::proto::roster::Version;
 use crate::proto::time::Instant;
 
-/// The setting with the id of the current key. The settings of all keys begin with this name.
-const IN_USE: &str = "!secrets";
-/// The setting that exists while older values are being sealed again.
-const RENEWAL: &str = "!secrets-renewal";
 /// The number of nodes whose values are sealed again in one turn.
 const TURN_NODES: usize = 250;
 
@@ -81,7 +78,7 @@ impl Data {
 
     /// Returns whether there is a key to seal secrets with.
     pub(crate) fn has_key(&self) -> bool {
-        self.setting(IN_USE).is_some()
+        self.setting(DATA_KEY).is_some()
     }
 
     /// Returns the keys that this member can open.
@@ -96,7 +93,7 @@ impl Data {
 
     /// Returns the current key; none if there is none or this member has not received it yet.
     fn key_in_use(&self, me: MemberId) -> Option<DataKey> {
-        let id = KeyId::new(&self.setting(IN_USE)?)?;
+        let id = KeyId::new(&self.setting(DATA_KEY)?)?;
         let sealed = self.setting(&name_of(&id, me))?;
         self.open(&id, &sealed)
     }
@@ -154,7 +151,7 @@ impl Data {
         let mut secret = Zeroizing::new([0; 32]);
         self.keys.random.fill_bytes(&mut secret[..]);
         let key = DataKey::new(secret);
-        let mut puts = vec![Put::setting(IN_USE, Some(key.id.to_string()))];
+        let mut puts = vec![Put::setting(DATA_KEY, Some(key.id.to_string()))];
         puts.extend(holders.into_iter().filter_map(|(id, public)| self.give(&key, id, public)));
         Ok(puts)
     }
@@ -180,7 +177,7 @@ impl Data {
                 self.write_in_background(cx, puts);
             }
         }
-        if self.keys.renewal.is_some() || self.setting(RENEWAL).is_some() {
+        if self.keys.renewal.is_some() || self.setting(DATA_KEY_RENEWAL).is_some() {
             self.renew_secrets(cx);
         }
     }
@@ -195,12 +192,12 @@ impl Data {
                 given.entry(id).or_default().insert(member, mark.to_owned());
             }
         }
-        let in_use = self.setting(IN_USE).and_then(|id| KeyId::new(&id));
+        let in_use = self.setting(DATA_KEY).and_then(|id| KeyId::new(&id));
         let is_gone = |member: &MemberId| cx.roster.member(*member).is_none();
         if in_use.and_then(|id| given.get(&id)).is_some_and(|members| members.keys().any(is_gone)) {
             // This is tried again when facts of more members arrive.
             let Ok(mut puts) = self.make_key(cx, peers) else { return Vec::new() };
-            puts.push(Put::setting(RENEWAL, puts[0].value.clone()));
+            puts.push(Put::setting(DATA_KEY_RENEWAL, puts[0].value.clone()));
             return puts;
         }
         let ring = self.keyring(cx.me);
@@ -261,7 +258,7 @@ impl Data {
         pass.nodes += done;
         let is_over = done < TURN_NODES;
         if is_over && !pass.has_written {
-            puts.push(Put::setting(RENEWAL, None));
+            puts.push(Put::setting(DATA_KEY_RENEWAL, None));
         } else {
             if is_over {
                 (pass.nodes, pass.has_written, pass.from) = (0, false, now + cx.roster.timing.lease() * 2);
@@ -291,11 +288,11 @@ fn holders(cx: &Context, peers: &Peers) -> BTreeMap<MemberId, PublicKey> {
 }
 
 fn name_of(key: &KeyId, member: MemberId) -> String {
-    format!("{IN_USE}/{key}/{member}")
+    format!("{DATA_KEY}/{key}/{member}")
 }
 
 fn read_name(name: &str) -> Option<(KeyId, MemberId)> {
-    let (key, member) = name.strip_prefix(IN_USE)?.strip_prefix('/')?.split_once('/')?;
+    let (key, member) = name.strip_prefix(DATA_KEY)?.strip_prefix('/')?.split_once('/')?;
     Some((KeyId::new(key)?, member.parse().ok()?))
 }
 

@@ -10,60 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::nodes::attributes::{EVERYTHING, Lineage, Source};
 use crate::nodes::name::{GroupName, NodeName};
+use crate::proto::document::ReservationRecord;
+use crate::proto::document::internal_keys::{RESERVATION_PREFIX, STATE_PREFIX};
 use crate::proto::document::{Entity, Put, Values};
 use crate::proto::election::FencingToken;
 use crate::proto::request::{Reservation, owner_of};
 use crate::proto::time::{WallTime, time_text};
-
-/// The beginning of the attributes with reservations. Each owner has one of its own, so none replaces that of another.
-const RESERVED: &str = "!reserved/";
-/// The beginning of the attributes with states. The name of the monitor follows.
-const STATE: &str = "!state/";
-
-/// The reservation of one node by one owner.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ReservationRecord {
-    /// `user@member`.
-    pub(crate) by: String,
-    pub(crate) since_ms: u64,
-    pub(crate) until_ms: u64,
-    pub(crate) reason: String,
-}
-
-impl ReservationRecord {
-    /// Returns the reservations of a node, also those that have ended.
-    pub(crate) fn all_of(values: &Values, node: &NodeName) -> Vec<Self> {
-        let attributes = values.node_attributes(node).filter(|(name, _)| name.starts_with(RESERVED));
-        attributes.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect()
-    }
-
-    /// Returns those that hold at a time.
-    pub(crate) fn in_force(values: &Values, node: &NodeName, now: WallTime) -> impl Iterator<Item = Self> + use<> {
-        Self::all_of(values, node).into_iter().filter(move |record| record.until_ms > now.0)
-    }
-
-    /// Returns whether it belongs to whoever signs so.
-    pub(crate) fn is_of(&self, by: &str) -> bool {
-        owner_of(&self.by) == owner_of(by)
-    }
-
-    /// Returns the write that stores it.
-    pub(crate) fn put(&self, node: &NodeName) -> Put {
-        Put { value: serde_json::to_string(self).ok(), ..self.removal(node) }
-    }
-
-    /// Returns the write that ends it.
-    pub(crate) fn removal(&self, node: &NodeName) -> Put {
-        // Names of users may have letters that those of attributes may not.
-        let owner = HEXLOWER.encode(&digest(&SHA256, owner_of(&self.by).as_bytes()).as_ref()[..8]);
-        Put { entity: Entity::Node(node.clone()), attribute: format!("{RESERVED}{owner}").into(), value: None }
-    }
-
-    pub(crate) fn shown(self) -> Reservation {
-        let (since, until) = (time_text(WallTime(self.since_ms)), Some(time_text(WallTime(self.until_ms))));
-        Reservation { since, until, by: self.by, reason: self.reason }
-    }
-}
 
 /// The last state that one monitor found on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +32,9 @@ impl StateRecord {
     /// Returns the states of a node, by monitor.
     pub(crate) fn all_of<'a>(values: &'a Values, node: &NodeName) -> BTreeMap<&'a str, Self> {
         let entity = Entity::Node(node.clone());
-        let of = |(name, _): (&'a str, _)| Some((name.strip_prefix(STATE)?, Self::latest(&values.all(&entity, name))?));
+        let of = |(name, _): (&'a str, _)| {
+            Some((name.strip_prefix(STATE_PREFIX)?, Self::latest(&values.all(&entity, name))?))
+        };
         values.node_attributes(node).filter_map(of).collect()
     }
 
@@ -92,7 +46,7 @@ impl StateRecord {
 
     /// Returns the attribute that has the state of a monitor.
     pub(crate) fn attribute(monitor: &str) -> String {
-        format!("{STATE}{monitor}")
+        format!("{STATE_PREFIX}{monitor}")
     }
 
     /// Returns the write that stores a state, or forgets it.
@@ -110,4 +64,11 @@ pub(crate) fn family<'a>(values: &'a Values, node: &'a NodeName, beginning: &str
     let names = values.node_attributes(node).chain(inherited).map(|(name, _)| name);
     let names: BTreeSet<_> = names.filter(|name| name.starts_with(beginning)).collect();
     names.into_iter().filter_map(|name| Some((&name[beginning.len()..], lineage.get(name)?.filled()?))).collect()
+}
+
+/// Converts a stored reservation to its form in the API.
+pub(crate) fn reservation_of(record: ReservationRecord) -> Reservation {
+    let since = time_text(WallTime(record.since_ms));
+    let until = Some(time_text(WallTime(record.until_ms)));
+    Reservation { since, until, by: record.by, reason: record.reason }
 }

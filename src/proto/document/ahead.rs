@@ -7,10 +7,11 @@ use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::key::{Entity, PRESENT, RENAMED_TO, SHARDS};
+use super::key::{Entity, SHARDS};
 use super::vet::{Op, OpId};
 use super::{Documents, ShardId};
 use crate::nodes::name::{GroupName, NodeName};
+use crate::proto::document::internal_keys::{PRESENT, RENAMED_TO};
 
 /// A view of the documents that includes changes which are not durable yet; created by [`Documents::ahead`].
 #[derive(Debug)]

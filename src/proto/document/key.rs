@@ -10,7 +10,7 @@ use minicbor::{Decode, Encode};
 use ring::digest;
 
 use crate::nodes::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, GroupName, NodeName};
-use crate::proto::identity::{MemberId, cmp_bytes};
+pub use crate::proto::identity::{Actor, actor_prefix};
 
 /// Number of documents in the database: 64 for nodes, and [`ShardId::SETTINGS`].
 pub const SHARDS: usize = 65;
@@ -23,21 +23,6 @@ pub const VALUE_BYTES_MAX: usize = 64 * 1024;
 
 /// The number of a change that only stands for values without a known change is above this.
 pub(super) const UNNUMBERED: u64 = 1 << 32;
-
-/// The attribute that makes an entity exist; without it, its other attributes are hidden.
-pub const PRESENT: &str = "!present";
-/// Records the previous name of a node or group, which undo restores.
-pub const RENAMED_FROM: &str = "!renamed-from";
-/// Records under the old name, which is free now, the new name.
-pub const RENAMED_TO: &str = "!renamed-to";
-/// Records under the new name of a node or group its last names, each with the definition that a renaming ended.
-pub const FORMERLY: &str = "!formerly";
-/// Records which groups a node joined and left last, so that lists of the same moment can be merged.
-pub const EDITS: &str = "!edits";
-/// Counts how often nodes joined or left a group. It outlives the group.
-pub const MOVED: &str = "!moved";
-/// Begins the setting with which a member asks for its turn to rename or remove; its id follows.
-pub const NAME_FLAG: &str = "!naming/";
 
 /// The number of a document in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -95,58 +80,6 @@ impl fmt::Display for Generation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)
     }
-}
-
-/// The author of a change: one run of one member's daemon.
-///
-/// It must never be used twice. Two different changes with the same actor and number would split the collective
-/// forever.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
-#[cbor(transparent)]
-pub struct Actor(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
-
-impl Ord for Actor {
-    fn cmp(&self, other: &Self) -> Ordering {
-        cmp_bytes(&self.0, &other.0)
-    }
-}
-
-impl PartialOrd for Actor {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl Actor {
-    /// Creates the actor for one run of a member's daemon. `run` must be random for each run.
-    pub fn new(member: MemberId, run: [u8; 8]) -> Self {
-        let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&actor_prefix(member));
-        bytes[8..].copy_from_slice(&run);
-        Self(bytes)
-    }
-
-    /// Returns the half that identifies the member; compare it with [`actor_prefix`].
-    pub fn prefix(self) -> [u8; 8] {
-        std::array::from_fn(|i| self.0[i])
-    }
-}
-
-impl fmt::Display for Actor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&data_encoding::HEXLOWER.encode(&self.0))
-    }
-}
-
-impl fmt::Debug for Actor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&data_encoding::HEXLOWER.encode(&self.0[..10]))
-    }
-}
-
-/// Returns the first half of every actor of a member.
-pub fn actor_prefix(member: MemberId) -> [u8; 8] {
-    std::array::from_fn(|i| member.0[i])
 }
 
 /// The id of a change: the `seq`-th of its actor in its document.

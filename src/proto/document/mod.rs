@@ -16,12 +16,15 @@ mod chunk;
 mod columns;
 mod genesis;
 mod handing_on;
+pub mod internal_keys;
 mod key;
 mod lists;
 mod log;
 mod past;
 mod read;
 mod requester;
+mod reservation;
+pub mod restore;
 mod saved;
 mod shard;
 mod shared;
@@ -40,10 +43,8 @@ pub use ahead::Ahead;
 pub use batch::{Batch, Replaces};
 pub use chronicle::{Chronicle, Summary};
 pub use handing_on::{pack, unpack};
-pub use key::{
-    Actor, ChangeId, EDITS, Entity, FORMERLY, Generation, MOVED, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO, SHARDS,
-    ShardId, VALUE_BYTES_MAX, actor_prefix,
-};
+pub use internal_keys::{EDITS, FORMERLY, MOVED, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO, REQUESTER};
+pub use key::{Actor, ChangeId, Entity, Generation, SHARDS, ShardId, VALUE_BYTES_MAX, actor_prefix};
 pub use lists::{List, are_same_groups};
 pub use log::PastChange;
 pub use past::{Past, PastPart, ReadPast, Saved, Writing};
@@ -53,7 +54,8 @@ use crate::nodes::name::{GroupName, NodeName};
 use crate::proto::time::WallTime;
 use read::AttributeChange;
 pub use read::{KeptRow, Near, Row, Values};
-pub use requester::{REQUESTER, Requester};
+pub use requester::Requester;
+pub use reservation::ReservationRecord;
 use shard::{Shard, Taken};
 use snapshot::{Snapshot, WrittenValue};
 

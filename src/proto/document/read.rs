@@ -13,12 +13,13 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::Version;
-use super::key::{Actor, Entity, PRESENT, ShardId};
+use super::key::{Actor, Entity, ShardId};
 use super::log::Replaced;
 use super::shared::SharedMap;
 use super::snapshot::WrittenValue;
 use super::vet::{Op, OpId};
 use crate::nodes::name::{GroupName, NodeName};
+use crate::proto::document::internal_keys::PRESENT;
 use crate::proto::time::WallTime;
 
 /// One value of an attribute of an entity. There are several when members wrote concurrently.

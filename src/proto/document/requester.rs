@@ -7,12 +7,10 @@ use std::fmt::Write;
 use std::sync::Arc;
 
 use super::Put;
+use super::internal_keys::REQUESTER;
 use super::key::Entity;
 use super::vet::{Op, Parsed};
-use crate::proto::request::Person;
-
-/// The attribute that contains the requester.
-pub const REQUESTER: &str = "!requester";
+use crate::proto::person::Person;
 
 /// The user who requested a change, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]

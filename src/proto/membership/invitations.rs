@@ -12,6 +12,7 @@ use crate::nodes::name::MemberName;
 use crate::proto::context::{AfterSave, Context, Sharing};
 use crate::proto::data::Data;
 use crate::proto::data::writes::OnConfirmed;
+use crate::proto::document::internal_keys::INVITE_PREFIX;
 use crate::proto::document::{Entity, Put};
 use crate::proto::event::RequestId;
 use crate::proto::identity::InviteId;
@@ -26,9 +27,6 @@ use crate::proto::request::{
     ErrorCode, Invited, Invites as Pending, PendingInvite, Refusal, Response, Standing, TokenText, Wait,
 };
 use crate::proto::time::{Instant, time_text};
-
-/// Begins the setting of an invitation. Its id follows.
-const PREFIX: &str = "!invite/";
 
 /// A request of an administrator, and when they stop waiting.
 pub(crate) type Waiting = (RequestId, Instant);
@@ -114,7 +112,7 @@ impl Membership {
         let book = self.invites.list().into_iter().filter(|invite| invite.shared_by.is_some());
         let mut new: BTreeMap<_, _> = book.map(|invite| (invite.id, invite)).collect();
         let gone: Vec<_> = shared(data).into_keys().filter(|id| new.remove(id).is_none()).collect();
-        let put = |id: InviteId, value| Put::setting(format!("{PREFIX}{id}"), value);
+        let put = |id: InviteId, value| Put::setting(format!("{INVITE_PREFIX}{id}"), value);
         let text = |invite: &Invite| minicbor::to_vec(invite).ok().map(|bytes| HEXLOWER.encode(&bytes));
         let new = new.into_iter().map(|(id, invite)| put(id, text(invite)));
         let puts = gone.into_iter().map(|id| put(id, None)).chain(new).collect();
@@ -168,7 +166,7 @@ pub(crate) fn share(cx: &mut Context, leases: &Leases, data: &mut Data, request:
 /// Returns the invitations in the settings, including those that are on their way to the disk.
 fn shared(data: &Data) -> BTreeMap<InviteId, Invite> {
     let read = |(name, text): (&str, &str)| {
-        let id = name.strip_prefix(PREFIX)?;
+        let id = name.strip_prefix(INVITE_PREFIX)?;
         let invite: Invite = minicbor::decode(&HEXLOWER.decode(text.as_bytes()).ok()?).ok()?;
         (invite.id.to_string() == id).then_some((invite.id, invite))
     };

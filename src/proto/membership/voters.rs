@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use crate::proto::context::Context;
 use crate::proto::data::Data;
+use crate::proto::document::internal_keys::{
+    IDEAL_VOTERS, NONVOLUNTEER_PREFIX, ORDERED_VOTER_PREFIX, REPLACE_VOTER_AFTER, STANDBY_PREFIX,
+};
 use crate::proto::document::{Documents, Entity, Put};
 use crate::proto::elastic::{self, Slot, Status, Step, VoterPolicy};
 use crate::proto::event::Intent;
@@ -20,17 +23,6 @@ use crate::proto::time::Instant;
 
 /// The number of voters above which a configured number is recommended.
 const VOTERS_UNASKED_MAX: usize = 9;
-/// The setting with the wanted number of voters.
-pub(crate) const IDEAL: &str = "!voters/ideal";
-/// The setting with the number of seconds after which a dead voter is replaced.
-pub(crate) const REPLACE_AFTER: &str = "!voters/replace-after";
-/// The prefix of the settings that name members on standby: their vote was taken because there were enough.
-const STANDBY: &str = "!voters/bench/";
-/// The prefix of the settings that name members that do not want a vote.
-const STAY_OUT: &str = "!voters/stay-out/";
-/// The prefix of the settings that name members that vote by an administrator's order, whatever their own configuration
-/// says.
-const ASKED: &str = "!voters/asked/";
 
 /// This member's progress with voters.
 #[derive(Debug)]
@@ -55,21 +47,21 @@ impl VoterSettings<'_> {
     pub(crate) fn policy(&self) -> VoterPolicy {
         let number = |attribute| self.0.get(&Entity::Settings, attribute)?.parse::<u64>().ok();
         VoterPolicy {
-            ideal: number(IDEAL).and_then(|ideal| usize::try_from(ideal).ok()).unwrap_or(0),
-            replace_after: number(REPLACE_AFTER).map(Duration::from_secs),
+            ideal: number(IDEAL_VOTERS).and_then(|ideal| usize::try_from(ideal).ok()).unwrap_or(0),
+            replace_after: number(REPLACE_VOTER_AFTER).map(Duration::from_secs),
         }
     }
 
     pub(crate) fn is_standby(&self, id: MemberId) -> bool {
-        self.0.get(&Entity::Settings, &format!("{STANDBY}{id}")).is_some()
+        self.0.get(&Entity::Settings, &format!("{STANDBY_PREFIX}{id}")).is_some()
     }
 
     pub(crate) fn stays_out(&self, id: MemberId) -> bool {
-        self.0.get(&Entity::Settings, &format!("{STAY_OUT}{id}")).is_some()
+        self.0.get(&Entity::Settings, &format!("{NONVOLUNTEER_PREFIX}{id}")).is_some()
     }
 
     pub(crate) fn is_asked(&self, id: MemberId) -> bool {
-        self.0.get(&Entity::Settings, &format!("{ASKED}{id}")).is_some()
+        self.0.get(&Entity::Settings, &format!("{ORDERED_VOTER_PREFIX}{id}")).is_some()
     }
 
     pub(crate) fn volunteers(&self, id: MemberId) -> bool {
@@ -101,7 +93,7 @@ impl Membership {
             }
             Some(Step::Standby(id)) => {
                 // The setting is written first. It marks a member without a vote as one that may get it back.
-                let put = Put::setting(format!("{STANDBY}{id}"), Some("1".into()));
+                let put = Put::setting(format!("{STANDBY_PREFIX}{id}"), Some("1".into()));
                 self.voter_set.look_at = now + cx.roster.timing.lease();
                 data.write_in_background(cx, vec![put]);
             }
@@ -130,13 +122,15 @@ impl Membership {
             return;
         }
         let Intent { ideal_voters, volunteer } = self.voter_set.intent;
-        let stay_out = format!("{STAY_OUT}{}", cx.me);
+        let stay_out = format!("{NONVOLUNTEER_PREFIX}{}", cx.me);
         let mut puts = Vec::new();
         if VoterSettings(&data.documents).stays_out(cx.me) == volunteer {
             puts.push(Put::setting(stay_out, (!volunteer).then(|| "1".into())));
         }
-        let is_founder = cx.roster.version.epoch == 1 && data.documents.get(&Entity::Settings, IDEAL).is_none();
-        puts.extend(ideal_voters.filter(|_| is_founder).map(|ideal| Put::setting(IDEAL, Some(ideal.to_string()))));
+        let is_founder = cx.roster.version.epoch == 1 && data.documents.get(&Entity::Settings, IDEAL_VOTERS).is_none();
+        puts.extend(
+            ideal_voters.filter(|_| is_founder).map(|ideal| Put::setting(IDEAL_VOTERS, Some(ideal.to_string()))),
+        );
         if !puts.is_empty() {
             data.write_in_background(cx, puts);
         }
@@ -177,10 +171,10 @@ impl Membership {
     /// own preference does not count.
     pub(crate) fn by_order(&self, data: &Data, id: MemberId, role: Role) -> Vec<Put> {
         let standby =
-            VoterSettings(&data.documents).is_standby(id).then(|| Put::setting(format!("{STANDBY}{id}"), None));
+            VoterSettings(&data.documents).is_standby(id).then(|| Put::setting(format!("{STANDBY_PREFIX}{id}"), None));
         let votes = role.votes() && VoterSettings(&data.documents).stays_out(id);
         let asked = (votes != VoterSettings(&data.documents).is_asked(id))
-            .then(|| Put::setting(format!("{ASKED}{id}"), votes.then(|| "1".into())));
+            .then(|| Put::setting(format!("{ORDERED_VOTER_PREFIX}{id}"), votes.then(|| "1".into())));
         standby.into_iter().chain(asked).collect()
     }
 }

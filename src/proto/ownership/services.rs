@@ -15,6 +15,7 @@ use crate::nodes::schema::{self, SERVICE, SERVICE_TIMEOUT};
 use crate::proto::context::Context;
 use crate::proto::data::Data;
 use crate::proto::data::machines::family;
+use crate::proto::document::internal_keys::SERVICES_STOPPED;
 use crate::proto::document::{Entity, Put};
 use crate::proto::election::FencingToken;
 use crate::proto::event::{Effect, JobId, Service, ServiceNews};
@@ -29,8 +30,6 @@ use crate::proto::time::Instant;
 const NODES_MAX: usize = 64;
 /// How long a service waits after its hook has failed.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
-/// The attribute with the term of the last manager that stopped all services of the node before it released it.
-const STOPPED: &str = "!stopped";
 
 /// The services of the nodes that this member manages, or has just managed.
 #[derive(Debug, Default)]
@@ -184,7 +183,7 @@ impl Ownership {
     ) {
         let entity = Entity::Node(node.clone());
         if let Some(token) = self.token(node).filter(|_| !is_in_doubt && data.documents.entity(&entity).is_some()) {
-            let put = Put { entity, attribute: STOPPED.into(), value: Some(token.term.to_string()) };
+            let put = Put { entity, attribute: SERVICES_STOPPED.into(), value: Some(token.term.to_string()) };
             data.write_in_background(cx, vec![put]);
         }
         self.give_up(cx, leases, node);
@@ -234,6 +233,7 @@ impl Ownership {
 /// Returns whether the manager just before the one with this token has stopped all services. Terms rise with each manager, so
 /// none can have been between the two.
 fn has_stopped_before(data: &Data, node: &NodeName, token: FencingToken) -> bool {
-    let term = data.documents.get(&Entity::Node(node.clone()), STOPPED).and_then(|term| term.parse::<u64>().ok());
+    let term =
+        data.documents.get(&Entity::Node(node.clone()), SERVICES_STOPPED).and_then(|term| term.parse::<u64>().ok());
     term.and_then(|term| term.checked_add(1)) == Some(token.term)
 }

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::*;
+use crate::proto::identity::Actor;
 
 /// Attributes of nodes or of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,4 +225,15 @@ pub struct Conflict {
     pub attribute: String,
     /// Its values.
     pub values: Vec<AttributeValue>,
+}
+
+impl UndoPlan {
+    /// Replaces the ID of the change's author with the name of that member.
+    #[must_use]
+    pub fn with_author(mut self, name_of: impl FnOnce(Actor) -> String) -> Self {
+        if let Some(undone) = &mut self.undone {
+            undone.written_by = undone.actor.take().map(name_of).unwrap_or_default();
+        }
+        self
+    }
 }

@@ -8,6 +8,7 @@ use super::refusal::{ErrorCode, Refusal};
 use super::shapes::MachinesSchema;
 use crate::nodes::count::count;
 use crate::nodes::name::{MemberName, NodeName};
+pub use crate::proto::person::owner_of;
 
 /// The state of a machine that does not answer, or whose monitor fails.
 pub const STATE_UNKNOWN: &str = "unknown";
@@ -181,13 +182,4 @@ pub struct ReservedNodes {
     pub nodes: usize,
     /// Their names, as a noderange.
     pub folded: String,
-}
-
-/// Returns who owns the reservations that `user@member` makes: the user, on whatever member. Root is nobody in particular,
-/// so it is another owner on each member.
-pub fn owner_of(by: &str) -> &str {
-    match by.rsplit_once('@') {
-        Some((user, _)) if user != "root" => user,
-        _ => by,
-    }
 }

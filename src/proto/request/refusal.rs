@@ -101,3 +101,19 @@ impl ErrorCode {
         }
     }
 }
+
+/// Returns the HTTP status for a kind of refusal.
+pub const fn http_status(code: ErrorCode) -> u16 {
+    match code {
+        ErrorCode::Usage => 400,
+        ErrorCode::Permission | ErrorCode::ProofFailed => 403,
+        ErrorCode::NotFound => 404,
+        ErrorCode::NeedsForce | ErrorCode::Exists | ErrorCode::VersionMismatch => 409,
+        ErrorCode::InviteSpent => 410,
+        ErrorCode::BadData => 422,
+        ErrorCode::Failure | ErrorCode::Internal | ErrorCode::Configuration => 500,
+        ErrorCode::Unreachable => 502,
+        ErrorCode::NoQuorum | ErrorCode::TryAgain => 503,
+        ErrorCode::Indeterminate | ErrorCode::TimedOut => 504,
+    }
+}

@@ -5,8 +5,10 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::{CONSOLE_ACTION, LIST_ACTIONS};
 use crate::nodes::name::NodeName;
 use crate::nodes::schema;
+pub use crate::proto::person::Person;
 
 /// Something that a user may be allowed. In JSON it is its word.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -147,16 +149,6 @@ macro_rules! as_text {
 as_text!(Right);
 as_text!(Grantee);
 
-/// A user of a server, as its system knows them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Person {
-    /// The name of the user.
-    pub user: String,
-    /// The names of the user's groups.
-    #[serde(default)]
-    pub groups: Vec<String>,
-}
-
 /// The word `collective.rights/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RightsSchema {
@@ -193,6 +185,22 @@ pub struct GrantedRight {
     /// Why the noderange means no node any more.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+}
+
+impl Right {
+    /// Returns the right that covers an action with these arguments. Who has [`Right::Run`] for it needs no other.
+    ///
+    /// Only the names of shipped actions say what an action does: a manager may have another definition than this member.
+    pub fn of_action(action: &str, arguments: &[String]) -> Self {
+        let words: Vec<_> = arguments.iter().map(String::as_str).collect();
+        match (action, &words[..]) {
+            ("alive" | "certificate" | "health" | "inventory" | "sensors" | CONSOLE_ACTION | LIST_ACTIONS, _)
+            | ("eventlog" | "power" | "setboot", [] | [""])
+            | ("power", ["status" | "stat" | "state"]) => Self::Look,
+            ("bmcreset" | "eventlog" | "identify" | "power" | "setboot", _) => Self::Switch,
+            _ => Self::Run(action.to_owned()),
+        }
+    }
 }
 
 #[cfg(test)]

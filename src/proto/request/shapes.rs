@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
 use super::*;
+pub use crate::proto::quorum::Standing;
 
 /// The code of the finding that the number of votes is even.
 pub const EVEN_VOTES: &str = "even-votes";
@@ -71,19 +72,6 @@ pub struct Show {
     pub offline: Vec<MemberName>,
     /// The members of either list without a vote.
     pub nonvoting: Vec<MemberName>,
-}
-
-/// The standing of a session (R12).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Standing {
-    /// No quorum.
-    #[default]
-    Isolated,
-    /// Quorum, but not yet resynced with a majority since then.
-    Rejoining,
-    /// Quorum and resynced: may claim, elect and accept writes.
-    Seated,
 }
 
 /// The vote count.

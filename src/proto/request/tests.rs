@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::*;
+use crate::nodes::inventory::Replace;
 
 #[test]
 fn responses_read_back_as_what_they_are() {
@@ -239,4 +240,25 @@ fn kebab(name: &str) -> String {
         format!("{dash}{}", letter.to_lowercase())
     });
     letters.collect()
+}
+
+#[test]
+fn an_import_without_options_round_trips() {
+    let text = r#"{"request":"import","format":"csv","document":"node\nn1\n","dry_run":true}"#;
+    let request: Request = serde_json::from_str(text).expect("readable");
+    let import = Import { format: ImportFormat::Csv, document: "node\nn1\n".to_owned(), dry_run: true };
+    assert_eq!(request, Request::Import(import));
+    assert_eq!(serde_json::to_string(&request).expect("serializable"), text);
+}
+
+#[test]
+fn an_import_with_options_round_trips() {
+    let text = r#"{"request":"import","document":"UEsD","dry_run":false,"strict":true,"file":"a.xlsx","encoding":"utf-8","base64":true,"replace":"nodes"}"#;
+    let request: Request = serde_json::from_str(text).expect("readable");
+    let Request::Import(import) = &request else { panic!("{request:?}") };
+    let reading = import.format.reading();
+    assert!(reading.format.is_none() && reading.base64 && reading.strict);
+    assert_eq!(reading.replace, Replace::Nodes);
+    assert_eq!((reading.file.as_deref(), reading.encoding.as_deref()), (Some("a.xlsx"), Some("utf-8")));
+    assert_eq!(serde_json::to_string(&request).expect("serializable"), text);
 }

@@ -64,9 +64,8 @@ impl Roster {
 #[cfg(test)]
 mod tests {
     use super::super::Change;
-    use super::super::tests::{add, member, voters};
+    use super::super::testing::{add, member, voters};
     use super::*;
-    use crate::proto::protocols::epoch::{Adoption, adopts};
 
     const NOW: WallTime = WallTime(1_800_000_000_500);
 
@@ -88,21 +87,6 @@ mod tests {
         assert_eq!(after.removed_ids().collect::<BTreeSet<_>>(), ids(&[3, 4, 5]));
         assert_eq!(after.version, Version { generation: 1_800_000_000, epoch: before.version.epoch + 1 });
         assert_eq!(after.previous, before.hash());
-    }
-
-    #[test]
-    fn a_recovery_goes_before_whatever_the_others_decided_and_the_later_one_before_the_earlier() {
-        let before = voters(5);
-        let remove = |roster: &Roster, id| roster.next(&Change::Remove { id: MemberId([id; 16]) }, NOW);
-        let theirs = remove(&remove(&before, 1).expect("possible"), 2).expect("possible");
-        let ours = recovered(&before, 1, &[1, 2]).expect("possible");
-        assert_eq!(adopts(&theirs, &ours), Adoption::Newer);
-        assert_eq!(adopts(&ours, &theirs), Adoption::Older);
-        let later = WallTime(NOW.0 + 1_000);
-        let elsewhere = before.recovered(MemberId([3; 16]), &ids(&[3, 4]), later).expect("possible");
-        assert_eq!(adopts(&ours, &elsewhere), Adoption::Newer);
-        let again = elsewhere.recovered(MemberId([3; 16]), &ids(&[3]), WallTime(0)).expect("possible");
-        assert_eq!(adopts(&elsewhere, &again), Adoption::Newer, "whatever the clock says");
     }
 
     #[test]

@@ -1,30 +1,8 @@
-//! Tests of the roster, one change or refusal each, and rosters for other tests.
+//! Tests of the roster, one change or error each.
 
+use super::testing::{add, member, name, voters};
 use super::*;
 use proptest::prelude::*;
-
-/// Makes the member `m<n>` with its own id and key.
-pub(crate) fn member(n: u8, role: Role) -> Member {
-    Member { id: MemberId([n; 16]), name: name(n), role, learner: false, fingerprints: vec![Fingerprint([n; 32])] }
-}
-
-/// Makes a roster whose voters are `m1` to `m<count>`.
-pub(crate) fn voters(count: u8) -> Roster {
-    let genesis = Roster::genesis(ClusterId([9; 16]), Timing::LAN, member(1, Role::Voter));
-    (2..=count).fold(genesis, |roster, n| {
-        let joined = roster.next(&add(member(n, Role::Voter), n), WallTime(0)).expect("can join");
-        joined.next(&Change::Promote { id: MemberId([n; 16]) }, WallTime(0)).expect("can vote")
-    })
-}
-
-/// Makes the change that adds a member with its own invitation.
-pub(crate) fn add(member: Member, invite: u8) -> Change {
-    Change::Add { member, invite: InviteId([invite; 8]), expires: WallTime(1_000), uses_max: 1 }
-}
-
-fn name(n: u8) -> MemberName {
-    MemberName::new(&format!("m{n}")).expect("valid")
-}
 
 fn id(n: u8) -> MemberId {
     MemberId([n; 16])

@@ -6,7 +6,9 @@ use super::fold;
 use super::moment::Moment;
 use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, MONITOR, SERVICE};
-use crate::proto::data::machines::{ReservationRecord, StateRecord, family};
+use crate::proto::data::machines::reservation_of;
+use crate::proto::data::machines::{StateRecord, family};
+use crate::proto::document::ReservationRecord;
 use crate::proto::request::{
     KnownState, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation, ReservedNodes,
     SERVICE_STATE, STATE_AWAITED, Standing,
@@ -39,7 +41,7 @@ impl Moment {
                     .insert(name.to_owned(), KnownState { state, since: Some(time_text(WallTime(since_ms))), detail });
             }
         }
-        let reserved = ReservationRecord::in_force(&self.values, &node, self.time).map(ReservationRecord::shown);
+        let reserved = ReservationRecord::in_force(&self.values, &node, self.time).map(reservation_of);
         let reserved: Vec<_> = reserved.collect();
         if states.is_empty() && monitors.is_empty() && reserved.is_empty() {
             return None;

@@ -6,7 +6,7 @@ use crate::nodes::count::count;
 use crate::nodes::name::NodeName;
 use crate::proto::api::lookups::some_of;
 use crate::proto::api::plans::PlannedWrite;
-use crate::proto::data::machines::ReservationRecord;
+use crate::proto::document::ReservationRecord;
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Refusal, owner_of};
 use crate::proto::time::{WallTime, time_text};

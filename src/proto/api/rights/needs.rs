@@ -7,22 +7,6 @@ use crate::proto::document::Values;
 use crate::proto::parts::Parts;
 use crate::proto::request::{CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, Target};
 
-impl Right {
-    /// Returns the right that covers an action with these arguments. Who has [`Right::Run`] for it needs no other.
-    ///
-    /// Only the names of shipped actions say what an action does: a manager may have another definition than this member.
-    pub fn of_action(action: &str, arguments: &[String]) -> Self {
-        let words: Vec<_> = arguments.iter().map(String::as_str).collect();
-        match (action, &words[..]) {
-            ("alive" | "certificate" | "health" | "inventory" | "sensors" | CONSOLE_ACTION | LIST_ACTIONS, _)
-            | ("eventlog" | "power" | "setboot", [] | [""])
-            | ("power", ["status" | "stat" | "state"]) => Self::Look,
-            ("bmcreset" | "eventlog" | "identify" | "power" | "setboot", _) => Self::Switch,
-            _ => Self::Run(action.to_owned()),
-        }
-    }
-}
-
 impl Parts<'_> {
     /// Checks that a person who is no administrator may send a request.
     ///

@@ -4,14 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::{Held, PREFIX};
+use super::Held;
 use crate::nodes::attributes::{self, Changed, EVERYTHING, GROUPS, Lineage, NODERANGE, Origin, Owner, Source};
 use crate::nodes::expression::Expression;
 use crate::nodes::name::NodeName;
 use crate::nodes::schema::{self, CONTROLLER, MONITOR, SERVICE};
 use crate::proto::api::lookups::{nodes_of, owner_of, some_of};
 use crate::proto::api::{hooks, shared_actions};
-use crate::proto::data::machines::ReservationRecord;
+use crate::proto::document::ReservationRecord;
+use crate::proto::document::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, RIGHT_PREFIX};
 use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM, Values};
 use crate::proto::parts::Parts;
 use crate::proto::request::{ErrorCode, Person, Refusal, Right};
@@ -135,8 +136,8 @@ impl Held<'_> {
         }
         for put in puts.iter().filter(|put| owner_of(&put.entity).is_none()) {
             let right = match &*put.attribute {
-                name if name.starts_with(PREFIX) => Right::All,
-                name if name.starts_with(hooks::PREFIX) || name.starts_with(shared_actions::PREFIX) => Right::Programs,
+                name if name.starts_with(RIGHT_PREFIX) => Right::All,
+                name if name.starts_with(HOOK_PREFIX) || name.starts_with(ACTION_PREFIX) => Right::Programs,
                 _ => Right::Members,
             };
             self.check_everywhere(&right, "change the settings of the collective")?;

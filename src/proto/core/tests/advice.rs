@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::proto::request::EventKind;
-use crate::proto::roster::tests::voters;
+use crate::proto::roster::testing::voters;
 
 impl Lone {
     /// Gives a vote to a second member, which is not there, and waits until that costs quorum.

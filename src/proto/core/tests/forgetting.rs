@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::proto::facts::Facts;
-use crate::proto::roster::tests::{add, member};
+use crate::proto::roster::testing::{add, member};
 
 /// Writes values one after the other. Returns how many documents were stored whole meanwhile.
 fn write(lone: &mut Lone, values: std::ops::Range<u32>) -> usize {

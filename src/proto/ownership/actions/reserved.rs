@@ -9,7 +9,8 @@ use crate::nodes::name::NodeName;
 use crate::nodes::noderange;
 use crate::proto::context::Context;
 use crate::proto::data::Data;
-use crate::proto::data::machines::ReservationRecord;
+use crate::proto::data::machines::reservation_of;
+use crate::proto::document::ReservationRecord;
 use crate::proto::request::{MachineSummary, Machines, Refusal, Reservation, ReservedNodes};
 use crate::proto::safeguards::ONE_CHANGE;
 
@@ -34,7 +35,7 @@ impl Actions {
         }
         let user = cx.signature(batch.by.user.as_deref(), batch.asked_on(cx));
         let mut in_force = ReservationRecord::in_force(data.documents.values(), node, cx.now.wall);
-        in_force.find(|record| !record.is_of(&user)).map(|record| record.shown().refusal())
+        in_force.find(|record| !record.is_of(&user)).map(|record| reservation_of(record).refusal())
     }
 
     /// Returns the actions that change machines and whose processes are not gone yet, each with its node.

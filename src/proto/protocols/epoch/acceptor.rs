@@ -144,7 +144,7 @@ impl Acceptor {
 mod tests {
     use super::*;
     use crate::proto::identity::RosterHash;
-    use crate::proto::roster::tests::{add, member, voters};
+    use crate::proto::roster::testing::{add, member, voters};
     use crate::proto::roster::{Change, Role};
     use crate::proto::time::WallTime;
 

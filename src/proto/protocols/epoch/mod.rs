@@ -283,7 +283,7 @@ mod tests {
 
     use super::*;
     use crate::proto::identity::ClusterId;
-    use crate::proto::roster::tests::{add, member, voters};
+    use crate::proto::roster::testing::{add, member, voters};
     use crate::proto::roster::{Role, Timing};
 
     const NOW: Instant = Instant::from_nanos(1_000_000_000_000);
@@ -424,5 +424,22 @@ mod tests {
                 assert!(minicbor::decode::<EpochMessage>(&bytes[..end]).is_err());
             }
         }
+    }
+
+    #[test]
+    fn a_recovery_goes_before_whatever_the_others_decided_and_the_later_one_before_the_earlier() {
+        const NOW: WallTime = WallTime(1_800_000_000_500);
+        let ids = |numbers: &[u8]| numbers.iter().map(|number| MemberId([*number; 16])).collect();
+        let before = voters(5);
+        let remove = |roster: &Roster, id| roster.next(&Change::Remove { id: MemberId([id; 16]) }, NOW);
+        let theirs = remove(&remove(&before, 1).expect("possible"), 2).expect("possible");
+        let ours = before.recovered(MemberId([1; 16]), &ids(&[1, 2]), NOW).expect("possible");
+        assert_eq!(adopts(&theirs, &ours), Adoption::Newer);
+        assert_eq!(adopts(&ours, &theirs), Adoption::Older);
+        let later = WallTime(NOW.0 + 1_000);
+        let elsewhere = before.recovered(MemberId([3; 16]), &ids(&[3, 4]), later).expect("possible");
+        assert_eq!(adopts(&ours, &elsewhere), Adoption::Newer);
+        let again = elsewhere.recovered(MemberId([3; 16]), &ids(&[3]), WallTime(0)).expect("possible");
+        assert_eq!(adopts(&elsewhere, &again), Adoption::Newer, "whatever the clock says");
     }
 }

@@ -336,7 +336,7 @@ mod tests {
     use super::super::{Acceptor, AcceptorState};
     use super::*;
     use crate::proto::roster::Role;
-    use crate::proto::roster::tests::{add, member, voters};
+    use crate::proto::roster::testing::{add, member, voters};
 
     const NOW: Instant = Instant::from_nanos(1_000_000_000_000);
 

@@ -11,7 +11,8 @@ use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
 use zeroize::Zeroizing;
 
-use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify, voucher};
+use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify};
+use super::token::voucher;
 use super::token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX};
 use crate::nodes::name::MemberName;
 use crate::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId};

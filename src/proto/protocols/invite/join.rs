@@ -8,7 +8,6 @@ use std::ops::RangeInclusive;
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
-use ring::hmac;
 use ring::signature::{ED25519, UnparsedPublicKey};
 
 use super::token::Seed;
@@ -24,7 +23,6 @@ pub const WELCOME_BYTES_MAX: usize = 1 << 20;
 pub const ADDRESSES_MAX: usize = 8;
 
 const PROTOCOL: &[u8] = b"collective-join/1";
-const VOUCHER: &[u8] = b"collective-voucher/1";
 /// Maximum size in bytes of a text in a message.
 const TEXT_BYTES_MAX: usize = 300;
 
@@ -81,17 +79,6 @@ pub fn prove(seed: &Seed, transcript: &Transcript) -> [u8; 64] {
 /// Returns whether `proof` is the signature of this transcript by the seed with that public half.
 pub fn verify(public: &[u8; 32], transcript: &Transcript, proof: &[u8; 64]) -> bool {
     UnparsedPublicKey::new(&ED25519, public).verify(&transcript.bytes(), proof).is_ok()
-}
-
-/// Returns the value with which the member that has the key `server` shows that it knows an invitation.
-///
-/// The public half of the invitation is the key of this hash. Only members and the holder of the token have it: it is in
-/// no message of a join, and no signature reveals it.
-pub(super) fn voucher(public: &[u8; 32], cluster: ClusterId, invite: InviteId, server: Fingerprint) -> [u8; 32] {
-    // Every part has a fixed length, so they need no separators.
-    let parts = [VOUCHER, &cluster.0, &invite.0, &server.0].concat();
-    let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, public), &parts);
-    hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 /// Returns the id of the member that joins by the `use_number`-th use (from 0) of an invitation.
@@ -320,7 +307,7 @@ fn at_most<T>(max: usize, items: impl Iterator<Item = Result<T, DecodeError>>) -
 mod tests {
     use super::*;
     use crate::proto::roster::Change;
-    use crate::proto::roster::tests::{member, voters};
+    use crate::proto::roster::testing::{member, voters};
     use crate::proto::time::WallTime;
     use proptest::prelude::*;
 

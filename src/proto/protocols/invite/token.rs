@@ -19,10 +19,10 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use data_encoding::{BASE64URL_NOPAD, DecodeKind};
 use ring::digest::{SHA256, digest};
+use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
-use super::join::voucher;
 use crate::nodes::name::{MemberName, NameError};
 use crate::proto::identity::{ClusterId, Fingerprint, InviteId};
 use crate::proto::time::WallTime;
@@ -249,6 +249,18 @@ impl Reader<'_> {
         };
         Ok(SocketAddr::new(ip, u16::from_be_bytes(self.take()?)))
     }
+}
+
+/// Returns the value with which the member that has the key `server` shows that it knows an invitation.
+///
+/// The public half of the invitation is the key of this hash. Only members and the holder of the token have it: it is in
+/// no message of a join, and no signature reveals it.
+pub(crate) fn voucher(public: &[u8; 32], cluster: ClusterId, invite: InviteId, server: Fingerprint) -> [u8; 32] {
+    const VOUCHER: &[u8] = b"collective-voucher/1";
+    // Every part has a fixed length, so they need no separators.
+    let parts = [VOUCHER, &cluster.0, &invite.0, &server.0].concat();
+    let hash = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, public), &parts);
+    hash.as_ref().try_into().expect("SHA-256 has 32 bytes")
 }
 
 #[cfg(test)]

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::nodes::count::count;
 use crate::nodes::secrets;
-use crate::proto::document::{Actor, Entity, PRESENT, Writing};
-use crate::proto::request::{ListEdit, UndoPlan, Undone};
+use crate::proto::document::{Entity, PRESENT, Writing};
+use crate::proto::request::{ListEdit, Undone};
 use crate::proto::time::time_text;
 
 /// How many attributes are named.
@@ -66,16 +66,6 @@ impl Told {
         let presence = presence.filter(|(all, _)| !all.is_empty()).map(|(all, how)| format!("{} {how}", named(all)));
         let parts: Vec<_> = presence.chain((!values.is_empty()).then(|| values.join(" "))).collect();
         Some(Undone { what: parts.join("; "), ..self.first.clone()? })
-    }
-}
-
-impl UndoPlan {
-    /// Names the member that wrote the change.
-    pub(crate) fn with_author(mut self, name_of: impl FnOnce(Actor) -> String) -> Self {
-        if let Some(undone) = &mut self.undone {
-            undone.written_by = undone.actor.take().map(name_of).unwrap_or_default();
-        }
-        self
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::proto::protocols::invite::prove;
-use crate::proto::roster::tests::voters;
+use crate::proto::roster::testing::voters;
 
 const NOW: WallTime = WallTime(1_800_000_000_000);
 const MAKER: MemberId = MemberId([2; 16]);

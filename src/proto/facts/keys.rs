@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use crate::nodes::secrets::PublicKey;
 use crate::proto::facts::{Facts, kept_names};
 use crate::proto::identity::MemberId;
-use crate::proto::request::Standing;
+use crate::proto::quorum::Standing;
 use crate::proto::roster::{MEMBERS_MAX, Version};
 
 /// Bytes in the longest value. A value near 64 KiB would block all later keys of its member forever.
@@ -125,7 +125,7 @@ impl Facts {
     }
 
     /// Returns the keys among `published` that no longer hold.
-    pub(super) fn withdrawn<'a>(&self, published: impl Iterator<Item = &'a str>) -> Vec<String> {
+    pub fn withdrawn<'a>(&self, published: impl Iterator<Item = &'a str>) -> Vec<String> {
         let standing: BTreeSet<_> = self.suspicions.keys().map(|id| suspicion_key(*id)).collect();
         let is_over = |key: &&str| {
             key.starts_with(SUSPICION) && !standing.contains(*key) || *key == OLD_DISK && !self.has_old_disk

@@ -1,0 +1,18 @@
+//! The socket names and HTTP headers on which the client and the daemon agree.
+
+/// The file name of the socket that accepts every request.
+pub const ADMIN_SOCKET: &str = "admin.sock";
+/// The file name of the socket that accepts what the rights of a user allow.
+pub const USERS_SOCKET: &str = "users.sock";
+/// The file name of the socket that accepts only read-only requests.
+pub const STATUS_SOCKET: &str = "status.sock";
+/// The header with the time that the client waits, in milliseconds.
+pub const DEADLINE_HEADER: &str = "collective-deadline-ms";
+/// The header with the client's command, for the history of changes.
+pub const COMMAND_HEADER: &str = "collective-command";
+/// The header with the person for whom root asks, as sudo names it.
+pub const USER_HEADER: &str = "collective-user";
+/// The beginning of the `server` header in every answer; the version follows.
+pub const SERVER_PREFIX: &str = "collective/";
+/// Bytes in the longest path of a unix socket.
+pub const SOCKET_PATH_BYTES_MAX: usize = 107;

@@ -1,0 +1,66 @@
+//! The keys that Collective itself stores in the database, beside the attributes of users.
+//!
+//! All but `action.` begin with `!`, which no attribute name can. They are part of the storage format.
+//!
+//! | key | stored on | value |
+//! |---|---|---|
+//! | [`PRESENT`] | node, group | marks that the entity exists |
+//! | [`RENAMED_FROM`], [`RENAMED_TO`], [`FORMERLY`] | node, group | names from renames |
+//! | [`EDITS`], [`MOVED`] | node; group | recent changes of group membership; see [`List`](super::List) |
+//! | [`ManagerRecord::ATTRIBUTE`](crate::proto::election::ManagerRecord::ATTRIBUTE) | node | the manager and its fencing token |
+//! | [`RESERVATION_PREFIX`], [`STATE_PREFIX`] | node | JSON |
+//! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
+//! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
+//! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |
+//! | [`RIGHT_PREFIX`], [`INVITE_PREFIX`] | settings | a grant; an invitation |
+//! | [`DATA_KEY`], [`DATA_KEY_RENEWAL`] | settings | the encryption keys for secrets |
+//! | [`IDEAL_VOTERS`], [`REPLACE_VOTER_AFTER`] | settings | a decimal number |
+//! | [`NAME_FLAG`], [`DRAIN_PREFIX`], [`STANDBY_PREFIX`], [`NONVOLUNTEER_PREFIX`], [`ORDERED_VOTER_PREFIX`] | settings | a flag for the member whose ID follows |
+
+pub use crate::nodes::attributes::PRESENT;
+
+/// The previous name of a node or group, which undo restores.
+pub const RENAMED_FROM: &str = "!renamed-from";
+/// The new name, stored under the old name that a rename freed.
+pub const RENAMED_TO: &str = "!renamed-to";
+/// The last names of a node or group, each with the definition that its rename ended.
+pub const FORMERLY: &str = "!formerly";
+/// The groups that a node joined and left last, so that concurrent edits of the list can be merged.
+pub const EDITS: &str = "!edits";
+/// How often nodes joined or left a group. It outlives the group.
+pub const MOVED: &str = "!moved";
+/// The prefix of a node's reservations. Each owner has a key, so that none replaces the reservation of another.
+pub const RESERVATION_PREFIX: &str = "!reserved/";
+/// The prefix of a node's monitored states. The name of the monitor follows.
+pub const STATE_PREFIX: &str = "!state/";
+/// The term of the last manager that stopped all services of the node before releasing it.
+pub const SERVICES_STOPPED: &str = "!stopped";
+/// Who requested a change.
+pub const REQUESTER: &str = "!requester";
+
+/// The prefix of shared actions. The name of the action follows.
+pub const ACTION_PREFIX: &str = "action.";
+/// The prefix of shared hooks. The name of the hook follows.
+pub const HOOK_PREFIX: &str = "!hook/";
+/// The prefix of granted rights.
+pub const RIGHT_PREFIX: &str = "!right/";
+/// The prefix of invitations. The ID of the invitation follows.
+pub const INVITE_PREFIX: &str = "!invite/";
+/// The ID of the current data key. The settings of all data keys begin with this name.
+pub const DATA_KEY: &str = "!secrets";
+/// Exists while older secrets are being encrypted again with the current data key.
+pub const DATA_KEY_RENEWAL: &str = "!secrets-renewal";
+/// The desired number of voters.
+pub const IDEAL_VOTERS: &str = "!voters/ideal";
+/// The number of seconds after which a dead voter is replaced.
+pub const REPLACE_VOTER_AFTER: &str = "!voters/replace-after";
+/// The prefix of the flag with which a member requests the lock for renames and removals.
+pub const NAME_FLAG: &str = "!naming/";
+/// The prefix of the flag of a draining member.
+pub const DRAIN_PREFIX: &str = "!drain/";
+/// The prefix of the flag of a member on standby, which lost its vote because there were enough voters.
+pub const STANDBY_PREFIX: &str = "!voters/bench/";
+/// The prefix of the flag of a member that does not want a vote.
+pub const NONVOLUNTEER_PREFIX: &str = "!voters/stay-out/";
+/// The prefix of the flag of a member that votes by an administrator's order, whatever its own configuration says.
+pub const ORDERED_VOTER_PREFIX: &str = "!voters/asked/";

@@ -1,0 +1,59 @@
+//! The stored form of a reservation: JSON in an internal attribute of the node, so that it follows a rename.
+
+use data_encoding::HEXLOWER;
+use ring::digest::{SHA256, digest};
+use serde::{Deserialize, Serialize};
+
+use super::internal_keys::RESERVATION_PREFIX;
+use super::{Entity, Put, Values};
+use crate::nodes::attributes::Source;
+use crate::nodes::name::NodeName;
+use crate::proto::person::owner_of;
+use crate::proto::time::WallTime;
+
+/// The reservation of one node by one owner.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReservationRecord {
+    /// `user@member`.
+    pub by: String,
+    /// When it began, in milliseconds since 1970.
+    pub since_ms: u64,
+    /// When it expires.
+    pub until_ms: u64,
+    /// The reason that the owner gave.
+    pub reason: String,
+}
+
+impl ReservationRecord {
+    /// Returns the reservations of a node, also those that have ended.
+    pub fn all_of(values: &Values, node: &NodeName) -> Vec<Self> {
+        let attributes = values.node_attributes(node).filter(|(name, _)| name.starts_with(RESERVATION_PREFIX));
+        attributes.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect()
+    }
+
+    /// Returns those that hold at a time.
+    pub fn in_force(values: &Values, node: &NodeName, now: WallTime) -> impl Iterator<Item = Self> + use<> {
+        Self::all_of(values, node).into_iter().filter(move |record| record.until_ms > now.0)
+    }
+
+    /// Returns whether it belongs to whoever signs so.
+    pub fn is_of(&self, by: &str) -> bool {
+        owner_of(&self.by) == owner_of(by)
+    }
+
+    /// Returns the write that stores it.
+    pub fn put(&self, node: &NodeName) -> Put {
+        Put { value: serde_json::to_string(self).ok(), ..self.removal(node) }
+    }
+
+    /// Returns the write that ends it.
+    pub fn removal(&self, node: &NodeName) -> Put {
+        // Names of users may have letters that those of attributes may not.
+        let owner = HEXLOWER.encode(&digest(&SHA256, owner_of(&self.by).as_bytes()).as_ref()[..8]);
+        Put {
+            entity: Entity::Node(node.clone()),
+            attribute: format!("{RESERVATION_PREFIX}{owner}").into(),
+            value: None,
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! Which settings of a backup a restore brings back, and which it leaves out.
+
+use std::collections::BTreeMap;
+
+use super::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, IDEAL_VOTERS, REPLACE_VOTER_AFTER, RIGHT_PREFIX};
+use super::{Entity, ReservationRecord, Values};
+use crate::nodes::noderange;
+use crate::proto::time::WallTime;
+
+/// A kind of settings that users make, and that mean the same in any collective.
+#[derive(Debug)]
+pub struct Kind {
+    /// The beginning of their names.
+    prefix: &'static str,
+    /// What one of them is called.
+    pub word: &'static str,
+    /// Whether a member of an earlier release would ignore them.
+    pub is_new: bool,
+    /// Whether one that is there gets the value of the backup.
+    pub replaces: bool,
+}
+
+/// The settings that a restore brings back.
+const RESTORED: &[Kind] = &[
+    Kind { prefix: ACTION_PREFIX, word: "action", is_new: false, replaces: true },
+    Kind { prefix: HOOK_PREFIX, word: "hook", is_new: true, replaces: true },
+    // What was revoked since must not come back.
+    Kind { prefix: RIGHT_PREFIX, word: "right", is_new: false, replaces: false },
+];
+
+/// Returns the kind of a setting, and the rest of its name.
+pub fn kind_of(name: &str) -> Option<(&'static Kind, &str)> {
+    RESTORED.iter().find_map(|kind| Some((kind, name.strip_prefix(kind.prefix).filter(|rest| !rest.is_empty())?)))
+}
+
+impl Values {
+    /// Returns the settings that a restore of these values brings back, by their names.
+    pub fn settings_to_restore(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.entity(&Entity::Settings).into_iter().flatten().filter(|(name, _)| kind_of(name).is_some())
+    }
+
+    /// Returns a sentence about each thing that users made and that a restore leaves out, as it is about members or people.
+    pub fn left_out_of_restore(&self, now: WallTime) -> Vec<String> {
+        let setting = |name| self.get(&Entity::Settings, name);
+        let ideal = setting(IDEAL_VOTERS).map(|number| format!(" --ideal {number}"));
+        let replace = setting(REPLACE_VOTER_AFTER).map(|seconds| format!(" --replace-after {seconds}s"));
+        let options: String = ideal.into_iter().chain(replace).collect();
+        let voters = (!options.is_empty())
+            .then(|| format!("not restored: how many members vote; as in the backup: collective voters{options}"));
+        let mut reserved: BTreeMap<_, Vec<&str>> = BTreeMap::new();
+        for node in self.nodes() {
+            for record in ReservationRecord::in_force(self, node, now) {
+                reserved.entry((record.by, record.reason)).or_default().push(node.as_str());
+            }
+        }
+        let reserved = reserved.into_iter().map(|((by, reason), nodes)| {
+            format!("not restored: the reservation of {} by {by}: {reason}", noderange::fold(nodes))
+        });
+        voters.into_iter().chain(reserved).collect()
+    }
+}

@@ -1,0 +1,22 @@
+//! The operating system account on whose behalf a request is made.
+
+use serde::{Deserialize, Serialize};
+
+/// A user of a server, as its system knows them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    /// The name of the user.
+    pub user: String,
+    /// The names of the user's groups.
+    #[serde(default)]
+    pub groups: Vec<String>,
+}
+
+/// Returns who owns the reservations that `user@member` makes: the user, on whatever member. Root is nobody in particular,
+/// so it is another owner on each member.
+pub fn owner_of(by: &str) -> &str {
+    match by.rsplit_once('@') {
+        Some((user, _)) if user != "root" => user,
+        _ => by,
+    }
+}
