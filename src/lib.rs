@@ -1,40 +1,40 @@
-//! Collective: a few management servers that act as one.
+//! Collective makes a few management servers act as one, with a replicated node database and automatic failover.
 //!
-//! *Gossip finds, leases decide, CRDTs store.* Members find one another by SWIM-style gossip carried on QUIC, the
-//! right to act is a lease granted by a majority of the voters of a persisted roster, and node attributes are
-//! Automerge documents that resync in full when a member reconnects.
-//!
-//! # Modules
-//!
-//! | module | what it holds |
-//! |---|---|
-//! | [`nodes`] | the managed machines: names, noderanges, attributes, inventories |
-//! | [`proto`] | every decision, as one pure state machine: [`proto::core::Core`] |
-//! | [`gossip`] | chitchat over any transport, and the only code that knows its types |
-//! | [`net`] | QUIC: TLS with pinned fingerprints, the endpoint, links, the join handshake |
-//! | [`store`] | what must survive a crash |
-//! | [`admin`] | the local API over two unix sockets, client and server |
-//! | [`actions`] | hooks and node actions, run with a deadline and a fencing token |
-//! | [`bmc`] | a client for the management controller of one machine, for a program of its own |
-//! | [`daemon`] | the event loop: events in, effects out, in order |
-//! | [`cli`] | the command line: builds a request, prints the response |
-//!
-//! `nodes` imports none of the others, and `proto` only `nodes`. docs/architecture.md has the rules for imports, and `tests/it/layers.rs` checks
-//! them.
+//! This crate builds the programs and re-exports the crates of the workspace, which docs/architecture.md describes.
+//! A program that only talks to the daemon can depend on `collective-client` alone.
 
-pub mod actions;
-pub mod admin;
-#[cfg(test)]
-mod apart;
-pub mod bmc;
-pub mod cli;
-pub mod config;
-pub mod daemon;
-pub mod gossip;
-pub mod net;
-pub mod nodes;
-pub mod proto;
-pub mod store;
+#[doc(inline)]
+pub use {
+    collective_bmc as bmc, collective_cli as cli, collective_config as config, collective_daemon as daemon,
+    collective_daemon::actions, collective_net as net, collective_net::gossip, collective_store as store,
+};
+
+/// The local API over unix sockets: its client and its server.
+pub mod admin {
+    pub use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
+    pub use collective_client::{self as client, Client, ClientError, people};
+    pub use collective_daemon::admin::*;
+}
+
+/// Managed nodes: names, noderanges, attributes and inventory files.
+pub mod nodes {
+    pub use collective_inventory as inventory;
+    pub use collective_nodes::*;
+    pub use collective_types::{count, name};
+}
+
+/// The deterministic state machine of a member, with its protocols, its database and its API types.
+pub mod proto {
+    pub use collective_api as request;
+    pub use collective_core::*;
+    pub use collective_db as document;
+    pub use collective_protocols::{self as protocols, facts, liveness, message, record};
+    pub use collective_types::{identity, planted, quorum, roster, subnet, time};
+
+    #[doc(hidden)]
+    pub use crate::nodes::{attributes, count, expression, inventory, name, noderange, schema, secrets};
+}
+
 #[doc(hidden)]
 pub mod tasks {
     pub use tokio::spawn;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective::proto::identity::{InviteId, MemberId, RosterHash};
-use collective::proto::roster::{Timing, Version};
+use collective_types::identity::{InviteId, MemberId, RosterHash};
+use collective_types::roster::{Timing, Version};
 
 use crate::check::{Authority, Checker, Rule, Violation, token_of};
 use crate::trace::{Head, Line, Seen};

@@ -7,10 +7,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::identity::{InviteId, MemberId, RosterHash};
-use collective::proto::quorum::majority;
-use collective::proto::roster::{Timing, Version};
+use collective_types::identity::{InviteId, MemberId, RosterHash};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::quorum::majority;
+use collective_types::roster::{Timing, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::notation::values::tag;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use clap::{Parser, Subcommand, ValueEnum};
-use collective::config::DaemonArgs;
+use collective_config::DaemonArgs;
 
 use crate::audit::audit;
 use crate::case::{CODE, Case, difference, trace_of};

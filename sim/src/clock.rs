@@ -1,6 +1,6 @@
 //! The clocks of a member. They start at a random time and drift, and only that member reads them.
 
-use collective::proto::time::{Instant, Now, WallTime};
+use collective_types::time::{Instant, Now, WallTime};
 
 use crate::mix::{Mix, Purpose};
 

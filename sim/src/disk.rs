@@ -3,9 +3,9 @@
 
 use std::collections::VecDeque;
 
-use collective::daemon::persist::{self, Kept};
-use collective::proto::event::Ticket;
-use collective::store::{self, MemoryStore, Store};
+use collective_core::event::Ticket;
+use collective_daemon::persist::{self, Kept};
+use collective_store::{MemoryStore, Store};
 
 /// One disk, with records in the shipped format.
 #[derive(Debug, Default)]
@@ -21,13 +21,13 @@ pub(crate) struct Disk {
     /// The highest durable incarnation.
     pub(crate) incarnation: u64,
     /// Everything that was ever stored; only kept when a fault may need a copy of the disk.
-    history: Option<Vec<store::StoredRecord>>,
+    history: Option<Vec<collective_store::StoredRecord>>,
 }
 
 #[derive(Debug)]
 struct Save {
     ticket: Ticket,
-    records: Vec<store::StoredRecord>,
+    records: Vec<collective_store::StoredRecord>,
 }
 
 impl Disk {
@@ -51,9 +51,9 @@ impl Disk {
     }
 
     /// Stores records at once, as a member does at its start before it contacts others.
-    pub(crate) fn commit(&mut self, records: &[store::StoredRecord]) {
+    pub(crate) fn commit(&mut self, records: &[collective_store::StoredRecord]) {
         for record in records {
-            if let store::StoredRecord::Incarnation(incarnation) = record {
+            if let collective_store::StoredRecord::Incarnation(incarnation) = record {
                 self.incarnation = *incarnation;
             }
         }
@@ -64,7 +64,7 @@ impl Disk {
     }
 
     /// Queues a save.
-    pub(crate) fn submit(&mut self, ticket: Ticket, records: Vec<store::StoredRecord>) {
+    pub(crate) fn submit(&mut self, ticket: Ticket, records: Vec<collective_store::StoredRecord>) {
         self.queue.push_back(Save { ticket, records });
     }
 
@@ -120,8 +120,9 @@ impl Disk {
 
 #[cfg(test)]
 mod tests {
+    use collective_store::StoredRecord;
+
     use super::*;
-    use collective::store::StoredRecord;
 
     #[test]
     fn what_comes_during_an_fsync_waits_for_the_next_and_a_power_cut_loses_it() {

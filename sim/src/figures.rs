@@ -6,8 +6,8 @@
 
 use std::sync::Mutex;
 
-use collective::proto::event::Event;
-use collective::proto::liveness::Liveness;
+use collective_core::event::Event;
+use collective_protocols::liveness::Liveness;
 
 use crate::fault::{Kind, MS, SECOND};
 use crate::mix::Purpose;

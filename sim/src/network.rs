@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use collective::proto::message::Channel;
+use collective_protocols::message::Channel;
 
 /// How long an end keeps a silent link, in nanoseconds. Equals `net::limits::IDLE_TIMEOUT`.
 pub(crate) const IDLE_TIMEOUT: u64 = 15_000_000_000;

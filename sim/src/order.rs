@@ -63,8 +63,9 @@ impl History {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::ErrorCode;
+
     use super::*;
-    use collective::proto::request::ErrorCode;
 
     /// Makes a history of writes: each with its value, when it began, and when it was answered how.
     fn history(writes: &[(Option<&str>, Moment, Moment, Outcome)]) -> History {

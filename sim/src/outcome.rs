@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use collective::proto::request::{ErrorCode, Response};
+use collective_api::{ErrorCode, Response};
 
 /// The outcome of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use collective::gossip::{Admission, Gossip, GossipConfig, PeerTransport};
-use collective::proto::facts::Facts;
-use collective::proto::identity::{ClusterId, Fingerprint};
+use collective_net::gossip::{Admission, Gossip, GossipConfig, PeerTransport};
+use collective_protocols::facts::Facts;
+use collective_types::identity::{ClusterId, Fingerprint};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 

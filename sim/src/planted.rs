@@ -1,15 +1,16 @@
 //! The self-test: plants bugs, including disabled safety rules, and verifies that the checkers find each one.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use anyhow::{Context, ensure};
+use collective_types::planted::{Bug, Planted};
+
 use crate::check::Rule;
 use crate::quic;
 use crate::run::{Report, run};
 use crate::scenario::{Scenario, find, scenarios};
 use crate::spent::Spent;
-use std::collections::BTreeMap;
-use std::ops::Range;
-
-use anyhow::{Context, ensure};
-use collective::proto::planted::{Bug, Planted};
 
 /// How to find a bug.
 #[derive(Clone, Debug)]

@@ -11,10 +11,10 @@
 //! Maps of fields have numbers as keys, and maps of data have ids, so the bytes tell them apart. Rosters are not
 //! changed, because their encoding is hashed.
 
-use collective::proto::facts::Facts;
-use collective::proto::message::{Hello, WIRE_MAX};
-use collective::proto::roster::Roster;
-use collective::store::StoredRecord;
+use collective_protocols::facts::Facts;
+use collective_protocols::message::{Hello, WIRE_MAX};
+use collective_store::StoredRecord;
+use collective_types::roster::Roster;
 use minicbor::data::Type;
 use minicbor::decode::Error;
 use minicbor::{Decoder, Encoder};
@@ -164,13 +164,13 @@ fn is_number(next: &Decoder<'_>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use collective::nodes::name::MemberName;
-    use collective::proto::facts::PeerRecord;
-    use collective::proto::identity::{ClusterId, Fingerprint, MemberId, SessionId};
-    use collective::proto::message::{Channel, Message};
-    use collective::proto::protocols::swim::SwimFrame;
-    use collective::proto::request::Standing;
-    use collective::proto::roster::{Member, Role, Timing, Version};
+    use collective_api::Standing;
+    use collective_protocols::facts::PeerRecord;
+    use collective_protocols::message::{Channel, Message};
+    use collective_protocols::swim::SwimFrame;
+    use collective_types::identity::{ClusterId, Fingerprint, MemberId, SessionId};
+    use collective_types::name::MemberName;
+    use collective_types::roster::{Member, Role, Timing, Version};
 
     use super::*;
     use crate::disk::Disk;

@@ -25,10 +25,9 @@ use std::ops::Deref;
 use std::sync::MutexGuard;
 use std::time::Duration;
 
-use collective::nodes::name::MemberName;
-use collective::proto::request::{ErrorCode, Request, Response, TokenText};
-use collective::proto::roster::Role;
-use run::Convergence;
+use collective_api::{ErrorCode, Request, Response, TokenText};
+use collective_types::name::MemberName;
+use collective_types::roster::Role;
 use tokio::task::JoinHandle;
 
 use crate::check::Rule;
@@ -38,7 +37,7 @@ use crate::outcome::Outcome;
 use crate::scenario::Scenario;
 use crate::site::Death;
 use crate::trace::Seen;
-
+use run::Convergence;
 pub(crate) use view::View;
 
 /// How long a request may take.

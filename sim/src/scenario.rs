@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::{Context, anyhow, bail};
 use clap::Args;
-use collective::config::Profile;
-use collective::nodes::name::NodeName;
-use collective::proto::planted::Bug;
-use collective::proto::request::Request;
-use collective::proto::roster::Timing;
+use collective_api::Request;
+use collective_config::Profile;
+use collective_types::name::NodeName;
+use collective_types::planted::Bug;
+use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
 use crate::check::Rule;
@@ -18,13 +18,12 @@ use crate::fault::{Fault, MS};
 use crate::member::name;
 use crate::mix::Mix;
 use crate::notation::form::As;
+pub(crate) use crate::notation::names::Members;
 use crate::notation::units;
 use crate::notation::values::{Candidates, Joiner, Lease, Ms, Planted, Range, Seed, Share, Within, Word};
 use crate::step::{Bound, Step, What, define, named};
 use crate::trace::{FEW_NODES, FORMAT, Head};
 use crate::workload::Load;
-
-pub(crate) use crate::notation::names::Members;
 
 mod text;
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::identity::{InviteId, MemberId, RosterHash};
-use collective::proto::roster::{Timing, Version};
+use collective_types::identity::{InviteId, MemberId, RosterHash};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::{Timing, Version};
 
 use crate::check::{Authority, Checker, Final, Rule, Told, unconverged, untruths};
 use crate::order::History;

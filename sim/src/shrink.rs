@@ -182,9 +182,9 @@ fn plainer(kind: &Kind) -> Vec<Kind> {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use collective::proto::planted::Bug;
+    use collective_types::planted::Bug;
 
+    use super::*;
     use crate::scenario::find;
 
     /// Two voters forget their grants while the holder is cut off, among many harmless faults.

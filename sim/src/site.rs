@@ -4,22 +4,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use collective::daemon::persist::Kept;
-use collective::daemon::recover;
-use collective::nodes::name::MemberName;
-use collective::nodes::secrets::MemberKey;
-use collective::proto::core::Core;
-use collective::proto::document::{Actor, Documents, Entity};
-use collective::proto::event::{Effect, Event, InitialState};
-use collective::proto::facts::Facts;
-use collective::proto::identity::{Fingerprint, MemberId, SessionId};
-use collective::proto::message::Message;
-use collective::proto::planted::Planted;
-use collective::proto::protocols::invite::Seed;
-use collective::proto::protocols::lease::{OldDisk, Stamp};
-use collective::proto::request::ErrorCode;
-use collective::proto::time::Now;
-use collective::store;
+use collective_api::ErrorCode;
+use collective_core::core::Core;
+use collective_core::event::{Effect, Event, InitialState};
+use collective_daemon::persist::Kept;
+use collective_daemon::recover;
+use collective_db::{Actor, Documents, Entity};
+use collective_nodes::secrets::MemberKey;
+use collective_protocols::facts::Facts;
+use collective_protocols::lease::{OldDisk, Stamp};
+use collective_protocols::message::Message;
+use collective_types::identity::{Fingerprint, MemberId, SessionId};
+use collective_types::invite_token::Seed;
+use collective_types::name::MemberName;
+use collective_types::planted::Planted;
+use collective_types::time::Now;
 
 use crate::clock::Clock;
 use crate::disk::Disk;
@@ -172,7 +171,8 @@ impl Site {
         let roster = kept.roster.ok_or_else(|| anyhow::anyhow!("a disk without a roster"))?;
         anyhow::ensure!(kept.damage.is_empty(), "the disk is damaged: {:?}", kept.damage);
         let incarnation = kept.incarnation + 1;
-        let records = [store::StoredRecord::Incarnation(incarnation)].into_iter().chain(self.release.own_record());
+        let records =
+            [collective_store::StoredRecord::Incarnation(incarnation)].into_iter().chain(self.release.own_record());
         self.disk.commit(&records.collect::<Vec<_>>());
         let mix = mix.fork(Purpose::Start, (number as u64) << 32 | self.life);
         let mut documents = kept.documents;

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::document::Requester;
-use collective::proto::request::{ErrorCode, Request, Response, Target, Wait};
-use collective::proto::roster::Role;
+use collective_api::{ErrorCode, Request, Response, Target, Wait};
+use collective_db::Requester;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
 use toml::Value;
 

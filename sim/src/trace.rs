@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use collective::proto::request::EventKind;
+use collective_api::EventKind;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

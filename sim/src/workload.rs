@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::document::ChangeId;
-use collective::proto::request::Request;
-use collective::proto::roster::Role;
+use collective_api::Request;
+use collective_db::ChangeId;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
 
 use crate::member::name;

@@ -17,16 +17,11 @@ mod watch;
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
-use answers::Asked;
-use collective::proto::event::{Event, JobId, JoinId, RequestId, Ticket};
-use collective::proto::identity::{ClusterId, Fingerprint};
-use collective::proto::message::Channel;
-use collective::proto::planted::Bug;
-use collective::proto::request::Standing;
-use gossip::Received;
-use joins::Join;
-use links::LOOK_EVERY;
-use moved::Addresses;
+use collective_api::Standing;
+use collective_core::event::{Event, JobId, JoinId, RequestId, Ticket};
+use collective_protocols::message::Channel;
+use collective_types::identity::{ClusterId, Fingerprint};
+use collective_types::planted::Bug;
 
 use crate::disk::Disk;
 use crate::fault::MS;
@@ -37,7 +32,11 @@ use crate::runner::run::Run;
 use crate::scenario::Scenario;
 use crate::site::Site;
 use crate::world::notes::Trace;
-
+use answers::Asked;
+use gossip::Received;
+use joins::Join;
+use links::LOOK_EVERY;
+use moved::Addresses;
 pub(crate) use platform::Cores;
 
 /// An event in the queue. Frequent kinds have their own variants.

@@ -3,7 +3,7 @@
 use crate::site::{PATIENCE, Plan, Site, assemble, settle, three, wait_for, wait_until};
 
 /// Output of `ansible-inventory --list`. The demo imports the same file.
-const INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/daemon/demo/inventory.json");
+const INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/daemon/src/demo/inventory.json");
 
 #[test]
 fn what_is_set_on_one_member_is_read_on_every_other() {

@@ -8,13 +8,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use collective::nodes::name::MemberName;
-use collective::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId};
-use collective::proto::protocols::epoch::{
+use collective_protocols::epoch::{
     Accepted, Acceptor as ShippedAcceptor, AcceptorState, Ballot, EpochMessage, Proposer, ProposerOut,
 };
-use collective::proto::roster::{Change, Member, Role, Roster, Timing};
-use collective::proto::time::{Instant, WallTime};
+use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
+use collective_types::name::MemberName;
+use collective_types::roster::{Change, Member, Role, Roster, Timing};
+use collective_types::time::{Instant, WallTime};
 
 use super::Rule;
 use super::explore::{Model, Step};

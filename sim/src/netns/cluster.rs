@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use collective::nodes::name::NodeName;
-use collective::proto::request::{Standing, Status};
-use collective::proto::roster::Timing;
+use collective_api::{Standing, Status};
+use collective_types::name::NodeName;
+use collective_types::roster::Timing;
 
 use super::How;
 use super::lab::Cuts;
@@ -327,10 +327,10 @@ impl State {
 
 #[cfg(test)]
 mod tests {
-    use collective::actions::now;
-    use collective::nodes::name::MemberName;
-    use collective::proto::request::MemberStatus;
-    use collective::proto::roster::Role;
+    use collective_api::MemberStatus;
+    use collective_daemon::actions::now;
+    use collective_types::name::MemberName;
+    use collective_types::roster::Role;
 
     use super::*;
     use crate::fault::SECOND;

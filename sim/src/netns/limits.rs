@@ -1,7 +1,7 @@
 //! Refuses what this level cannot do, with its place in the scenario.
 
 use anyhow::bail;
-use collective::proto::planted::{Bug, Planted};
+use collective_types::planted::{Bug, Planted};
 
 use super::ports::Between;
 use crate::fault::Fault;

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
 
-use collective::actions::now;
+use collective_daemon::actions::now;
 
 /// How often an action records that it still runs. A killed action is known to have run until its last record.
 const EVERY: Duration = Duration::from_millis(5);

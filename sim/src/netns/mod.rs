@@ -19,10 +19,10 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use anyhow::{Context, anyhow, bail, ensure};
-use collective::actions::now;
-use collective::config::DaemonArgs;
-use collective::daemon::{self, Options};
-use collective::proto::planted::{Bug, Planted};
+use collective_config::DaemonArgs;
+use collective_daemon::Options;
+use collective_daemon::actions::now;
+use collective_types::planted::{Bug, Planted};
 use ring::digest;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -126,7 +126,7 @@ pub(crate) fn planted(bug: &str, guard: PathBuf, daemon: DaemonArgs) -> anyhow::
     // The daemon runs in this thread.
     Planted::one(*bug).in_thread();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(daemon::run(config, options))
+    runtime.block_on(collective_daemon::run(config, options))
 }
 
 async fn perform(scenario: &Scenario, how: &How, setup: &Setup) -> anyhow::Result<Report> {

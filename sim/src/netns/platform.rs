@@ -5,10 +5,10 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use collective::admin::{Client, ClientError};
-use collective::nodes::name::NodeName;
-use collective::proto::protocols::invite::InviteToken;
-use collective::proto::request::{ErrorCode, MemberStatus, Request, Response, Standing, Target};
+use collective_api::{ErrorCode, MemberStatus, Request, Response, Standing, Target};
+use collective_client::{Client, ClientError};
+use collective_types::invite_token::InviteToken;
+use collective_types::name::NodeName;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -285,7 +285,7 @@ impl View for State {
     }
 
     fn time(&self) -> u64 {
-        self.time_of(collective::actions::now().as_nanos())
+        self.time_of(collective_daemon::actions::now().as_nanos())
     }
 
     fn tell(&mut self, line: impl FnOnce() -> String) {

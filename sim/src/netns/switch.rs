@@ -12,7 +12,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, anyhow};
-use collective::actions::now;
+use collective_daemon::actions::now;
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::net::UdpSocket;
 use tokio::sync::oneshot;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective::admin::Client;
-use collective::proto::request::{EventKind, Request, Response};
+use collective_api::{EventKind, Request, Response};
+use collective_client::Client;
 use tokio::time::{sleep, timeout};
 
 use super::cluster::{Answer, Cluster};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use collective::proto::planted::Bug;
+use collective_types::planted::Bug;
 use serde::de::{Error, SeqAccess, Unexpected, Visitor};
 use serde::{Deserializer, Serialize, Serializer};
 use toml::Value;

@@ -5,10 +5,10 @@ use std::ops::{Deref, DerefMut};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective::daemon::Asked;
-use collective::proto::document::ChangeId;
-use collective::proto::event::RequestId;
-use collective::proto::identity::MemberId;
+use collective_core::event::RequestId;
+use collective_daemon::Asked;
+use collective_db::ChangeId;
+use collective_types::identity::MemberId;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use collective::net::Identity;
+use collective_net::Identity;
 use redb::StorageBackend;
 
 use super::ledger::Durable;

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::time::Duration;
 
-use collective::net::{Delivery, Identity, Net, NetEvent, Peer};
-use collective::nodes::name::MemberName;
-use collective::proto::message::Channel;
-use collective::proto::protocols::invite::InviteToken;
-use collective::proto::request::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Request, Response};
+use collective_net::{Delivery, Identity, Net, NetEvent, Peer};
+use collective_protocols::message::Channel;
+use collective_types::invite_token::InviteToken;
+use collective_types::name::MemberName;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -269,7 +269,7 @@ async fn bad_token(runner: Runner<Simulated>) -> Result<(), String> {
     runner.boot(3);
     sleep(Duration::from_secs(1)).await;
     // A valid invitation with a wrong secret.
-    let forged = InviteToken { seed: collective::proto::protocols::invite::Seed::new([9; 32]), ..token.clone() };
+    let forged = InviteToken { seed: collective_types::invite_token::Seed::new([9; 32]), ..token.clone() };
     refused(&runner, forged.reveal().to_string(), None, ErrorCode::ProofFailed).await?;
     // A valid token, used with a server of another collective. The joiner proves nothing there.
     let elsewhere = Some(wire::address(3, 0).to_string());
@@ -290,7 +290,7 @@ async fn refused(
     server: Option<String>,
     why: ErrorCode,
 ) -> Result<(), String> {
-    let token = collective::proto::request::TokenText(token);
+    let token = collective_api::TokenText(token);
     let join = Request::Join { server, token, replace: false, wait_ms: 20_000 };
     match runner.request(2, join, WITHIN * 5).await {
         Some(Response::Error(refused)) if refused.error.code == why => Ok(()),

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective::daemon::machine::{Home, Key, OpenedStore, Reporter};
-use collective::net::Identity;
-use collective::store::{Loaded, OnDamage, RedbStore, Report, Saver, Store, StoreError, StoredRecord};
+use collective_daemon::machine::{Home, Key, OpenedStore, Reporter};
+use collective_net::Identity;
+use collective_store::{Loaded, OnDamage, RedbStore, Report, Saver, Store, StoreError, StoredRecord};
 use tokio::sync::Notify;
 
 use super::cluster::Cluster;

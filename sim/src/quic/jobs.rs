@@ -5,11 +5,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use collective::daemon::machine::{Done, Jobs, TellService};
-use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::event::{Job, JobId, Service, ServiceNews, Work};
-use collective::proto::request::{ActionResult, LoggedEvent};
-use collective::proto::time::Instant;
+use collective_api::{ActionResult, LoggedEvent};
+use collective_core::event::{Job, JobId, Service, ServiceNews, Work};
+use collective_daemon::machine::{Done, Jobs, TellService};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective::proto::document::ChangeId;
-use collective::proto::event::RequestId;
-use collective::store::StoredRecord;
+use collective_core::event::RequestId;
+use collective_db::ChangeId;
+use collective_store::StoredRecord;
 
 use super::cluster::State;
 
@@ -72,7 +72,7 @@ impl Durable {
 
 #[cfg(test)]
 mod tests {
-    use collective::proto::document::{Actor, Generation, ShardId};
+    use collective_db::{Actor, Generation, ShardId};
 
     use super::*;
 

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use collective::config::{Config, QUIC_PORT};
-use collective::daemon::machine::{Home, Interface, Jobs, Machine, MakeHello};
-use collective::net::{Channel, EndpointSeeds, Identity, NetConfig, Resolver, Stall};
-use collective::proto::core::Core;
-use collective::proto::event::{Effect, Event};
-use collective::proto::time::{Instant, Now};
+use collective_config::{Config, QUIC_PORT};
+use collective_core::core::Core;
+use collective_core::event::{Effect, Event};
+use collective_daemon::machine::{Home, Interface, Jobs, Machine, MakeHello};
+use collective_net::{Channel, EndpointSeeds, Identity, NetConfig, Resolver, Stall};
+use collective_types::time::{Instant, Now};
 use quinn::TimeSource;
 
 use super::cluster::Cluster;

@@ -22,7 +22,7 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use anyhow::{Context as _, bail};
-use collective::proto::planted::{Bug, Planted};
+use collective_types::planted::{Bug, Planted};
 
 use crate::check::Rule;
 use crate::mix::{Mix, Purpose};

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use collective::admin::RequestOrigin;
-use collective::config::{Config, Layer, Profile};
-use collective::daemon::{self, Asked, recover};
-use collective::nodes::name::MemberName;
-use collective::proto::core::Answer;
-use collective::proto::identity::MemberId;
-use collective::proto::request::{ErrorCode, Request, Response};
-use collective::proto::time::Instant;
+use collective_api::{ErrorCode, Request, Response};
+use collective_config::{Config, Layer, Profile};
+use collective_core::core::Answer;
+use collective_daemon::admin::RequestOrigin;
+use collective_daemon::{Asked, recover};
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::time::Instant;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -82,7 +82,7 @@ impl Platform for Simulated {
             }
         };
         process.run(async move {
-            let ended = daemon::run_on(Arc::new(machine), &config, asked, Box::pin(stop_signal)).await;
+            let ended = collective_daemon::run_on(Arc::new(machine), &config, asked, Box::pin(stop_signal)).await;
             let mut state = cluster.lock();
             match ended {
                 Ok(()) => state.gone(member, Death::Stopped),

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective::proto::core::Core;
-use collective::proto::document::Entity;
-use collective::proto::event::{Effect, Event, RequestId};
-use collective::proto::message::Message;
-use collective::proto::record::Record;
-use collective::proto::request::Response;
-use collective::proto::time::{Instant, Now};
+use collective_api::Response;
+use collective_core::core::Core;
+use collective_core::event::{Effect, Event, RequestId};
+use collective_db::Entity;
+use collective_protocols::message::Message;
+use collective_protocols::record::Record;
+use collective_types::time::{Instant, Now};
 
 use super::cluster::State;
 use crate::check::{Authority, Rule};

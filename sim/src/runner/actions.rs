@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use collective::nodes::name::NodeName;
-use collective::proto::event::{Job, Work};
-use collective::proto::time::Instant;
+use collective_core::event::{Job, Work};
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
 
 use super::run::Run;
 use crate::check::Rule;

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use collective::cli::Failure;
-use collective::cli::backup::{Backup, BackupOptions, save};
-use collective::nodes::name::NodeName;
-use collective::nodes::noderange;
-use collective::proto::request::{ErrorCode, Refusal, Refused, Request, Response};
+use collective_api::{ErrorCode, Refusal, Refused, Request, Response};
+use collective_cli::Failure;
+use collective_cli::backup::{Backup, BackupOptions, save};
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
 
 use crate::outcome::Outcome;
 use crate::runner::run::Run;

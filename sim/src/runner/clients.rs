@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use collective::proto::request::{Request, Target};
+use collective_api::{Request, Target};
 
 use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::fault::{Kind, MS};

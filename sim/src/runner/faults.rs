@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective::proto::request::{Request, Response};
+use collective_api::{Request, Response};
 use tokio::task::JoinHandle;
 
 use super::{Platform, Runner, View};

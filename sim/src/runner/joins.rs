@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use collective::proto::event::{Effect, Event};
-use collective::proto::protocols::invite::JoinAnswer;
+use collective_core::event::{Effect, Event};
+use collective_protocols::invite::JoinAnswer;
 use tokio::sync::mpsc;
 
 use super::run::Run;

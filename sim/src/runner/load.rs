@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use collective::proto::request::Request;
+use collective_api::Request;
 use tokio::task::JoinHandle;
 
 use super::quiet::moves_nothing;

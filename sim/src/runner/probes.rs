@@ -1,6 +1,6 @@
 //! What users would notice, second by second: on which members a write succeeds, and who manages each node.
 
-use collective::proto::request::ErrorCode;
+use collective_api::ErrorCode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use collective::nodes::name::NodeName;
-use collective::proto::core::Core;
-use collective::proto::identity::MemberId;
-use collective::proto::request::Request;
-use collective::proto::roster::Timing;
-use collective::proto::time::Instant;
+use collective_api::Request;
+use collective_core::core::Core;
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+use collective_types::roster::Timing;
+use collective_types::time::Instant;
 
 use super::run::Run;
 use super::watch::Watched;

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective::nodes::name::NodeName;
-use collective::proto::identity::ClusterId;
-use collective::proto::planted::Planted;
-use collective::proto::request::Request;
+use collective_api::Request;
+use collective_types::identity::ClusterId;
+use collective_types::name::NodeName;
+use collective_types::planted::Planted;
 use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};

@@ -6,11 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective::nodes::attributes::{Assignment, GROUPS, parse_assignment, sets_secret};
-use collective::nodes::name::NodeName;
-use collective::nodes::noderange;
-use collective::proto::document::{Documents, Entity};
-use collective::proto::request::{Request, Target};
+use collective_api::{Request, Target};
+use collective_db::{Documents, Entity};
+use collective_nodes::attributes::{Assignment, GROUPS, parse_assignment, sets_secret};
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
 
 use super::run::Run;
 use crate::check::Rule;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use collective::nodes::name::MemberName;
-use collective::proto::request::{ErrorCode, Request, Response};
-use collective::proto::roster::Role;
+use collective_api::{ErrorCode, Request, Response};
+use collective_types::name::MemberName;
+use collective_types::roster::Role;
 
 use super::backup::{Command, Next};
 use super::{LOOK, Platform, Runner, View, WITHIN};

@@ -3,10 +3,10 @@
 use std::fmt::{Debug, Write};
 use std::ops::DerefMut;
 
-use collective::nodes::name::NodeName;
-use collective::proto::identity::MemberId;
-use collective::proto::request::Forecast;
-use collective::proto::time::Instant;
+use collective_api::Forecast;
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
 
 use super::run::{Held, Run};
 use crate::check::{Final, Rule, unconverged};

@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use collective::nodes::name::{MemberName, NodeName};
-use collective::proto::core::Core;
-use collective::proto::identity::{Fingerprint, MemberId};
-use collective::proto::planted::Bug;
-use collective::proto::protocols::lease::{LeaseAck, Verdict};
-use collective::proto::request::Standing;
-use collective::proto::roster::Roster;
-use collective::proto::time::Instant;
+use collective_api::Standing;
+use collective_core::core::Core;
+use collective_protocols::lease::{LeaseAck, Verdict};
+use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::planted::Bug;
+use collective_types::roster::Roster;
+use collective_types::time::Instant;
 
 use super::run::Run;
 use crate::check::{Authority, Final};

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective::nodes::name::NodeName;
-use collective::nodes::{inventory, noderange};
-use collective::proto::document::Entity;
-use collective::proto::election::{FencingToken, ManagerRecord};
-use collective::proto::event::{Event, RequestId};
-use collective::proto::identity::MemberId;
-use collective::proto::protocols::invite::InviteToken;
-use collective::proto::quorum::majority;
-use collective::proto::request::{ActionResult, Request, Response, Standing};
+use collective_api::{ActionResult, Request, Response, Standing};
+use collective_core::event::{Event, RequestId};
+use collective_db::Entity;
+use collective_nodes::noderange;
+use collective_types::identity::MemberId;
+use collective_types::invite_token::InviteToken;
+use collective_types::manager_record::{FencingToken, ManagerRecord};
+use collective_types::name::NodeName;
+use collective_types::quorum::majority;
 use tokio::sync::oneshot;
 
 use super::World;
@@ -73,7 +73,7 @@ impl World {
                 let request = match request {
                     // The daemon parses inventories before it passes them to the core.
                     Request::Import(import) => {
-                        let inventory = Box::new(inventory::read(&import).ok()?);
+                        let inventory = Box::new(collective_inventory::read(&import).ok()?);
                         Request::ImportParsed { inventory, dry_run: import.dry_run }
                     }
                     // The action is told when it was asked for.

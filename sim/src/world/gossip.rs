@@ -4,9 +4,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use collective::proto::event::Event;
-use collective::proto::facts::Facts;
-use collective::proto::identity::Fingerprint;
+use collective_core::event::Event;
+use collective_protocols::facts::Facts;
+use collective_types::identity::Fingerprint;
 
 use super::World;
 use crate::fault::{Kind, MS};

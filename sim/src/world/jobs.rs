@@ -1,9 +1,9 @@
 //! Runs the actions and services that the cores ask for.
 
-use collective::nodes::name::NodeName;
-use collective::proto::event::{Event, Job, JobId, Service, ServiceNews, Work};
-use collective::proto::request::ActionResult;
-use collective::proto::time::Instant;
+use collective_api::ActionResult;
+use collective_core::event::{Event, Job, JobId, Service, ServiceNews, Work};
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
 
 use super::World;
 use crate::fault::MS;

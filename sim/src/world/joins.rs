@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use collective::daemon::persist;
-use collective::nodes::name::MemberName;
-use collective::proto::event::{Event, JoinId};
-use collective::proto::facts::PeerRecord;
-use collective::proto::identity::{ClusterId, Fingerprint, MemberId};
-use collective::proto::message::{WIRE_MAX, WIRE_MIN};
-use collective::proto::protocols::invite::{InviteToken, JoinAnswer, JoinHello, JoinProof, Transcript, prove};
-use collective::proto::roster::{Member, Role, Roster, Timing};
+use collective_core::event::{Event, JoinId};
+use collective_daemon::persist;
+use collective_protocols::facts::PeerRecord;
+use collective_protocols::invite::{JoinAnswer, JoinHello, JoinProof, Transcript, prove};
+use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
+use collective_types::identity::{ClusterId, Fingerprint, MemberId};
+use collective_types::invite_token::InviteToken;
+use collective_types::name::MemberName;
+use collective_types::roster::{Member, Role, Roster, Timing};
 use tokio::sync::oneshot;
 
 use super::World;

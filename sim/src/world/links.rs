@@ -1,8 +1,8 @@
 //! Links between members: dialling, keep-alive checks, and loss.
 
-use collective::proto::event::Event;
-use collective::proto::identity::Fingerprint;
-use collective::proto::message::Hello;
+use collective_core::event::Event;
+use collective_protocols::message::Hello;
+use collective_types::identity::Fingerprint;
 
 use super::World;
 use crate::fault::{MS, SECOND};

@@ -6,8 +6,8 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use collective::proto::event::{Event, Peer};
-use collective::proto::identity::Fingerprint;
+use collective_core::event::{Event, Peer};
+use collective_types::identity::Fingerprint;
 
 use super::World;
 use crate::member::name;

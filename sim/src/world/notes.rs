@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use collective::nodes::name::NodeName;
-use collective::proto::request::Standing;
+use collective_api::Standing;
+use collective_types::name::NodeName;
 
 use crate::fault::MS;
 use crate::member::name;

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective::proto::event::Event;
-use collective::proto::identity::{Fingerprint, MemberId};
-use collective::proto::liveness::Liveness;
-use collective::proto::protocols::invite::InviteToken;
-use collective::proto::request::{ErrorCode, Request, Response};
-use collective::proto::time::Instant;
+use collective_api::{ErrorCode, Request, Response};
+use collective_core::event::Event;
+use collective_protocols::liveness::Liveness;
+use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::invite_token::InviteToken;
+use collective_types::time::Instant;
 use tokio::sync::oneshot;
 
 use super::World;

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use collective::daemon::persist;
-use collective::proto::event::{Effect, Event, Ticket};
-use collective::proto::identity::Fingerprint;
-use collective::proto::message::Message;
-use collective::proto::planted::Bug;
-use collective::proto::protocols::sync::SyncMessage;
-use collective::proto::record::Record;
-use collective::proto::request::{EventKind, Standing};
-use collective::proto::time::Instant;
+use collective_api::{EventKind, Standing};
+use collective_core::event::{Effect, Event, Ticket};
+use collective_daemon::persist;
+use collective_protocols::message::Message;
+use collective_protocols::record::Record;
+use collective_protocols::sync::SyncMessage;
+use collective_types::identity::Fingerprint;
+use collective_types::planted::Bug;
+use collective_types::time::Instant;
 
 use super::{Due, World, words};
 use crate::check::{Rule, token_of};

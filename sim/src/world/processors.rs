@@ -2,10 +2,10 @@
 //!
 //! The costs are rough. What matters is that work on thousands of nodes, at all members at once, delays what comes next.
 
-use collective::proto::event::{Effect, Event};
-use collective::proto::message::Message;
-use collective::proto::protocols::lease::ClaimSet;
-use collective::proto::protocols::sync::SyncMessage;
+use collective_core::event::{Effect, Event};
+use collective_protocols::lease::ClaimSet;
+use collective_protocols::message::Message;
+use collective_protocols::sync::SyncMessage;
 
 use super::World;
 use crate::fault::MS;

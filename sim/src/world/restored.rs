@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use collective::daemon::persist;
-use collective::proto::document::{Actor, Documents, Entity, Put};
-use collective::proto::facts::PeerRecord;
-use collective::proto::identity::{ClusterId, InviteId, MemberId};
-use collective::proto::record::Record;
-use collective::proto::roster::{Change, Member, Role, Roster, Timing};
-use collective::proto::time::WallTime;
-use collective::store;
+use collective_daemon::persist;
+use collective_db::{Actor, Documents, Entity, Put};
+use collective_protocols::facts::PeerRecord;
+use collective_protocols::record::Record;
+use collective_types::identity::{ClusterId, InviteId, MemberId};
+use collective_types::roster::{Change, Member, Role, Roster, Timing};
+use collective_types::time::WallTime;
 
 use super::World;
 use crate::check::Rule;
@@ -69,7 +68,7 @@ fn decided(cluster: ClusterId, timing: Timing, members: &[Member]) -> Option<Ros
 }
 
 /// Returns the stored settings: the wanted number of voters, and all other members as standbys for a vote.
-fn settings(members: &[Member], voters: usize) -> Option<Vec<store::StoredRecord>> {
+fn settings(members: &[Member], voters: usize) -> Option<Vec<collective_store::StoredRecord>> {
     let setting = |attribute: String, value: String| Put {
         entity: Entity::Settings,
         attribute: attribute.into(),

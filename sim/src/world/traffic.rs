@@ -2,10 +2,10 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use collective::proto::event::Event;
-use collective::proto::identity::Fingerprint;
-use collective::proto::message::{Channel, DATAGRAM_BYTES_MAX, Delivery, Message, MessageError};
-use collective::proto::planted::Bug;
+use collective_core::event::Event;
+use collective_protocols::message::{Channel, DATAGRAM_BYTES_MAX, Delivery, Message, MessageError};
+use collective_types::identity::Fingerprint;
+use collective_types::planted::Bug;
 
 use super::{Due, World};
 use crate::check::Rule;

@@ -1,7 +1,7 @@
 //! The trace hash, and what is checked after every event.
 
-use collective::proto::event::Ticket;
-use collective::store::StoredRecord;
+use collective_core::event::Ticket;
+use collective_store::StoredRecord;
 
 use super::World;
 use crate::runner::View as _;

@@ -1,9 +1,9 @@
 //! The JSON formats of responses about attributes: their values, history and conflicts, and the database as a whole.
 
+use collective_types::identity::Actor;
 use serde::{Deserialize, Serialize};
 
 use super::*;
-use crate::proto::identity::Actor;
 
 /// Attributes of nodes or of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -201,7 +201,7 @@ pub struct Undone {
     pub written_at: String,
     /// The run of that member, from which its name is found.
     #[serde(skip)]
-    pub(crate) actor: Option<crate::proto::document::Actor>,
+    pub actor: Option<Actor>,
 }
 
 /// The values that concurrent writers left.

@@ -1,9 +1,9 @@
 //! The JSON format of moves that spread nodes evenly.
 
+use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
 
 use super::Votes;
-use crate::nodes::name::{MemberName, NodeName};
 
 /// The word `collective.balance/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

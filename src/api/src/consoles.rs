@@ -1,8 +1,7 @@
 //! The JSON formats of consoles: what a machine prints now, and what it has printed.
 
+use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
-
-use crate::nodes::name::{MemberName, NodeName};
 
 /// The action that connects a manager with the console of a node.
 pub const CONSOLE_ACTION: &str = "console";
@@ -99,7 +98,7 @@ pub struct ConsoleLine {
 }
 
 /// Returns how many bytes at the beginning are whole characters. What cannot become one counts as whole.
-pub(crate) fn whole_characters(bytes: &[u8]) -> usize {
+pub fn whole_characters(bytes: &[u8]) -> usize {
     let mut rest = bytes;
     while let Err(error) = std::str::from_utf8(rest) {
         match error.error_len() {

@@ -1,9 +1,9 @@
 //! The events of a member.
 
+use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
 
 use super::{EventSchema, EventsSchema};
-use crate::nodes::name::{MemberName, NodeName};
 
 /// The events of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,7 +90,7 @@ impl EventKind {
     pub const OF_NETWORKS: [Self; 2] = [Self::NetworkDown, Self::NetworkUp];
 
     /// How many of [`Self::ALL`] the releases before 0.3 can read.
-    pub(crate) const EARLIER: usize = 17;
+    pub const EARLIER: usize = 17;
 
     /// Returns whether it tells of another member. All members see that, and one of them runs the hooks.
     pub const fn is_about_member(self) -> bool {

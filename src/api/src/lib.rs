@@ -4,14 +4,13 @@
 //! The command line builds a [`Request`] and prints a [`Response`], without decisions of its own. The JSON form of a
 //! response is the output of `-o json`, with its `schema` key. Within a schema version, keys are only ever added.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+pub use collective_inventory::{Import, ImportFormat};
+pub use collective_nodes::secrets::TokenText;
+use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
+use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
-
-use super::roster::Role;
-use crate::nodes::inventory;
-use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
-
-pub use crate::nodes::inventory::{Import, ImportFormat};
-pub use crate::nodes::secrets::TokenText;
 
 mod attributes;
 mod balance;
@@ -30,7 +29,7 @@ pub use attributes::*;
 pub use balance::{
     Balance, BalanceSchema, Forecast, ForecastSchema, MemberLoad, NodeMoves, StayingNodes, StrandedNodes,
 };
-pub(crate) use consoles::whole_characters;
+pub use consoles::whole_characters;
 pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText};
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
 pub use machines::*;
@@ -41,7 +40,7 @@ pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
 pub use shapes::*;
 pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
 pub use table::Needs;
-pub(crate) use table::ServedBy;
+pub use table::ServedBy;
 
 /// The maximum number of nodes that one command changes without a confirmation.
 pub const NODES_UNASKED_MAX: usize = 500;
@@ -435,7 +434,7 @@ pub enum Request {
     #[serde(skip)]
     ImportParsed {
         /// The parsed inventory.
-        inventory: Box<inventory::Inventory>,
+        inventory: Box<collective_inventory::Inventory>,
         /// Whether to only report what would change.
         dry_run: bool,
     },

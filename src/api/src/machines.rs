@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use collective_types::count::count;
+use collective_types::name::{MemberName, NodeName};
+pub use collective_types::person::owner_of;
 use serde::{Deserialize, Serialize};
 
 use super::refusal::{ErrorCode, Refusal};
 use super::shapes::MachinesSchema;
-use crate::nodes::count::count;
-use crate::nodes::name::{MemberName, NodeName};
-pub use crate::proto::person::owner_of;
 
 /// The state of a machine that does not answer, or whose monitor fails.
 pub const STATE_UNKNOWN: &str = "unknown";

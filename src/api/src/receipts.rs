@@ -7,12 +7,11 @@ mod story;
 
 use std::collections::BTreeMap;
 
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::{WallTime, time_text};
 use serde::{Deserialize, Serialize};
 
 use super::shapes::LogSchema;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::time::{WallTime, time_text};
-
 pub use changes::{ChangeLine, Outcome};
 pub use gathered::Gathered;
 pub use search::{LogFilter, ReceiptQuery, ReceiptSearch};

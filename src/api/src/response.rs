@@ -13,7 +13,6 @@ use super::{
 /// The response of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-#[non_exhaustive]
 pub enum Response {
     /// The request failed or was refused.
     Error(Refused),
@@ -81,7 +80,7 @@ pub enum Response {
 
 impl Response {
     /// Creates a response of one sentence.
-    pub(crate) fn done(message: impl Into<String>) -> Self {
+    pub fn done(message: impl Into<String>) -> Self {
         Self::Done(Done { message: message.into(), ..Done::default() })
     }
 }

@@ -3,12 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
+use collective_nodes::schema;
+use collective_types::name::NodeName;
+pub use collective_types::person::Person;
 use serde::{Deserialize, Serialize};
 
 use super::{CONSOLE_ACTION, LIST_ACTIONS};
-use crate::nodes::name::NodeName;
-use crate::nodes::schema;
-pub use crate::proto::person::Person;
 
 /// Something that a user may be allowed. In JSON it is its word.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

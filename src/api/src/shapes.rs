@@ -5,11 +5,11 @@ mod tolerance;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+pub use collective_types::quorum::Standing;
 use serde::{Deserialize, Serialize};
 
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
 use super::*;
-pub use crate::proto::quorum::Standing;
 
 /// The code of the finding that the number of votes is even.
 pub const EVEN_VOTES: &str = "even-votes";

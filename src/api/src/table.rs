@@ -22,7 +22,7 @@ impl Needs {
 
 /// What serves a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ServedBy {
+pub enum ServedBy {
     /// The daemon, which has the files, the network and the processes: `daemon/driver/requests.rs`.
     Daemon,
     /// A copy of the data, so that no lease waits for an answer about thousands of nodes: `api/lookups/moment.rs`.
@@ -145,7 +145,7 @@ impl Request {
     }
 
     /// Returns what serves the request.
-    pub(crate) const fn served_by(&self) -> ServedBy {
+    pub const fn served_by(&self) -> ServedBy {
         self.row().2
     }
 

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use collective_inventory::Replace;
+
 use super::*;
-use crate::nodes::inventory::Replace;
 
 #[test]
 fn responses_read_back_as_what_they_are() {
@@ -139,7 +140,7 @@ fn a_token_is_never_printed() {
 fn the_manual_describes_each_request() {
     let examples: BTreeMap<_, _> = REQUESTS.lines().map(|line| (line.split('"').nth(3), line)).collect();
     let mut page = String::from(PAGE);
-    for (name, about, keys) in described(include_str!("../request.rs")) {
+    for (name, about, keys) in described(include_str!("lib.rs")) {
         if about.ends_with("Clients cannot send it.") {
             continue;
         }
@@ -157,7 +158,7 @@ fn the_manual_describes_each_request() {
             let _ = write!(page, "\n| key | |\n|---|---|\n{}", rows.collect::<String>());
         }
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/requests.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/requests.md");
     if std::env::var_os("UPDATE").is_some() {
         std::fs::write(path, &page).expect("the page can be written");
     }
@@ -207,7 +208,7 @@ fn described(source: &str) -> Vec<(String, String, Vec<Described>)> {
 /// Returns the keys of [`Request::Import`], which are those of two structures.
 fn import_keys() -> Vec<Described> {
     let source = |file: &str| {
-        let path = format!("{}/src/nodes/inventory/{file}.rs", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("{}/../inventory/src/{file}.rs", env!("CARGO_MANIFEST_DIR"));
         std::fs::read_to_string(path).expect("the source")
     };
     let mut keys = fields(&source("reading"), "Reading");

@@ -59,7 +59,7 @@ fn with_port(host: &str) -> (&str, Option<u16>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bmc::Access;
+    use crate::Access;
 
     #[test]
     fn an_address_may_have_a_port() {

@@ -109,7 +109,7 @@ fn means(name: &str, part: &Part) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bmc::model::{Fact, Kind, State};
+    use crate::model::{Fact, Kind, State};
 
     #[test]
     fn sensors_are_chosen_by_kind_or_name() {

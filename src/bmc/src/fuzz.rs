@@ -11,7 +11,7 @@ mod tests {
 
     #[test]
     fn the_seeds_may_be_cut_anywhere() {
-        let seeds = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/seeds");
+        let seeds = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fuzz/seeds");
         let targets = [
             ("ipmi-answers", ipmi_answers as fn(&[u8])),
             ("ipmi-packet", ipmi_packet),

@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn a_cycle_takes_the_power_away_and_ends_with_a_machine_that_is_on() {
         let mut machine = Switch(Vec::new());
-        let patience = Patience { pause: std::time::Duration::ZERO, ..crate::bmc::PATIENCE };
+        let patience = Patience { pause: std::time::Duration::ZERO, ..crate::PATIENCE };
         for answer in ["on\n", "on->cycle\n"] {
             let task = parsed("power cycle").expect("a task");
             assert_eq!(task.perform(&mut machine, patience), Ok((answer.to_owned(), 0)));

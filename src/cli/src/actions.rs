@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use collective_api::{ErrorCode, Request, Response};
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::render::Form;
 use super::rights;
-use crate::proto::request::{ErrorCode, Request, Response};
 
 /// How long a change may take.
 const WRITE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);

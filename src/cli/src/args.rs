@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use collective_types::roster::Role;
 
 use super::actions::ActionAction;
 use super::attributes::args::AttribArgs;
@@ -27,7 +28,6 @@ use super::rights::RightsArgs;
 use super::run::RunArgs;
 use super::watch::{EventsArgs, WaitArgs};
 use super::what_if::WhatIfArgs;
-use crate::proto::roster::Role;
 
 /// Several management servers that act as one
 #[derive(Debug, Parser)]

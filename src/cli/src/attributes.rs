@@ -8,16 +8,16 @@ mod short;
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use collective_api::{ErrorCode, Refusal, Request, Response, Target};
+use collective_nodes::schema;
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::millis;
+
 use super::aliases::{self, answers};
 use super::attributes::args::AttribArgs;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
 use super::render::Form;
 use super::shared::{OWN_COPY, PAST_TIMEOUT, ask_above, change_many};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::schema;
-use crate::proto::request::{ErrorCode, Refusal, Request, Response, Target};
-use crate::proto::time::millis;
-
 pub(super) use short::in_full;
 
 /// The maximum size of a file of assignments in bytes.

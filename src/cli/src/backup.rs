@@ -17,19 +17,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::{ErrorCode, Request, Response, SavedDocument, SavedDocuments, SecretKeys, Status, TokenText};
+use collective_db::{Entity, SHARDS, ShardId, Values};
+use collective_nodes::secrets::Keyring;
+use collective_types::count::count;
+use collective_types::name::NodeName;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::restore::{RestoreArgs, restore};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::export::write_file;
-use crate::nodes::count::count;
-use crate::nodes::name::NodeName;
-use crate::nodes::secrets::Keyring;
-use crate::proto::document::{Entity, SHARDS, ShardId, Values};
-use crate::proto::request::{
-    ErrorCode, Request, Response, SavedDocument, SavedDocuments, SecretKeys, Status, TokenText,
-};
 
 /// How long importing all documents may take.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);

@@ -2,14 +2,14 @@
 
 use std::time::{Duration, Instant};
 
+use collective_api::{Done, ErrorCode, ManagerStatus, Request, Response, Target, Wait};
+use collective_types::name::{MemberName, NodeName};
 use serde::Serialize;
 
 use super::attributes::in_full;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse, unexpected};
 use super::format::fold_for_people;
 use super::shared::{WRITE_TIMEOUT, pause};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{Done, ErrorCode, ManagerStatus, Request, Response, Target, Wait};
 
 /// How long the members may take to agree on the manager of a new node.
 const MANAGED_WITHIN: Duration = Duration::from_secs(15);

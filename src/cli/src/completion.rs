@@ -11,12 +11,13 @@ use std::time::Duration;
 use clap::{Arg, Command, CommandFactory};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::Shells;
+use collective_api::Request;
+use collective_client::Client;
+use collective_client::transport::ADMIN_SOCKET;
+use collective_config::{Environment, RUNTIME_DIR};
 
 use super::args::Cli;
 use super::render;
-use crate::admin::{ADMIN_SOCKET, Client};
-use crate::config::{Environment, RUNTIME_DIR};
-use crate::proto::request::Request;
 
 /// The variable that names the shell that asks.
 const ASKING_SHELL: &str = "COMPLETE";

@@ -7,6 +7,11 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
+use collective_api::{ErrorCode, Refusal, Refused, Request, Response};
+use collective_client::transport::ADMIN_SOCKET;
+use collective_client::{Client, ClientError};
+use collective_config::{Environment, RUNTIME_DIR};
+use collective_types::name::{MemberName, NodeName};
 use nix::unistd::{Uid, User};
 use serde::Serialize;
 use tokio::runtime::Runtime;
@@ -17,10 +22,6 @@ use super::offline::Offline;
 use super::options::{Color, Format, Global, duration};
 use super::render::{self, Form, Style};
 use super::text::shown;
-use crate::admin::{ADMIN_SOCKET, Client, ClientError};
-use crate::config::{Environment, RUNTIME_DIR};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{ErrorCode, Refusal, Refused, Request, Response};
 
 /// The timeout of requests that need no work.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

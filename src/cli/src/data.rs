@@ -1,17 +1,17 @@
 //! Commands about nodes, groups and their managers.
 
 use clap::{Args, Subcommand};
+use collective_api::{ErrorCode, GroupSummary, Nodes, Request, Response, Target};
+use collective_nodes::attributes::NODES;
+use collective_nodes::noderange;
+use collective_types::count::count;
+use collective_types::name::NodeName;
 
 use super::attributes::in_full;
 use super::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
 use super::render::Form;
 use super::shared::{MANY_TIMEOUT, WRITE_TIMEOUT, ask_above, change_many, is_attended};
 use super::text::Text;
-use crate::nodes::attributes::NODES;
-use crate::nodes::count::count;
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::proto::request::{ErrorCode, GroupSummary, Nodes, Request, Response, Target};
 
 /// From how many nodes on it takes longer to define them.
 const MANY_NODES: usize = 1_000;

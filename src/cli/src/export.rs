@@ -14,17 +14,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use collective_api::{EntityAttributes, ErrorCode, Request, Response, Target};
+use collective_inventory::DumpKey;
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
+use collective_nodes::schema;
+use collective_types::count::count;
+use collective_types::name::AttributeName;
 use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
 use self::formats::{Group, Node, NodeValue, Site};
 use super::context::{Context, Failure, refuse, unexpected};
-use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
-use crate::nodes::count::count;
-use crate::nodes::inventory::DumpKey;
-use crate::nodes::name::AttributeName;
-use crate::nodes::schema;
-use crate::proto::request::{EntityAttributes, ErrorCode, Request, Response, Target};
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);

@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::{Attributes, EntityAttributes, ErrorCode, Nodes, Request, Response, Target};
+use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::noderange;
+use collective_nodes::schema::{self, CONTROLLER};
+use collective_nodes::sought::Sought;
+use collective_types::name::NodeName;
 use serde::Serialize;
 
 use super::context::{Context, Failure, refuse, unexpected};
 use super::options::Format;
 use super::render::Form;
 use super::shared::{MANY_TIMEOUT, OWN_COPY};
-use crate::nodes::attributes::EVERYTHING;
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::nodes::schema::{self, CONTROLLER};
-use crate::nodes::sought::Sought;
-use crate::proto::request::{Attributes, EntityAttributes, ErrorCode, Nodes, Request, Response, Target};
 
 /// The attributes that tell one machine from all others. The rest is only read if these do not have the text.
 const IDENTIFYING: [&str; 6] = ["id.serial", "id.uuid", CONTROLLER, "net.*_address", "net.*hwaddr", "net.*hostname"];

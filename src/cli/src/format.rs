@@ -1,10 +1,10 @@
 //! Formats numbers and lists as text: ages, round-trip times, folded names, plain tables.
 
+use collective_types::name::natural_cmp;
+use collective_types::time::millis;
 use comfy_table::{Table, presets};
 
 use super::text::shown;
-use crate::nodes::name::natural_cmp;
-use crate::proto::time::millis;
 
 /// Formats a duration in at most two units, such as `2d4h`, `4m12s` or `0s`.
 pub(super) fn age(ms: u64) -> String {

@@ -3,12 +3,13 @@
 use std::net::Ipv6Addr;
 use std::path::Path;
 
+use collective_api::Refusal;
+use collective_client::transport::ADMIN_SOCKET;
+use collective_config::{Environment, RUNTIME_DIR};
+use collective_inventory::hardware_address;
+
 use super::machines::quoted;
 use super::overview::is_command;
-use crate::admin::ADMIN_SOCKET;
-use crate::config::{Environment, RUNTIME_DIR};
-use crate::nodes::inventory::hardware_address;
-use crate::proto::request::Refusal;
 
 const PROGRAM: &str = "collective ";
 /// What stands before a command in a sentence.

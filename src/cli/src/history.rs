@@ -1,14 +1,14 @@
 //! `attrib history` and `attrib undo`: list what was written for a node or group, and undo it.
 
 use clap::Args;
+use collective_api::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target, Undone, owner_of};
+use collective_types::name::GroupName;
 
 use super::context::clock::Clock;
 use super::context::{Context, Failure, refuse, unexpected};
 use super::render::Form;
 use super::shared::{OWN_COPY, PAST_TIMEOUT, is_attended};
 use super::text::{Text, shown};
-use crate::nodes::name::GroupName;
-use crate::proto::request::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target, Undone, owner_of};
 
 /// Whose history is meant, and of which attributes.
 #[derive(Debug, Args)]

@@ -7,6 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
+use collective_api::{Actions, BATCH_DIR, ErrorCode, OwnFile, Request, Response, SERVICE_DIR, is_hook_file};
 use serde::Serialize;
 
 use super::actions::read_definition;
@@ -15,8 +16,6 @@ use super::format::table;
 use super::local::load;
 use super::rights;
 use super::shared::WRITE_TIMEOUT;
-use crate::proto::request::{Actions, ErrorCode, OwnFile, Request, Response};
-use crate::proto::request::{BATCH_DIR, SERVICE_DIR, is_hook_file};
 
 /// What to do with hooks.
 #[derive(Debug, Subcommand)]

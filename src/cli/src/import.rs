@@ -13,6 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use collective_api::{Done, ErrorCode, Import, ImportFormat, Request, Response};
+use collective_inventory::{DumpKey, DumpKeyError, FileFormat, Inventory, Reading};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
@@ -20,8 +22,6 @@ use self::corrections::Corrections;
 use self::progress::Progress;
 use super::context::{Context, Failure, refuse, unexpected};
 use super::options::Format;
-use crate::nodes::inventory::{self, DumpKey, DumpKeyError, FileFormat, Inventory, Reading};
-use crate::proto::request::{Done, ErrorCode, Import, ImportFormat, Request, Response};
 
 /// How long an import may take.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -161,7 +161,7 @@ pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
     let import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
     // If it cannot be read, the daemon refuses it, too, and says why.
     let (mut told, mut gone) = (Vec::new(), Vec::new());
-    if let Ok(inventory) = inventory::read(&import) {
+    if let Ok(inventory) = collective_inventory::read(&import) {
         told = show(cx, args, &file, &inventory)?;
         // A reading file may serve several files, but what is typed is meant for this one.
         let columns = args.column.iter().filter_map(|text| Some((text.rsplit_once('=')?.0, "--column")));

@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use collective_api::ErrorCode;
+use collective_types::invite_token::{InviteToken, TokenError};
+
 use super::context::{Context, Failure, refuse};
-use crate::nodes::inventory;
-use crate::proto::protocols::invite::{InviteToken, TokenError};
-use crate::proto::request::ErrorCode;
 
 /// How long to wait for a writer of a named pipe.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -46,7 +46,7 @@ impl Context<'_, '_> {
     /// The lines of a wrapped token are joined.
     pub(super) fn read_file(&mut self, path: &Path, limit: u64) -> Result<String, Failure> {
         let bytes = self.read_bytes(path, limit)?;
-        let text = inventory::text_of(&bytes).map_err(|cause| {
+        let text = collective_inventory::text_of(&bytes).map_err(|cause| {
             refuse(ErrorCode::BadData, format!("{}: {cause}", path.display()), "save it as plain text in UTF-8")
         })?;
         // Mail programs wrap a token, and begin each quoted line with a `>`.

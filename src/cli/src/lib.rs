@@ -49,6 +49,8 @@ use std::iter::successors;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
+use collective_api::{ErrorCode, Refusal, Refused};
+use collective_config::Environment;
 
 use self::args::{Cli, Command, ConfigAction, GroupAction, InvitesAction, NodeAction};
 use self::attributes::args::AttribAction;
@@ -56,9 +58,6 @@ use self::context::{Context, refuse};
 use self::hooks::HooksAction;
 use self::options::Format;
 use self::text::EscapingWriter;
-use crate::config::Environment;
-use crate::proto::request::{ErrorCode, Refusal, Refused};
-
 pub use context::{Failure, Io};
 pub use offline::{DemoArgs, InitArgs, Offline, RecoverArgs};
 

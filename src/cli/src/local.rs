@@ -7,6 +7,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory};
+use collective_api::{ErrorCode, Request};
+use collective_config::{Config, ConfigError, DaemonArgs, KEYS, Origins, Overrides};
+use collective_types::subnet::Subnet;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -15,9 +18,6 @@ use super::context::{Context, Failure, refuse};
 use super::format::table;
 use super::render::Form;
 use super::{aliases, completion, topics};
-use crate::config::{self, Config, ConfigError, DaemonArgs, KEYS, Origins, Overrides};
-use crate::proto::request::{ErrorCode, Request};
-use crate::proto::subnet::Subnet;
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
@@ -39,7 +39,7 @@ pub(super) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u
             let (config, _) = load(cx, file.clone())?;
             config.member_name()?;
             let file = file.or_else(|| cx.environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
-            if let [first, ..] = &config::unreadable(file.as_deref())[..] {
+            if let [first, ..] = &collective_config::unreadable(file.as_deref())[..] {
                 return Err(refuse(ErrorCode::Configuration, first.clone(), "then: systemctl restart collectived"));
             }
             // The daemon only warns of these, and then uses all its networks.

@@ -7,6 +7,10 @@ mod table;
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::{ErrorCode, Log, LogFilter, Outcome, Request, Response};
+use collective_nodes::schema;
+use collective_types::count::count;
+use collective_types::name::MemberName;
 use serde::Serialize;
 
 use self::table::Table;
@@ -15,10 +19,6 @@ use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::format::fold_for_people;
 use super::options::Format;
 use super::render::Form;
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::nodes::schema;
-use crate::proto::request::{ErrorCode, Log, LogFilter, Outcome, Request, Response};
 
 /// How long the members may take to read their receipts.
 const ASK_WITHIN: Duration = Duration::from_secs(12);

@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use clap::Args;
+use collective_api::{ActionResult, ErrorCode, Ran, Request, Response};
+use collective_types::name::NodeName;
 
 pub(super) use self::eventlog::{EventlogArgs, eventlog};
 pub(super) use self::inventory::{InventoryArgs, inventory};
@@ -20,8 +22,6 @@ pub(super) use self::sensors::{SensorsArgs, sensors};
 pub(super) use self::shell::{ShellArgs, quoted, shell};
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::run::{Manner, Order, Run, trouble};
-use crate::nodes::name::NodeName;
-use crate::proto::request::{ActionResult, ErrorCode, Ran, Request, Response};
 
 /// How the line begins in which `bmc` names what it could not read.
 const NOT_READ: &str = "not read: ";

@@ -3,16 +3,16 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use collective_api::{ErrorCode, MemberStatus, Refused, Request, Response, TokenText};
+use collective_types::count::count;
+use collective_types::invite_token::{InviteToken, TokenError};
+use collective_types::roster::Role;
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
 use super::offline::{InitArgs, RecoverArgs};
 use super::options::{Format, duration};
 use super::render::Form;
 use super::what_if::note_stranded;
-use crate::nodes::count::count;
-use crate::proto::protocols::invite::{InviteToken, TokenError};
-use crate::proto::request::{ErrorCode, MemberStatus, Refused, Request, Response, TokenText};
-use crate::proto::roster::Role;
 
 /// How long a change of the roster may take: two epochs, with the pause between them, on the slowest profile.
 const EPOCH_TIMEOUT: Duration = Duration::from_secs(30);

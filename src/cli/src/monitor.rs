@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::{
+    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Request, Response, STATE_UNKNOWN, Target, Wait,
+};
+use collective_nodes::noderange;
+use collective_nodes::schema::{MONITOR, MONITOR_OFF};
+use collective_types::name::NodeName;
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::format::{age, age_since};
 use super::options::{Format, duration};
 use super::render::Form;
 use super::shared::{MANY_TIMEOUT, ask_members};
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::nodes::schema::{MONITOR, MONITOR_OFF};
-use crate::proto::request::{
-    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Request, Response, STATE_UNKNOWN, Target, Wait,
-};
 
 /// The monitors that are meant if none is named.
 const USUAL: [&str; 2] = ["power", "health"];

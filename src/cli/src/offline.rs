@@ -4,10 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-
-use crate::config::{Config, ConfigError, DaemonArgs, Environment, Profile};
-use crate::nodes::name::MemberName;
-use crate::proto::request::Response;
+use collective_api::Response;
+use collective_config::{Config, ConfigError, DaemonArgs, Environment, Profile};
+use collective_types::name::MemberName;
 
 /// What `collective init` is told.
 #[derive(Clone, Debug, Default, Args)]

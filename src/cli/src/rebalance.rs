@@ -8,18 +8,18 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use collective_api::{
+    Balance, ErrorCode, HAND_OVER_MAX, NODES_UNASKED_MAX, NodeMoves, Refusal, Request, Response, StayingNodes,
+};
+use collective_nodes::noderange;
+use collective_types::count::count;
+use collective_types::name::{MemberName, NodeName};
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::format::fold_for_people;
 use super::options::Format;
 use super::render::Form;
 use super::shared::{SIGNALED, interrupted};
-use crate::nodes::count::count;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::noderange;
-use crate::proto::request::{
-    Balance, ErrorCode, HAND_OVER_MAX, NODES_UNASKED_MAX, NodeMoves, Refusal, Request, Response, StayingNodes,
-};
 
 /// How long the plan for a hundred thousand nodes may take on a slow machine.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);

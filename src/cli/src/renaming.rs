@@ -3,14 +3,15 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::{Attributes, ErrorCode, Request, Response, Target};
+use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::expression::Expression;
+use collective_types::count::count;
+use collective_types::name::{AttributeName, GroupName, NodeName};
+
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::format::fold_for_people;
 use super::shared::WRITE_TIMEOUT;
-use crate::nodes::attributes::EVERYTHING;
-use crate::nodes::count::count;
-use crate::nodes::expression::Expression;
-use crate::nodes::name::{AttributeName, GroupName, NodeName};
-use crate::proto::request::{Attributes, ErrorCode, Request, Response, Target};
 
 /// Attributes whose values are names of other nodes.
 const REFERENCES: [&str; 4] = ["net.*switch", "power.*pdu", "enclosure.manager", "enclosure.extends"];

@@ -5,16 +5,17 @@ mod rights;
 
 use std::collections::BTreeMap;
 
-use super::format::{age, fold_for_people, maybe_age, rtt, table, yes_no};
-use super::text::Text;
-use crate::nodes::count::count;
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::proto::request::{
+use collective_api::{
     ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, Events, Groups, Health, History,
     Invites, ListEdit, LoggedEvent, ManagerStatus, Managers, MemberStatus, Members, NodeMoves, QuorumReport, Response,
     Show, Standing, Status, Tolerance, View, Votes,
 };
+use collective_nodes::noderange;
+use collective_types::count::count;
+use collective_types::name::NodeName;
+
+use super::format::{age, fold_for_people, maybe_age, rtt, table, yes_no};
+use super::text::Text;
 
 /// The style of a text.
 #[derive(Clone, Copy, Debug)]

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::{MachineSummary, Machines, Request, ReservedNodes, Response};
+use collective_types::time::millis;
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 use super::options::{Format, duration};
 use super::render::Form;
 use super::shared::{MANY_TIMEOUT, ask_members};
-use crate::proto::request::{MachineSummary, Machines, Request, ReservedNodes, Response};
-use crate::proto::time::millis;
 
 /// What `collective reserve` is told.
 #[derive(Debug, Args)]

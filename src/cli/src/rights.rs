@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 
 use clap::{Args, Subcommand};
+use collective_api::{ErrorCode, GrantedRight, Grantee, Request, Response, Right, Rights};
+use collective_client::people::Account;
+use collective_client::transport::ADMIN_SOCKET;
 use nix::unistd::{Gid, Group, Uid, User};
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use super::options::Format;
 use super::render::Form;
 use super::shared::WRITE_TIMEOUT;
-use crate::admin::ADMIN_SOCKET;
-use crate::admin::people::Account;
-use crate::proto::request::{ErrorCode, GrantedRight, Grantee, Request, Response, Right, Rights};
 
 /// What `collective rights` is told.
 #[derive(Debug, Args)]

@@ -15,6 +15,10 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
+use collective_api::{
+    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, only_read,
+};
+use collective_types::name::NodeName;
 
 use self::failures::Causes;
 use self::preview::Preview;
@@ -28,10 +32,6 @@ use super::render::{self, Form};
 use super::rights;
 use super::shared::{SIGNALED, interrupted};
 use super::text::shown;
-use crate::nodes::name::NodeName;
-use crate::proto::request::{
-    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, only_read,
-};
 
 /// How long the command may take. Each action has a deadline of its own.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);

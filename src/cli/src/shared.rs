@@ -4,13 +4,13 @@ use std::io;
 use std::thread::sleep;
 use std::time::{Duration, SystemTime};
 
+use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_types::count::count;
+use collective_types::name::MemberName;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::proto::request::{ErrorCode, Refusal, Request, Response};
 
 /// How long a write may take: a majority has to store it.
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);

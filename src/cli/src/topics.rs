@@ -1,13 +1,13 @@
 //! `collective help`: explains a command, or a topic that concerns several commands.
 
 use clap::CommandFactory;
+use collective_api::ErrorCode;
+use collective_nodes::schema;
 
 use super::args::Cli;
 use super::context::{Context, Failure, refuse};
 use super::format::table;
 use super::overview;
-use crate::nodes::schema;
-use crate::proto::request::ErrorCode;
 
 /// Prints help.
 pub(super) fn help(cx: &mut Context<'_, '_>, words: &[String]) -> Result<u8, Failure> {

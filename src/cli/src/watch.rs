@@ -4,6 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
+use collective_api::{
+    ErrorCode, EventKind, Events, LoggedEvent, Managers, Refusal, Request, Response, Standing, Status, Tolerance,
+};
+use collective_types::count::count;
+use collective_types::name::MemberName;
 use serde::Serialize;
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
@@ -11,11 +16,6 @@ use super::options::Format;
 use super::render::{Form, votes};
 use super::shared::{live_members, may_pass, pause};
 use super::text::Text;
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::proto::request::{
-    ErrorCode, EventKind, Events, LoggedEvent, Managers, Refusal, Request, Response, Standing, Status, Tolerance,
-};
 
 /// How often `status -w` reads the state.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,11 +1,15 @@
 //! The client of the local API: one connection to a member's socket, and errors that say what to do.
 
+pub mod people;
+pub mod transport;
+
 use std::io;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use collective_api::{ErrorCode, Refusal, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{self, HeaderName, HeaderValue};
@@ -13,11 +17,10 @@ use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::transport::{
+use crate::transport::{
     ADMIN_SOCKET, COMMAND_HEADER, DEADLINE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER,
     USERS_SOCKET,
 };
-use crate::proto::request::{ErrorCode, Refusal, Request, Response};
 
 /// Bytes in the largest answer. Even a dump of a database far beyond its limits fits.
 const RESPONSE_BYTES_MAX: usize = 1 << 30;

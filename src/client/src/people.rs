@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::ffi::CString;
 
+use collective_api::Person;
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
-
-use crate::proto::request::Person;
 
 /// A user with the IDs by which the system decides who may open a file.
 #[derive(Clone, Debug)]

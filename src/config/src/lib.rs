@@ -15,10 +15,10 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use collective_types::name::MemberName;
+use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
-use crate::nodes::name::MemberName;
-use crate::proto::roster::Timing;
 pub use host::HostName;
 pub use levels::{LevelError, LogFilter};
 

@@ -8,19 +8,20 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::secrets::PublicKey;
-use crate::proto::document::{ChangeId, NewChange, Put, Requester};
-use crate::proto::event::{Effect, RequestId, Ticket};
-use crate::proto::identity::{Fingerprint, MemberId, SessionId};
-use crate::proto::message::{Delivery, Message};
-use crate::proto::past_events::PastEvents;
-use crate::proto::protocols::epoch::EpochMessage;
-use crate::proto::protocols::lease::Stamp;
-use crate::proto::record::Record;
-use crate::proto::request::{ErrorCode, EventKind, LoggedEvent, Person, Refusal, Response, StateChange};
-use crate::proto::roster::Roster;
-use crate::proto::time::{Instant, Now, time_text};
+use collective_api::{ErrorCode, EventKind, LoggedEvent, Person, Refusal, Response, StateChange};
+use collective_db::{ChangeId, NewChange, Put, Requester};
+use collective_nodes::secrets::PublicKey;
+use collective_protocols::epoch::EpochMessage;
+use collective_protocols::lease::Stamp;
+use collective_protocols::message::{Delivery, Message};
+use collective_protocols::record::Record;
+use collective_types::identity::{Fingerprint, MemberId, SessionId};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Roster;
+use collective_types::time::{Instant, Now, time_text};
+
+use crate::event::{Effect, RequestId, Ticket};
+use crate::past_events::PastEvents;
 
 /// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment only.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
@@ -73,7 +74,7 @@ pub(crate) struct Link {
     pub(crate) fingerprint: Fingerprint,
     /// The peer's address.
     pub(crate) address: SocketAddr,
-    /// Whether the peer runs [an earlier release](crate::proto::release::is_earlier).
+    /// Whether the peer runs [an earlier release](collective_types::release::is_earlier).
     pub(crate) is_earlier: bool,
 }
 
@@ -336,7 +337,7 @@ impl Context {
             .unwrap_or_else(|| self.name.clone().unwrap_or_else(unknown_member))
     }
 
-    /// Returns whether a linked member runs [an earlier release](crate::proto::release::is_earlier).
+    /// Returns whether a linked member runs [an earlier release](collective_types::release::is_earlier).
     pub(crate) fn is_earlier(&self, member: MemberId) -> bool {
         self.links.get(&member).is_some_and(|link| link.is_earlier)
     }

@@ -7,8 +7,8 @@
 
 use std::time::Duration;
 
-use super::identity::MemberId;
-use super::quorum::majority;
+use collective_types::identity::MemberId;
+use collective_types::quorum::majority;
 
 /// The voters that an administrator wants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -23,21 +23,18 @@
 //!
 //! The policy `ordered` ranks candidates in the order in which they are written.
 
-mod record;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
+use collective_nodes::noderange;
+use collective_types::identity::{ClusterId, MemberId};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Role;
+use collective_types::safeguards::SKIP_UNKNOWN_CANDIDATES;
 use ring::digest;
 
-use super::identity::{ClusterId, MemberId};
-use super::roster::Role;
-use super::safeguards::SKIP_UNKNOWN_CANDIDATES;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::noderange;
-
-pub use record::{By, FencingToken, ManagerRecord, RecordError, highest};
+pub use collective_types::manager_record::{By, FencingToken, ManagerRecord, RecordError, highest};
 
 /// How candidates are ranked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -3,23 +3,23 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
-use std::time::Duration;
 
-pub use super::routes::{HeardAt, RouteReport, Routes};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::secrets::{self, MemberKey};
-use crate::proto::document::{Actor, Documents, PastChange, Requester, ShardId};
-use crate::proto::facts::{Facts, PeerRecord};
-use crate::proto::identity::{Fingerprint, MemberId, SessionId};
-use crate::proto::message::{Delivery, Hello, Message};
-use crate::proto::protocols::epoch::AcceptorState;
-use crate::proto::protocols::invite::{Invite, JoinAnswer, JoinHello, JoinProof, Seed};
-use crate::proto::protocols::lease::{OldDisk, Stamp};
-use crate::proto::record::Record;
-use crate::proto::request::{ActionResult, LoggedEvent, ReceiptQuery, Request, Response};
-use crate::proto::roster::Roster;
-use crate::proto::subnet::Subnet;
-use crate::proto::time::Instant;
+use collective_api::{ActionResult, LoggedEvent, ReceiptQuery, Request, Response};
+use collective_db::{Actor, Documents, PastChange, Requester, ShardId};
+use collective_nodes::secrets::{self, MemberKey};
+use collective_protocols::epoch::AcceptorState;
+use collective_protocols::facts::{Facts, PeerRecord};
+use collective_protocols::invite::{Invite, JoinAnswer, JoinHello, JoinProof};
+use collective_protocols::lease::{OldDisk, Stamp};
+use collective_protocols::message::{Delivery, Hello, Message};
+use collective_protocols::record::Record;
+pub use collective_protocols::routes::{HeardAt, RouteReport, Routes};
+use collective_types::identity::{Fingerprint, MemberId, SessionId};
+use collective_types::invite_token::Seed;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Roster;
+use collective_types::subnet::Subnet;
+use collective_types::time::Instant;
 
 /// Defines numbers that identify one kind of thing each.
 macro_rules! ids {
@@ -86,7 +86,6 @@ pub struct MachineTrouble {
 
 /// An input of the core.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum Event {
     /// The time requested by an earlier [`Effect::WakeAt`] has come. A stale wake-up does no harm.
     Wake,
@@ -276,7 +275,6 @@ impl Event {
 
 /// An output of the core. The daemon performs effects in the order given.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Effect {
     /// Make the records durable, then report [`Event::Saved`]. Saves complete in the order in which they were
     /// requested.

@@ -10,14 +10,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use super::request::{BATCH_DIR, SERVICE_DIR, is_hook_file};
-use super::request::{EventKind, LoggedEvent};
-use super::time::Instant;
-use crate::nodes::name::{MemberName, NodeName};
+pub use collective_api::{BATCH_DIR, SERVICE_DIR, is_hook_file};
+use collective_api::{EventKind, LoggedEvent};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
 
 #[cfg(test)]
 mod tests;

@@ -3,24 +3,25 @@
 
 use std::net::SocketAddr;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::document::Documents;
-use crate::proto::event::{Event, MachineTrouble};
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::liveness::Liveness;
-use crate::proto::membership::Membership;
-use crate::proto::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
-use crate::proto::ownership::Ownership;
-use crate::proto::ownership::candidates::is_draining;
-use crate::proto::peers::Peers;
-use crate::proto::peers::publish::OwnFacts;
-use crate::proto::protocols::sync::SyncMessage;
-use crate::proto::request::{Request, Standing};
-use crate::proto::roster::Roster;
-use crate::proto::time::Instant;
+use collective_api::{Request, Standing};
+use collective_db::Documents;
+use collective_protocols::liveness::Liveness;
+use collective_protocols::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
+use collective_protocols::sync::SyncMessage;
+use collective_types::identity::MemberId;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Roster;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::event::{Event, MachineTrouble};
+use crate::leases::Leases;
+use crate::membership::Membership;
+use crate::ownership::Ownership;
+use crate::ownership::candidates::is_draining;
+use crate::peers::Peers;
+use crate::peers::publish::OwnFacts;
 
 /// The parts of a member, to look at. Nothing can be changed through them; the functions of `api` are their methods, too.
 #[derive(Clone, Copy, Debug)]

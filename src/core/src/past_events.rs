@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::proto::request::{EventKind, LoggedEvent};
+use collective_api::{EventKind, LoggedEvent};
 
 /// How many events of each sort are kept.
 const EVENTS_MAX: usize = 2_000;

@@ -5,24 +5,26 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use collective_api::{Request, Standing, Target, Wait};
+use collective_db::{Actor, Documents};
+use collective_nodes::secrets::MemberKey;
+use collective_protocols::epoch::{AcceptorState, Ballot, EpochMessage};
+use collective_protocols::facts::{Facts, PeerRecord};
+use collective_protocols::invite::{ATTEMPTS_MAX, Invite, JoinHello, JoinProof};
+use collective_protocols::lease::{ClaimSet, LeaseAck, LeaseRequest, OldDisk, Stamp, Verdict};
+use collective_protocols::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
+use collective_protocols::record::Record;
+use collective_protocols::swim::SwimFrame;
+use collective_protocols::sync::SyncMessage;
+use collective_types::identity::{Fingerprint, InviteId, MemberId, SessionId};
+use collective_types::invite_token::Seed;
+use collective_types::name::MemberName;
+use collective_types::roster::testing::{add, member, voters};
+use collective_types::roster::{Change, Role, Roster};
+use collective_types::time::{Instant, Now, WallTime};
+
 use super::core::Core;
-use super::document::{Actor, Documents};
 use super::event::{Effect, Event, InitialState, JoinId, RequestId};
-use super::facts::{Facts, PeerRecord};
-use super::identity::{Fingerprint, InviteId, MemberId, SessionId};
-use super::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
-use super::record::Record;
-use super::request::{Request, Standing, Target, Wait};
-use super::roster::testing::{add, member, voters};
-use super::roster::{Change, Role, Roster};
-use super::time::{Instant, Now, WallTime};
-use crate::nodes::name::MemberName;
-use crate::nodes::secrets::MemberKey;
-use crate::proto::protocols::epoch::{AcceptorState, Ballot, EpochMessage};
-use crate::proto::protocols::invite::{ATTEMPTS_MAX, Invite, JoinHello, JoinProof, Seed};
-use crate::proto::protocols::lease::{ClaimSet, LeaseAck, LeaseRequest, OldDisk, Stamp, Verdict};
-use crate::proto::protocols::swim::SwimFrame;
-use crate::proto::protocols::sync::SyncMessage;
 
 /// Long after everything that waits has waited.
 const LATE: Duration = Duration::from_secs(10);

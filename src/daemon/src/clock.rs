@@ -2,8 +2,9 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use collective_types::time::{Instant, Now, WallTime};
+
 use crate::actions;
-use crate::proto::time::{Instant, Now, WallTime};
 
 /// Reads CLOCK_BOOTTIME and the wall clock.
 ///
@@ -21,8 +22,9 @@ pub fn to_tokio(at: Instant) -> tokio::time::Instant {
 
 #[cfg(test)]
 mod tests {
+    use collective_testing::runs_apart;
+
     use super::*;
-    use crate::apart::runs_apart;
 
     #[test]
     fn the_boot_clock_does_not_go_back() {
@@ -35,7 +37,7 @@ mod tests {
     #[test]
     fn the_clock_of_the_leases_counts_the_naps_of_the_machine() {
         // On a machine that was never suspended the two clocks are equal. Here one is ahead, as after a day of suspend.
-        const NAME: &str = "daemon::clock::tests::the_clock_of_the_leases_counts_the_naps_of_the_machine";
+        const NAME: &str = "clock::tests::the_clock_of_the_leases_counts_the_naps_of_the_machine";
         if !runs_apart(NAME, &["--time", "--boottime", "86400"]) {
             return;
         }

@@ -9,15 +9,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use collective_api::{ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, Refusal, Response, whole_characters};
+use collective_store::{ConsoleWriter, read_console};
+use collective_types::name::NodeName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::actions::{self, Busy, Outcome, Runner, Status, Stream, Terminal};
-use crate::nodes::name::NodeName;
-use crate::proto::request::{ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, Refusal, Response, whole_characters};
-use crate::store::{ConsoleWriter, read_console};
 
 /// How much of what was printed is kept for those who come later.
 const RECENT_BYTES: usize = 256 << 10;

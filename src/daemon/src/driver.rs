@@ -18,6 +18,23 @@ use std::time::Duration;
 
 use anyhow::Context;
 use bytes::Bytes;
+use collective_api::{ActionResult, ErrorCode, EventKind, LoggedEvent, Refusal, Response};
+use collective_config::Config;
+use collective_core::core::{Answer, Core};
+use collective_core::event::{
+    Effect, Event, InitialState, Intent, Job, JobId, JoinId, MachineTrouble, RequestId, Ticket, Work,
+};
+use collective_db::{Actor, ReadPast};
+use collective_net::gossip::{Admission, Gossip, GossipConfig, GossipEvent, PeerTransport};
+use collective_net::{CloseCode, Identity, Net, NetEvent};
+use collective_nodes::secrets::MemberKey;
+use collective_protocols::facts::{self, Facts};
+use collective_protocols::invite::JoinAnswer;
+use collective_protocols::lease::{OldDisk, Stamp};
+use collective_protocols::message::{Channel, Delivery, Hello};
+use collective_store::{Report, Saver, Store, StoreError, StoredRecord};
+use collective_types::identity::{Fingerprint, InviteId, SessionId};
+use collective_types::name::MemberName;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::hooks::Undecided;
@@ -29,23 +46,6 @@ use super::handler::Asked;
 use super::machine::{Home, Jobs, Machine, random};
 use super::seeds::Joining;
 use super::state::{self, PendingJoin, State};
-use crate::config::Config;
-use crate::gossip::{Admission, Gossip, GossipConfig, GossipEvent, PeerTransport};
-use crate::net::{CloseCode, Identity, Net, NetEvent};
-use crate::nodes::name::MemberName;
-use crate::nodes::secrets::MemberKey;
-use crate::proto::core::{Answer, Core};
-use crate::proto::document::{Actor, ReadPast};
-use crate::proto::event::{
-    Effect, Event, InitialState, Intent, Job, JobId, JoinId, MachineTrouble, RequestId, Ticket, Work,
-};
-use crate::proto::facts::{self, Facts};
-use crate::proto::identity::{Fingerprint, InviteId, SessionId};
-use crate::proto::message::{Channel, Delivery, Hello};
-use crate::proto::protocols::invite::JoinAnswer;
-use crate::proto::protocols::lease::{OldDisk, Stamp};
-use crate::proto::request::{ActionResult, ErrorCode, EventKind, LoggedEvent, Refusal, Response};
-use crate::store::{Report, Saver, Store, StoreError, StoredRecord};
 
 /// How many network events may wait for the loop, and how many frames for gossip.
 const QUEUE_MAX: usize = 4_096;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use collective_api::{LogFilter, Request, Response};
+use collective_store::{ReceiptLimits, Receipts};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::handler::{Asked, ask};
-use crate::proto::request::{LogFilter, Request, Response};
-use crate::store::{ReceiptLimits, Receipts};
 
 /// How often a member looks whether it has joined: while it is alone, and after it has tried to copy.
 const LOOK_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));

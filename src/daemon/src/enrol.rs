@@ -4,21 +4,22 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use collective_api::{ErrorCode, Refusal};
+use collective_core::core::Core;
+use collective_core::event::{Event, JoinId};
+use collective_net::{CloseCode, Identity, JoinClient, JoinError, JoinStream, Net};
+use collective_protocols::facts::{PORT, PeerRecord, host_port};
+use collective_protocols::invite::{JoinAnswer, JoinHello, JoinProof, Transcript, prove};
+use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
+use collective_types::identity::{Fingerprint, InviteId, MemberId};
+use collective_types::invite_token::InviteToken;
+use collective_types::name::MemberName;
+use collective_types::roster::Roster;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::driver::LoopEvent;
 use super::state;
-use crate::net::{CloseCode, Identity, JoinClient, JoinError, JoinStream, Net};
-use crate::nodes::name::MemberName;
-use crate::proto::core::Core;
-use crate::proto::event::{Event, JoinId};
-use crate::proto::facts::{PORT, PeerRecord, host_port};
-use crate::proto::identity::{Fingerprint, InviteId, MemberId};
-use crate::proto::message::{WIRE_MAX, WIRE_MIN};
-use crate::proto::protocols::invite::{InviteToken, JoinAnswer, JoinHello, JoinProof, Transcript, prove};
-use crate::proto::request::{ErrorCode, Refusal};
-use crate::proto::roster::Roster;
 
 /// How long admission may take, without what follows. Servers that join at the same time are admitted in turn.
 pub(super) const ENROL_WITHIN: Duration = Duration::from_secs(25);

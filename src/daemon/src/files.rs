@@ -8,10 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use collective_config::Config;
+use collective_store::{History, HistoryLimits, aside_in};
 use ring::digest::{Context, SHA256};
-
-use crate::config::Config;
-use crate::store::{History, HistoryLimits, aside_in};
 
 /// How often to look.
 const EVERY: Duration = Duration::from_secs(5);

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_core::core::Answer;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::admin::{Handler, RequestOrigin};
-use crate::proto::core::Answer;
-use crate::proto::request::{ErrorCode, Refusal, Request, Response};
 
 /// How many requests may wait for the loop.
 const WAITING_MAX: usize = 256;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::{ErrorCode, Import, Refusal, Request};
+use collective_core::core::Stored;
+use collective_inventory::{Inventory, InventoryError, InventoryProblem, Replace};
+use collective_nodes::attributes::Owner;
+use collective_nodes::secrets::passwords::{self, Salt};
+
 use super::machine::{Machine, random};
-use crate::nodes::attributes::Owner;
-use crate::nodes::inventory::{self, Inventory, InventoryError, InventoryProblem, Replace};
-use crate::nodes::secrets::passwords::{self, Salt};
-use crate::proto::core::Stored;
-use crate::proto::request::{ErrorCode, Import, Refusal, Request};
 
 /// How many rounds of hashing an import may spend on comparing passwords with the stored hashes: about half a minute.
 const ROUNDS_MAX: u64 = 50_000_000;
@@ -23,7 +24,7 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
         };
         Refusal::new(ErrorCode::BadData, error.to_string(), hint)
     };
-    let mut inventory = inventory::read(import).map_err(refuse)?;
+    let mut inventory = collective_inventory::read(import).map_err(refuse)?;
     inventory.leave_circles(&stored.values).map_err(refuse)?;
     inventory.find_groups(&stored.values);
     inventory.leave_visible(&stored.values);
@@ -96,8 +97,9 @@ fn hash_passwords(
 mod tests {
     use std::cell::Cell;
 
+    use collective_api::ImportFormat;
+
     use super::*;
-    use crate::proto::request::ImportFormat;
 
     const ROOT: &str = "crypted.rootpassword";
 
@@ -107,7 +109,7 @@ mod tests {
         stored: &dyn Fn(&Owner, &str) -> Option<String>,
         rounds: u64,
     ) -> (BTreeMap<String, String>, Vec<String>) {
-        let mut inventory = inventory::parse(ImportFormat::Csv, table).expect("a table");
+        let mut inventory = collective_inventory::parse(ImportFormat::Csv, table).expect("a table");
         let salts = Cell::new(0);
         let salt = || {
             salts.set(salts.get() + 1);

@@ -6,6 +6,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use collective_api::{ActionResult, ActionSummary, ErrorCode, EventKind, LoggedEvent, ReceiptLine, Refusal};
+use collective_client::transport::ADMIN_SOCKET;
+use collective_config::Config;
+use collective_core::event::{Job, JobId, Service, Work};
+use collective_core::hooks::Source;
+use collective_store::{ReceiptLimits, Receipts};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Roster;
+use collective_types::time::{Instant, millis};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
@@ -19,17 +28,7 @@ use crate::actions::{
     self, ActionError, Actions, Authority, Definitions, HookRunner, Hooks, Outcome, Runner, ServiceRunner, Status,
     Stops, Stream,
 };
-use crate::admin::{ADMIN_SOCKET, Counts};
-use crate::config::Config;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::event::{Job, JobId, Service, Work};
-use crate::proto::hooks::Source;
-use crate::proto::request::{
-    self, ActionResult, ActionSummary, ErrorCode, EventKind, LoggedEvent, ReceiptLine, Refusal,
-};
-use crate::proto::roster::Roster;
-use crate::proto::time::{Instant, millis};
-use crate::store::{ReceiptLimits, Receipts};
+use crate::admin::Counts;
 
 /// How many actions may run at the same time, and how many may wait.
 const ACTIONS: (usize, usize) = (32, 4_000);
@@ -238,7 +237,7 @@ impl Jobs for Commands {
         self.services.serve((id, service), member, until, tell);
     }
 
-    fn actions(&self) -> request::Actions {
+    fn actions(&self) -> collective_api::Actions {
         let found = Actions::load(&self.actions_dir, &self.shared);
         let has_file = |name: &str| self.actions_dir.join(format!("{name}.toml")).exists();
         let summary = |action: &actions::Action| ActionSummary {
@@ -251,13 +250,13 @@ impl Jobs for Commands {
             looked_ms: self.monitors.oldest_look(&action.name).map(millis),
             shared: self.shared.get(&action.name).filter(|_| !has_file(&action.name)).cloned(),
         };
-        request::Actions {
+        collective_api::Actions {
             actions: found.list().map(summary).collect(),
             problems: found.problems().iter().map(ToString::to_string).collect(),
             hooks_dir: Some(self.hooks_dir.clone()),
             shared_hooks: self.hooks.scripts(),
             sources: Some(Box::new(actions::sources(&self.hooks_dir, &self.actions_dir))),
-            ..request::Actions::default()
+            ..collective_api::Actions::default()
         }
     }
 

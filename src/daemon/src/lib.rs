@@ -5,6 +5,8 @@
 //! document broken. Everything it needs from the operating system comes through [`machine::Machine`], which the caller
 //! of [`run_on`] supplies.
 
+pub mod actions;
+pub mod admin;
 pub mod clock;
 mod consoles;
 mod demo;
@@ -37,6 +39,9 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use anyhow::Context;
+use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
+use collective_config::{Config, HostName};
+use collective_net::Switch;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
@@ -44,9 +49,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::actions::Stops;
-use crate::admin::{ADMIN_SOCKET, AdminSockets, Counts, STATUS_SOCKET, ServerThread, USERS_SOCKET};
-use crate::config::{Config, HostName};
-use crate::net::Switch;
+use crate::admin::{AdminSockets, Counts, ServerThread};
 pub use demo::demo;
 use driver::{Driver, Ended};
 pub use first_process::run_as_first_process;

@@ -4,16 +4,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use collective_api::{ActionResult, ErrorCode, Ran, Refusal, Response, TOKEN_WITHOUT_QUORUM};
+use collective_core::core::{Answer, OwnCopy};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
 use futures_util::{StreamExt, stream};
 use tokio::sync::oneshot;
 
 use super::jobs::{Cause, judge, refusal_of};
 use crate::actions::{self, Action, Authority, Runner, Stop, Stream};
 use crate::admin::Counts;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::core::{Answer, OwnCopy};
-use crate::proto::request::{ActionResult, ErrorCode, Ran, Refusal, Response, TOKEN_WITHOUT_QUORUM};
-use crate::proto::time::Instant;
 
 /// At how many machines one request looks at a time.
 const AT_ONCE: usize = 64;

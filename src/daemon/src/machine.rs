@@ -15,6 +15,16 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use anyhow::anyhow;
+use collective_api::{ActionResult, Actions, LoggedEvent};
+use collective_config::Config;
+use collective_core::core::Core;
+use collective_core::event::{Effect, Event, Job, JobId, Service as NodeService, ServiceNews, Ticket};
+use collective_core::hooks::Source;
+use collective_db::{ReadPast, ShardId};
+use collective_net::{Identity, NetConfig, Switch};
+use collective_store::{History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::{Instant, Now};
 use futures_util::future::BoxFuture;
 use ring::rand::{SecureRandom, SystemRandom};
 
@@ -27,16 +37,6 @@ use super::monitoring::Monitors;
 use super::persist;
 use super::service::Service;
 use crate::admin::Counts;
-use crate::config::Config;
-use crate::net::{Identity, NetConfig, Switch};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::core::Core;
-use crate::proto::document::{ReadPast, ShardId};
-use crate::proto::event::{Effect, Event, Job, JobId, Service as NodeService, ServiceNews, Ticket};
-use crate::proto::hooks::Source;
-use crate::proto::request::{ActionResult, Actions, LoggedEvent};
-use crate::proto::time::{Instant, Now};
-use crate::store::{self, History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread};
 
 /// Returns the first message on each new link.
 pub type MakeHello = Arc<dyn Fn() -> Vec<u8> + Send + Sync>;
@@ -174,7 +174,7 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done);
 
     /// Tells which roster is in force, for the log.
-    fn note_roster(&mut self, _roster: &crate::proto::roster::Roster) {}
+    fn note_roster(&mut self, _roster: &collective_types::roster::Roster) {}
 
     /// Does not begin an action any more that still waits for its turn.
     fn withdraw(&self, _id: JobId) {}
@@ -423,7 +423,7 @@ fn folder(dir: &StateDir, key: Key) -> PathBuf {
 impl Home for StateDir {
     fn load_identity(&self, key: Key) -> anyhow::Result<Option<Identity>> {
         let folder = folder(self, key);
-        let Some(files) = store::load_identity(&folder)? else { return Ok(None) };
+        let Some(files) = collective_store::load_identity(&folder)? else { return Ok(None) };
         let identity = Identity::from_parts(files.certificate, files.key.to_vec())
             .map_err(|error| anyhow!("{error}; restore the identity files of {} from a backup", folder.display()))?;
         Ok(Some(identity))
@@ -437,9 +437,11 @@ impl Home for StateDir {
             // The folder itself must outlive a power cut, too.
             fs_err::File::open(self.path())?.sync_all()?;
         }
-        let files =
-            store::Identity { certificate: identity.certificate().to_vec(), key: identity.key().to_vec().into() };
-        Ok(store::save_identity(&folder, &files)?)
+        let files = collective_store::Identity {
+            certificate: identity.certificate().to_vec(),
+            key: identity.key().to_vec().into(),
+        };
+        Ok(collective_store::save_identity(&folder, &files)?)
     }
 
     fn drop_next_identity(&mut self) -> anyhow::Result<()> {
@@ -458,10 +460,10 @@ impl Home for StateDir {
     }
 
     fn set_store_aside(&mut self) -> anyhow::Result<()> {
-        let database = self.path().join(store::DATABASE_FILE);
+        let database = self.path().join(collective_store::DATABASE_FILE);
         let aside = free_name(&database);
         // First, so that a crash in between leaves it to no other database.
-        store::set_history_aside(self.path(), &aside)?;
+        collective_store::set_history_aside(self.path(), &aside)?;
         fs_err::rename(&database, &aside)?;
         tracing::info!(kept = %aside.display(), "the data from before joining is kept");
         Ok(())

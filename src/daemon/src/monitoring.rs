@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_api::{MachineStatus, Request, Response, SERVICE_STATE};
+use collective_types::name::{MemberName, NodeName};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::handler::{Asked, ask};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{MachineStatus, Request, Response, SERVICE_STATE};
 
 /// How often to find out which monitors watch which nodes.
 const PLAN_EVERY: Duration = Duration::from_secs(10);

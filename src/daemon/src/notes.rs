@@ -4,9 +4,9 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use crate::proto::request::{ChangeLine, ReceiptLine};
-use crate::proto::roster::Roster;
-use crate::store::Receipts;
+use collective_api::{ChangeLine, ReceiptLine};
+use collective_store::Receipts;
+use collective_types::roster::Roster;
 
 /// How soon a note is written down.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);

@@ -1,10 +1,11 @@
 //! Replaces passwords in requests by their hashes if nobody has to read them again.
 
+use collective_api::Request;
+use collective_core::core::Stored;
+use collective_nodes::schema;
+use collective_nodes::secrets::passwords;
+
 use super::machine::{Machine, random};
-use crate::nodes::schema;
-use crate::nodes::secrets::passwords;
-use crate::proto::core::Stored;
-use crate::proto::request::Request;
 
 /// How many rounds of hashing it may take to compare a password with the stored hash: about a second.
 const ROUNDS_MAX: u64 = 2_000_000;

@@ -3,17 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, anyhow};
-
-use crate::proto::document::{
-    Actor, ChangeId, Damage, Documents, Generation, NewSnapshot, PastChange, ShardId, StoredSnapshot,
-};
-use crate::proto::facts::PeerRecord;
-use crate::proto::identity::MemberId;
-use crate::proto::protocols::epoch::AcceptorState;
-use crate::proto::protocols::invite::Invite;
-use crate::proto::record::Record;
-use crate::proto::roster::Roster;
-use crate::store::{self, ME, REFILLING};
+use collective_db::{Actor, ChangeId, Damage, Documents, Generation, NewSnapshot, PastChange, ShardId, StoredSnapshot};
+use collective_protocols::epoch::AcceptorState;
+use collective_protocols::facts::PeerRecord;
+use collective_protocols::invite::Invite;
+use collective_protocols::record::Record;
+use collective_store::{ME, REFILLING};
+use collective_types::identity::MemberId;
+use collective_types::roster::Roster;
 
 /// The setting that holds the notice of this member's removal from the roster.
 const REMOVED: &str = "removed";
@@ -59,7 +56,7 @@ pub struct Kept {
 ///
 /// # Errors
 /// When something that safety depends on cannot be read. The daemon must not start as if it had never existed.
-pub fn decode(loaded: store::Loaded) -> anyhow::Result<Kept> {
+pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Kept> {
     if loaded.has_forgotten_promises() {
         let what: Vec<_> = loaded.damaged.iter().map(ToString::to_string).collect();
         return Err(anyhow!(
@@ -123,12 +120,15 @@ pub fn decode(loaded: store::Loaded) -> anyhow::Result<Kept> {
 }
 
 /// Returns the documents that do not load.
-pub(super) fn broken_documents(loaded: &store::Loaded) -> BTreeSet<u8> {
+pub(super) fn broken_documents(loaded: &collective_store::Loaded) -> BTreeSet<u8> {
     let (_, damages) = documents(loaded.snapshots.clone(), loaded.changes.clone());
     damages.iter().map(|damage| damage.shard.number()).collect()
 }
 
-fn documents(snapshots: BTreeMap<(u8, u64), Vec<u8>>, changes: Vec<store::StoredChange>) -> (Documents, Vec<Damage>) {
+fn documents(
+    snapshots: BTreeMap<(u8, u64), Vec<u8>>,
+    changes: Vec<collective_store::StoredChange>,
+) -> (Documents, Vec<Damage>) {
     let snapshots = snapshots
         .into_iter()
         .filter_map(|((shard, generation), bytes)| {
@@ -151,15 +151,15 @@ fn documents(snapshots: BTreeMap<(u8, u64), Vec<u8>>, changes: Vec<store::Stored
 }
 
 /// Encodes a record of the core.
-pub fn encode(record: Record) -> Vec<store::StoredRecord> {
+pub fn encode(record: Record) -> Vec<collective_store::StoredRecord> {
     match record {
-        Record::Incarnation(incarnation) => vec![store::StoredRecord::Incarnation(incarnation)],
-        Record::Sequence(sequence) => vec![store::StoredRecord::Sequence(sequence)],
-        Record::Roster(roster) => vec![store::StoredRecord::Roster(bytes(&roster))],
-        Record::Acceptor(state) => vec![store::StoredRecord::Acceptor(bytes(&state))],
-        Record::Invite(invite) => vec![store::StoredRecord::Invite { id: invite.id, bytes: bytes(&invite) }],
-        Record::DropInvite(id) => vec![store::StoredRecord::DropInvite(id)],
-        Record::Change { id, bytes } => vec![store::StoredRecord::Change {
+        Record::Incarnation(incarnation) => vec![collective_store::StoredRecord::Incarnation(incarnation)],
+        Record::Sequence(sequence) => vec![collective_store::StoredRecord::Sequence(sequence)],
+        Record::Roster(roster) => vec![collective_store::StoredRecord::Roster(bytes(&roster))],
+        Record::Acceptor(state) => vec![collective_store::StoredRecord::Acceptor(bytes(&state))],
+        Record::Invite(invite) => vec![collective_store::StoredRecord::Invite { id: invite.id, bytes: bytes(&invite) }],
+        Record::DropInvite(id) => vec![collective_store::StoredRecord::DropInvite(id)],
+        Record::Change { id, bytes } => vec![collective_store::StoredRecord::Change {
             shard: id.shard.number(),
             generation: id.generation.0,
             actor: id.actor.0,
@@ -168,8 +168,8 @@ pub fn encode(record: Record) -> Vec<store::StoredRecord> {
         }],
         Record::Snapshot(NewSnapshot { snapshot, covers, past }) => {
             let shard = snapshot.shard.number();
-            let past = (!past.is_empty()).then(|| store::StoredRecord::Past { shard, bytes: bytes(&past) });
-            let snapshot = store::StoredRecord::Snapshot {
+            let past = (!past.is_empty()).then(|| collective_store::StoredRecord::Past { shard, bytes: bytes(&past) });
+            let snapshot = collective_store::StoredRecord::Snapshot {
                 shard,
                 generation: snapshot.generation.0,
                 bytes: snapshot.bytes,
@@ -178,15 +178,18 @@ pub fn encode(record: Record) -> Vec<store::StoredRecord> {
             past.into_iter().chain([snapshot]).collect()
         }
         Record::PastMended { shard, loss } => {
-            vec![store::StoredRecord::PastMended { shard: shard.number(), loss }]
+            vec![collective_store::StoredRecord::PastMended { shard: shard.number(), loss }]
         }
-        Record::Peer { id, record } => vec![store::StoredRecord::Peer { id, bytes: bytes(&record) }],
+        Record::Peer { id, record } => vec![collective_store::StoredRecord::Peer { id, bytes: bytes(&record) }],
         Record::Refilled => vec![refilling(false)],
         Record::OldDisk { generation } => {
-            vec![store::StoredRecord::Setting { key: OLD_DISK.into(), value: generation.to_be_bytes().to_vec() }]
+            vec![collective_store::StoredRecord::Setting {
+                key: OLD_DISK.into(),
+                value: generation.to_be_bytes().to_vec(),
+            }]
         }
         Record::Removed(notice) => {
-            vec![store::StoredRecord::Setting { key: REMOVED.into(), value: notice.into_bytes() }]
+            vec![collective_store::StoredRecord::Setting { key: REMOVED.into(), value: notice.into_bytes() }]
         }
     }
 }
@@ -197,13 +200,16 @@ pub(super) fn past_changes(blocks: &[Vec<u8>]) -> Vec<PastChange> {
 }
 
 /// Encodes whether documents were lost that other members must supply again.
-pub(super) fn refilling(is_refilling: bool) -> store::StoredRecord {
-    store::StoredRecord::Setting { key: REFILLING.into(), value: if is_refilling { vec![1] } else { Vec::new() } }
+pub(super) fn refilling(is_refilling: bool) -> collective_store::StoredRecord {
+    collective_store::StoredRecord::Setting {
+        key: REFILLING.into(),
+        value: if is_refilling { vec![1] } else { Vec::new() },
+    }
 }
 
 /// Encodes the seed of this member's own key for secrets.
-pub(super) fn member_secret(secret: &[u8; 32]) -> store::StoredRecord {
-    store::StoredRecord::Setting { key: MEMBER_SECRET.into(), value: secret.to_vec() }
+pub(super) fn member_secret(secret: &[u8; 32]) -> collective_store::StoredRecord {
+    collective_store::StoredRecord::Setting { key: MEMBER_SECRET.into(), value: secret.to_vec() }
 }
 
 /// Encodes a new member's first records: its ID, the roster it starts with, and the addresses of the others.
@@ -211,12 +217,12 @@ pub fn encode_enrolment(
     me: MemberId,
     roster: &Roster,
     peers: &BTreeMap<MemberId, PeerRecord>,
-) -> Vec<store::StoredRecord> {
+) -> Vec<collective_store::StoredRecord> {
     let mut records = vec![
-        store::StoredRecord::Setting { key: ME.into(), value: me.0.to_vec() },
-        store::StoredRecord::Roster(bytes(roster)),
+        collective_store::StoredRecord::Setting { key: ME.into(), value: me.0.to_vec() },
+        collective_store::StoredRecord::Roster(bytes(roster)),
     ];
-    records.extend(peers.iter().map(|(id, peer)| store::StoredRecord::Peer { id: *id, bytes: bytes(peer) }));
+    records.extend(peers.iter().map(|(id, peer)| collective_store::StoredRecord::Peer { id: *id, bytes: bytes(peer) }));
     records
 }
 
@@ -226,13 +232,14 @@ fn bytes(value: &impl minicbor::Encode<()>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use collective_store::{MemoryStore, Store};
+    use collective_types::identity::InviteId;
+    use collective_types::name::MemberName;
+    use collective_types::roster::Role;
+    use collective_types::roster::testing::voters;
+    use collective_types::time::WallTime;
+
     use super::*;
-    use crate::nodes::name::MemberName;
-    use crate::proto::identity::InviteId;
-    use crate::proto::roster::Role;
-    use crate::proto::roster::testing::voters;
-    use crate::proto::time::WallTime;
-    use crate::store::{MemoryStore, Store};
 
     #[test]
     fn whatever_the_core_wants_kept_is_there_at_the_next_start() {

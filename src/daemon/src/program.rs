@@ -7,6 +7,7 @@ use std::process::{Command, ExitCode};
 
 use anyhow::Context;
 use clap::Parser;
+use collective_config::{Config, DaemonArgs, KEYS};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{Level, Metadata};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -15,9 +16,8 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Registry, reload};
 
+use crate::Options;
 use crate::actions;
-use crate::config::{Config, DaemonArgs, KEYS};
-use crate::daemon::{self, Options};
 
 /// Makes the C library's allocator return free memory to the system at once: one arena, and a mapping of its own for
 /// every block of 128 KiB or more. By default these thresholds grow with the largest block ever freed, and an import
@@ -54,7 +54,7 @@ pub fn main() -> ExitCode {
     };
     restart_with_allocator_settings();
     if std::process::id() == 1 {
-        return daemon::run_as_first_process().unwrap_or_else(|error| {
+        return crate::run_as_first_process().unwrap_or_else(|error| {
             complain(&format!("{error:#}"));
             ExitCode::FAILURE
         });
@@ -91,14 +91,14 @@ pub fn main() -> ExitCode {
 
 /// Runs the daemon until it ends. Threads that hang do not delay that.
 fn run(config: Config, options: Options, signals: Signals) -> anyhow::Result<()> {
-    daemon::end_in_time().context("signals cannot be watched")?;
+    crate::end_in_time().context("signals cannot be watched")?;
     // One thread: nearly every packet on the socket is for the loop, and handing it over to another thread costs more
     // than the work itself. The local API and the store have a thread each.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     // A spawned task: waking the future that `block_on` itself polls goes through the kernel, even on one thread.
     let result = runtime.block_on(async {
         tokio::spawn(signals.heed(config.clone()));
-        tokio::spawn(daemon::run(config, options)).await
+        tokio::spawn(crate::run(config, options)).await
     });
     // One of its threads may wait forever, for an action on a dead disk or for a name server.
     runtime.shutdown_background();

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use collective_api::{CONSOLE_ACTION, Request, Response};
+use collective_types::name::NodeName;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::handler::{Asked, ask};
 use super::monitoring::{ANSWER_WITHIN, own_nodes};
-use crate::nodes::name::NodeName;
-use crate::proto::request::{CONSOLE_ACTION, Request, Response};
 
 /// How often to look for consoles to open.
 const LOOK: Duration = Duration::from_secs(10);

@@ -5,17 +5,18 @@ mod repair;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
 
+use collective_api::{Done, ErrorCode, Refusal};
+use collective_config::Config;
+use collective_core::core::members_of;
+use collective_protocols::record::Record;
+use collective_store::{DirError, OnDamage, StateDir, StoreError};
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::roster::{Member, RecoveryError, Roster};
+use collective_types::time::WallTime;
+
 use super::machine::{Home, Host, Machine};
 use super::persist::{self, Kept};
-use crate::config::Config;
-use crate::nodes::name::MemberName;
-use crate::proto::core::members_of;
-use crate::proto::identity::MemberId;
-use crate::proto::record::Record;
-use crate::proto::request::{Done, ErrorCode, Refusal};
-use crate::proto::roster::{Member, RecoveryError, Roster};
-use crate::proto::time::WallTime;
-use crate::store::{self, DirError, OnDamage, StateDir, StoreError};
 
 /// A planned recovery.
 #[derive(Debug)]
@@ -23,7 +24,7 @@ pub struct Recovery {
     /// The roster with which the kept members continue.
     pub roster: Roster,
     /// The records to store for it, on the one member where the recovery is made.
-    pub records: Vec<store::StoredRecord>,
+    pub records: Vec<collective_store::StoredRecord>,
     kept: Vec<MemberName>,
     lost: Vec<MemberName>,
 }
@@ -37,7 +38,7 @@ pub struct Recovery {
 /// A refusal when the daemon runs, nothing is stored here, the kept members have quorum, or `is_agreed` is missing.
 pub fn recover(config: &Config, keep: &str, is_agreed: bool) -> Result<Done, Refusal> {
     let dir = &config.state_dir;
-    match fs_err::metadata(dir.join(store::DATABASE_FILE)) {
+    match fs_err::metadata(dir.join(collective_store::DATABASE_FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let message = format!("there is no collective in {}", dir.display());
             return Err(Refusal::new(ErrorCode::NotFound, message, "name the right one with --state-dir"));

@@ -3,13 +3,13 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use collective_api::{ErrorCode, Request, Response, TokenText};
+use collective_config::Config;
 use fs_err as fs;
 use tokio::sync::mpsc;
 
 use super::handler::{Asked, ask};
 use super::state::State;
-use crate::config::Config;
-use crate::proto::request::{ErrorCode, Request, Response, TokenText};
 
 /// The first and the longest pause between two rounds over all seeds.
 const PAUSE_FIRST: Duration = Duration::from_secs(1);
@@ -122,8 +122,9 @@ async fn is_in_a_collective(requests: &mpsc::Sender<Asked>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use collective_config::Layer;
+
     use super::*;
-    use crate::config::Layer;
 
     #[tokio::test]
     async fn a_member_that_cannot_read_its_token_says_so_until_it_has_joined() {

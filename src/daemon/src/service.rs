@@ -8,14 +8,14 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use collective_api::{Request, Response, Votes};
+use collective_core::core::Core;
+use collective_types::count::count;
+use collective_types::time::Instant;
 use sd_notify::NotifyState;
 use tokio::sync::mpsc;
 
 use super::handler::{Asked, ask};
-use crate::nodes::count::count;
-use crate::proto::core::Core;
-use crate::proto::request::{Request, Response, Votes};
-use crate::proto::time::Instant;
 
 /// How often to read the votes.
 const LOOK: Duration = Duration::from_secs(1);

@@ -5,24 +5,24 @@ mod loss;
 use std::collections::BTreeMap;
 
 use anyhow::{Context, anyhow};
+use collective_config::Config;
+use collective_core::core::Answer;
+use collective_db::{Actor, Documents, Entity, PRESENT, Put};
+use collective_net::Identity;
+use collective_nodes::attributes::{EVERYTHING, Source};
+use collective_nodes::schema::CANDIDATES;
+use collective_protocols::facts::PeerRecord;
+use collective_protocols::record::Record;
+use collective_store::{OnDamage, StateDir, Store, StoredRecord};
+use collective_types::identity::{ClusterId, Fingerprint, MemberId};
+use collective_types::invite_token::Seed;
+use collective_types::name::{GroupName, MemberName};
+use collective_types::roster::{Member, Role, Roster};
 use ring::digest;
 use tokio::sync::oneshot;
 
 use super::machine::{Home, Host, Key, Machine, random};
 use super::persist;
-use crate::config::Config;
-use crate::net::Identity;
-use crate::nodes::attributes::{EVERYTHING, Source};
-use crate::nodes::name::{GroupName, MemberName};
-use crate::nodes::schema::CANDIDATES;
-use crate::proto::core::Answer;
-use crate::proto::document::{Actor, Documents, Entity, PRESENT, Put};
-use crate::proto::facts::PeerRecord;
-use crate::proto::identity::{ClusterId, Fingerprint, MemberId};
-use crate::proto::protocols::invite::Seed;
-use crate::proto::record::Record;
-use crate::proto::roster::{Member, Role, Roster};
-use crate::store::{self, OnDamage, StateDir, Store, StoredRecord};
 
 /// An opened home, and what it holds.
 #[derive(Debug)]
@@ -50,7 +50,7 @@ pub(super) struct PendingJoin {
 /// # Errors
 /// When the directory cannot be used, with what to do about it.
 pub fn initialise(config: &Config) -> anyhow::Result<(MemberName, bool)> {
-    let fresh = !config.state_dir.join(store::DATABASE_FILE).exists();
+    let fresh = !config.state_dir.join(collective_store::DATABASE_FILE).exists();
     // Root may do this for the user that runs the daemon.
     let home = Box::new(StateDir::open_for_owner(&config.state_dir)?);
     let state = State::open_in(home, config, &Host::default())?;
@@ -295,8 +295,9 @@ fn found(config: &Config, machine: &dyn Machine, fingerprint: Fingerprint) -> an
 
 #[cfg(test)]
 mod tests {
+    use collective_config::Layer;
+
     use super::*;
-    use crate::config::Layer;
 
     #[test]
     fn there_is_one_new_key_until_it_is_in_use() {
@@ -320,7 +321,7 @@ mod tests {
     #[test]
     fn no_life_has_an_incarnation_that_others_know_of_an_earlier_one() {
         // R9.
-        let mut store = store::MemoryStore::new();
+        let mut store = collective_store::MemoryStore::new();
         store.commit(&[StoredRecord::Incarnation(4)]).expect("in memory");
         let mut next = |seen| read_for_next_session(&mut store, seen).expect("whole").incarnation;
         assert_eq!([next(None), next(None)], [5, 6], "a start cannot know whether the last one was told");
@@ -335,7 +336,7 @@ mod tests {
         let config = Config::from(Layer { name: MemberName::new("m1").ok(), state_dir, ..Layer::default() });
         let open = || State::open(&config, &Host::default()).expect("others have its data");
         let mut state = open();
-        let roster = crate::proto::roster::testing::voters(2);
+        let roster = collective_types::roster::testing::voters(2);
         let broken =
             StoredRecord::Change { shard: 1, generation: 0, actor: [1; 16], seq: 1, bytes: b"no change".to_vec() };
         state
@@ -349,7 +350,7 @@ mod tests {
         assert!(state.kept.is_refilling);
         // Unreadable records are replaced before all documents are complete. After that, only this setting shows the
         // loss.
-        let note = state.store.load().expect("readable").settings.remove(store::REFILLING);
+        let note = state.store.load().expect("readable").settings.remove(collective_store::REFILLING);
         assert_eq!(note, Some(vec![1]), "a crash in this moment must not let it vote");
     }
 }

@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use collective_api::{Request, Response};
+use collective_store::drop_aside;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::handler::{Asked, ask};
 use super::monitoring::ANSWER_WITHIN;
-use crate::proto::request::{Request, Response};
-use crate::store::drop_aside;
 
 /// How often to look for them.
 const EVERY: Duration = Duration::from_secs(3_600);

@@ -7,11 +7,12 @@ use std::cell::OnceCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_types::name::{GroupName, NodeName};
+
 use super::key::{Entity, SHARDS};
 use super::vet::{Op, OpId};
 use super::{Documents, ShardId};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::proto::document::internal_keys::{PRESENT, RENAMED_TO};
+use crate::internal_keys::{PRESENT, RENAMED_TO};
 
 /// A view of the documents that includes changes which are not durable yet; created by [`Documents::ahead`].
 #[derive(Debug)]
@@ -165,9 +166,10 @@ impl<'a> Ahead<'a> {
 
 #[cfg(test)]
 mod tests {
+    use collective_types::time::WallTime;
+
     use super::super::{Actor, Put};
     use super::*;
-    use crate::proto::time::WallTime;
 
     fn node(name: &str) -> Entity {
         Entity::Node(NodeName::new(name).expect("a valid name"))

@@ -1,9 +1,10 @@
 //! Implements [`Source`] for the documents: the visible attributes, without internal ones.
 
+use collective_nodes::attributes::{self, CollectedRow, Rows, Source, collected_rows};
+use collective_types::name::{GroupName, NodeName};
+
 use super::read::Near;
 use super::{Ahead, Documents, Entity, PRESENT, Row, Values};
-use crate::nodes::attributes::{self, CollectedRow, Rows, Source, collected_rows};
-use crate::nodes::name::{GroupName, NodeName};
 
 impl<'a> attributes::Row<'a> for Row<'a> {
     type Near = Near<'a>;

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use collective_types::time::WallTime;
+
 use super::key::{Actor, Entity, ShardId};
 use super::requester::Requester;
 use super::{DocumentError, Documents, PUT_BYTES_MAX, PUTS_MAX, Put, Written, check};
-use crate::proto::document::internal_keys::{FORMERLY, RENAMED_TO};
-use crate::proto::time::WallTime;
+use crate::internal_keys::{FORMERLY, RENAMED_TO};
 
 /// A part of a write that becomes one change of one document. Every peer accepts its size.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -7,16 +7,18 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use collective_types::time::WallTime;
+
 use super::archive::{self, Archive};
+use super::internal_keys::REQUESTER;
 use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId, UNNUMBERED};
 use super::log::{PastChange, Replaced};
 use super::past::{ReadPast, Writing, writings_in};
 use super::read::Values;
-use super::requester::{REQUESTER, Requester};
+use super::requester::Requester;
 use super::shard::Shard;
 use super::snapshot::{WrittenValue, changes_of};
 use super::vet::{self, GENESIS, Op, OpId, Parsed};
-use crate::proto::time::WallTime;
 
 /// The known changes of one document.
 pub struct Chronicle {
@@ -305,7 +307,7 @@ pub(super) mod tests {
     use super::super::{Documents, NewChange, Past, Put};
     use super::*;
 
-    pub(in super::super) const SHARD: ShardId = ShardId::SETTINGS;
+    pub(crate) const SHARD: ShardId = ShardId::SETTINGS;
 
     /// A repeatable series of numbers.
     struct Chance(u64);
@@ -319,15 +321,15 @@ pub(super) mod tests {
 
     /// Two members that write the same few values, often without having seen the other's, and what the first one keeps.
     #[derive(Default)]
-    pub(in super::super) struct Pair {
-        pub(in super::super) members: [Documents; 2],
+    pub(crate) struct Pair {
+        pub(crate) members: [Documents; 2],
         missed: [Vec<NewChange>; 2],
         kept: Arc<Mutex<Vec<PastChange>>>,
     }
 
     impl Pair {
         /// Lets them write 60 times.
-        pub(in super::super) fn busy(seed: u64) -> Self {
+        pub(crate) fn busy(seed: u64) -> Self {
             let (mut chance, mut pair) = (Chance(seed), Self::default());
             for request in 1..60 {
                 pair.write(chance.below(2) as usize, request, &mut chance);
@@ -373,7 +375,7 @@ pub(super) mod tests {
         }
 
         /// Returns the past of the first member, without its oldest changes.
-        pub(in super::super) fn past(&self, without: usize) -> Past {
+        pub(crate) fn past(&self, without: usize) -> Past {
             let (mut past, kept) = (self.members[0].past([SHARD]), self.kept.clone());
             past.remember(ReadPast::new(move |_, _| {
                 (kept.lock().expect("no panic").iter().skip(without).cloned().collect(), None)

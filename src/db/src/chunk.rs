@@ -127,11 +127,11 @@ pub(super) fn hash(kind: u8, body: &[u8]) -> [u8; 32] {
 
 #[cfg(test)]
 mod tests {
+    use collective_types::name::{GroupName, NodeName};
     use rand_chacha::ChaCha8Rng;
     use rand_core::{Rng, SeedableRng};
 
     use super::*;
-    use crate::nodes::name::{GroupName, NodeName};
 
     /// Draws a change with few different values, so that columns have runs, and with numbers of all lengths.
     fn change_of(seed: u64) -> Parsed {

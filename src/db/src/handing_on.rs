@@ -56,9 +56,10 @@ pub fn unpack(text: &str) -> Option<Vec<PastChange>> {
 mod tests {
     use std::sync::Mutex;
 
+    use collective_types::time::WallTime;
+
     use super::super::{Actor, Entity, Past, Put, ReadPast, Writing};
     use super::*;
-    use crate::proto::time::WallTime;
 
     const SHARD: ShardId = ShardId::SETTINGS;
 

@@ -7,7 +7,7 @@
 //! | [`PRESENT`] | node, group | marks that the entity exists |
 //! | [`RENAMED_FROM`], [`RENAMED_TO`], [`FORMERLY`] | node, group | names from renames |
 //! | [`EDITS`], [`MOVED`] | node; group | recent changes of group membership; see [`List`](super::List) |
-//! | [`ManagerRecord::ATTRIBUTE`](crate::proto::election::ManagerRecord::ATTRIBUTE) | node | the manager and its fencing token |
+//! | [`ManagerRecord::ATTRIBUTE`](collective_types::manager_record::ManagerRecord::ATTRIBUTE) | node | the manager and its fencing token |
 //! | [`RESERVATION_PREFIX`], [`STATE_PREFIX`] | node | JSON |
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
@@ -17,7 +17,7 @@
 //! | [`IDEAL_VOTERS`], [`REPLACE_VOTER_AFTER`] | settings | a decimal number |
 //! | [`NAME_FLAG`], [`DRAIN_PREFIX`], [`STANDBY_PREFIX`], [`NONVOLUNTEER_PREFIX`], [`ORDERED_VOTER_PREFIX`] | settings | a flag for the member whose ID follows |
 
-pub use crate::nodes::attributes::PRESENT;
+pub use collective_nodes::attributes::PRESENT;
 
 /// The previous name of a node or group, which undo restores.
 pub const RENAMED_FROM: &str = "!renamed-from";

@@ -1,16 +1,14 @@
 //! Keys determine the document and the bucket of an attribute, based on the name of its entity.
 
-use std::cmp::Ordering;
 use std::fmt;
 
 use automerge::ChangeHash;
+pub use collective_types::identity::{Actor, actor_prefix};
+use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, GroupName, NodeName};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 use ring::digest;
-
-use crate::nodes::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, GroupName, NodeName};
-pub use crate::proto::identity::{Actor, actor_prefix};
 
 /// Number of documents in the database: 64 for nodes, and [`ShardId::SETTINGS`].
 pub const SHARDS: usize = 65;
@@ -113,7 +111,7 @@ impl ChangeId {
     }
 }
 
-/// The subject of an attribute: an [`Owner`](crate::nodes::attributes::Owner), or the collective itself.
+/// The subject of an attribute: an [`Owner`](collective_nodes::attributes::Owner), or the collective itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Entity {
     /// A managed machine.

@@ -7,6 +7,8 @@
 //! From time to time a document is stored as a snapshot, without its history, and old changes leave the memory. A member
 //! that lacks one of them merges a snapshot ([`Documents::merge`]).
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod ahead;
 mod archive;
 mod attributes;
@@ -37,6 +39,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use automerge::ChangeHash;
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::WallTime;
 use smol_str::SmolStr;
 
 pub use ahead::Ahead;
@@ -48,16 +52,13 @@ pub use key::{Actor, ChangeId, Entity, Generation, SHARDS, ShardId, VALUE_BYTES_
 pub use lists::{List, are_same_groups};
 pub use log::PastChange;
 pub use past::{Past, PastPart, ReadPast, Saved, Writing};
-pub use vet::CHANGE_BYTES_MAX;
-
-use crate::nodes::name::{GroupName, NodeName};
-use crate::proto::time::WallTime;
 use read::AttributeChange;
 pub use read::{KeptRow, Near, Row, Values};
 pub use requester::Requester;
 pub use reservation::ReservationRecord;
 use shard::{Shard, Taken};
 use snapshot::{Snapshot, WrittenValue};
+pub use vet::CHANGE_BYTES_MAX;
 
 /// Maximum number of puts in one change.
 pub const PUTS_MAX: usize = 1_000;
@@ -247,7 +248,7 @@ pub enum Lacking {
     Snapshot,
 }
 
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 impl Lacking {
     /// Returns the changes of a document that has forgotten none.
     pub fn changes(self) -> Missing {

@@ -13,11 +13,12 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::attributes::GROUPS;
+
 use super::ahead::Ahead;
 use super::key::{Actor, Entity};
 use super::{Put, VALUE_BYTES_MAX};
-use crate::nodes::attributes::GROUPS;
-use crate::proto::document::internal_keys::EDITS;
+use crate::internal_keys::EDITS;
 
 /// For how many groups the last edit is kept, and for how many edits all their groups are.
 const GROUPS_KEPT: usize = 32;

@@ -8,6 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use automerge::ChangeHash;
+use collective_types::time::WallTime;
 
 use super::chronicle::{Chronicle, in_seconds};
 use super::key::{ChangeId, Entity, ShardId};
@@ -17,7 +18,6 @@ use super::requester::Requester;
 use super::shard::Shard;
 use super::vet::{GENESIS, Op, Parsed};
 use super::{Actor, Documents};
-use crate::proto::time::WallTime;
 
 /// Some changes of a document that are kept on disk, and the number of the part if another one follows.
 pub type PastPart = (Vec<PastChange>, Option<u64>);
@@ -233,10 +233,10 @@ pub(super) fn writings_in(
 #[cfg(test)]
 mod tests {
     use automerge::Automerge;
+    use collective_types::name::NodeName;
 
     use super::super::{NewChange, Put, Replaces};
     use super::*;
-    use crate::nodes::name::NodeName;
 
     #[test]
     fn a_hidden_value_that_is_written_again_leaves_a_conflict_and_can_be_undone() {

@@ -9,6 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::WallTime;
 use smallvec::SmallVec;
 use smol_str::SmolStr;
 
@@ -18,9 +20,7 @@ use super::log::Replaced;
 use super::shared::SharedMap;
 use super::snapshot::WrittenValue;
 use super::vet::{Op, OpId};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::proto::document::internal_keys::PRESENT;
-use crate::proto::time::WallTime;
+use crate::internal_keys::PRESENT;
 
 /// One value of an attribute of an entity. There are several when members wrote concurrently.
 #[derive(Clone, Debug)]

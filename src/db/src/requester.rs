@@ -6,11 +6,12 @@
 use std::fmt::Write;
 use std::sync::Arc;
 
+use collective_types::person::Person;
+
 use super::Put;
 use super::internal_keys::REQUESTER;
 use super::key::Entity;
 use super::vet::{Op, Parsed};
-use crate::proto::person::Person;
 
 /// The user who requested a change, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,15 +1,15 @@
 //! The stored form of a reservation: JSON in an internal attribute of the node, so that it follows a rename.
 
+use collective_nodes::attributes::Source;
+use collective_types::name::NodeName;
+use collective_types::person::owner_of;
+use collective_types::time::WallTime;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
 use super::internal_keys::RESERVATION_PREFIX;
 use super::{Entity, Put, Values};
-use crate::nodes::attributes::Source;
-use crate::nodes::name::NodeName;
-use crate::proto::person::owner_of;
-use crate::proto::time::WallTime;
 
 /// The reservation of one node by one owner.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

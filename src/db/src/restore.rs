@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use collective_nodes::noderange;
+use collective_types::time::WallTime;
+
 use super::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, IDEAL_VOTERS, REPLACE_VOTER_AFTER, RIGHT_PREFIX};
 use super::{Entity, ReservationRecord, Values};
-use crate::nodes::noderange;
-use crate::proto::time::WallTime;
 
 /// A kind of settings that users make, and that mean the same in any collective.
 #[derive(Debug)]

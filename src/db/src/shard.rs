@@ -10,6 +10,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use automerge::{Automerge, ChangeHash};
+use collective_nodes::attributes::GROUPS;
+use collective_types::time::WallTime;
 
 use super::ahead::follow;
 use super::genesis::GENESIS_DOCUMENT;
@@ -21,8 +23,6 @@ use super::saved::{self, actor_of};
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of};
 use super::vet::{self, GENESIS, Op, OpId, Parsed};
 use super::{DocumentError, Lacking, Missing, NewChange, Put, Received, Rejected, Replaces, Vector};
-use crate::nodes::attributes::GROUPS;
-use crate::proto::time::WallTime;
 
 /// One document of the database.
 #[derive(Clone, Debug)]

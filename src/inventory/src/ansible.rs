@@ -7,13 +7,14 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use collective_nodes::attributes::Owner;
+use collective_nodes::schema;
+use collective_types::name::NodeName;
+
 use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::intake::{Intake, Weight};
 use super::tree::{Place, Tree, Value};
 use super::{InventoryError, InventoryProblem, OUR_SECTION, exported, fields};
-use crate::nodes::attributes::Owner;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema;
 
 const META: &str = "_meta";
 /// The fields that a group may have.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use collective_nodes::attributes::GROUPS;
+use collective_nodes::schema::{self, CONTROLLER};
+use collective_types::name::NodeName;
+
 use super::fields::{self, ADDRESS, FAR, HWADDR, NODE, OF_OTHERS};
 use super::intake::Intake;
 use super::table::Table;
 use super::{InventoryError, ranges, refuse, secrets, values};
-use crate::nodes::attributes::GROUPS;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema::{self, CONTROLLER};
 
 /// How many rows give evidence. The others are taken to be alike.
 const LOOKED_AT: usize = 500;

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::attributes::{Lineage, NODERANGE, Owner, Row, Source, circle};
+use collective_nodes::noderange;
+use collective_nodes::schema::CONTROLLER;
+use collective_types::count::count;
+use collective_types::name::{AttributeName, GroupName, NodeName};
+
 use super::{Inventory, InventoryError, InventoryProblem};
-use crate::nodes::attributes::{Lineage, NODERANGE, Owner, Row, Source, circle};
-use crate::nodes::count::count;
-use crate::nodes::name::{AttributeName, GroupName, NodeName};
-use crate::nodes::noderange;
-use crate::nodes::schema::CONTROLLER;
 
 const CONTROLLER_PORT: &str = "hardwaremanagement.port";
 /// From how many nodes on nobody sees at a glance what has changed.

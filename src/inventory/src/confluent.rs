@@ -4,13 +4,14 @@
 //! An attribute is `{"value": ...}` or `{"expression": ...}`, and both are imported unchanged. A group may follow a
 //! noderange.
 
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
+use collective_nodes::expression::Expression;
+use collective_nodes::{noderange, schema};
+use collective_types::name::GroupName;
+
 use super::intake::{Intake, Weight};
 use super::tree::{Place, Tree, Value};
 use super::{DumpKey, InventoryError, OUR_SECTION, UserRole, refuse};
-use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
-use crate::nodes::expression::Expression;
-use crate::nodes::name::GroupName;
-use crate::nodes::{noderange, schema};
 
 /// Returns whether a document has the top-level names of a Confluent dump.
 pub(super) fn is_dump(tree: &Tree<'_>) -> bool {

@@ -3,12 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::schema;
+
 use super::fields::{self, KEY, NODE};
 use super::intake::{Intake, Weight};
 use super::records::{Record, Records, VALUE};
 use super::tree::{Entries, Tree, Value};
 use super::{InventoryError, Reading, kubernetes, refuse, values};
-use crate::nodes::schema;
 
 /// How deep records are searched.
 const DEPTH_MAX: usize = 6;

@@ -8,15 +8,16 @@ use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 
+use collective_nodes::attributes::{
+    self, CollectedRow, EVERYTHING, GROUPS, Owner, Rows, Source, collected_rows, leave_repeated,
+};
+use collective_nodes::expression::Expression;
+use collective_nodes::schema;
+use collective_types::name::{AttributeName, GroupName, NodeName};
+
 use super::intake::Intake;
 use super::tree::{Place, Tree, Value};
 use super::{Inventory, InventoryError};
-use crate::nodes::attributes::{
-    self, CollectedRow, EVERYTHING, GROUPS, Owner, Rows, Source, collected_rows, leave_repeated,
-};
-use crate::nodes::expression::Expression;
-use crate::nodes::name::{AttributeName, GroupName, NodeName};
-use crate::nodes::schema;
 
 /// The variable with the address under which Ansible reaches a host.
 const REACHED_AT: &str = "ansible_host";

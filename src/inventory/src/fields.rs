@@ -1,11 +1,11 @@
 //! Fields: what the name of a column, key or variable says about its values.
 
+use collective_nodes::attributes::GROUPS;
+use collective_nodes::schema::{self, CONTROLLER};
 use deunicode::deunicode;
 
 use super::secrets::words;
 use super::values;
-use crate::nodes::attributes::GROUPS;
-use crate::nodes::schema::{self, CONTROLLER};
 
 /// Where the column goes that names the nodes. Others go to an attribute, or nowhere.
 pub const NODE: &str = "node";

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use collective_types::name::NodeName;
+
 use super::csv::Split;
 use super::intake::Intake;
 use super::tree::{Tree, Value};
 use super::{FileFormat, InventoryError, ansible, confluent, csv, evidence, ini, lists, refuse, slurm, warewulf, xcat};
-use crate::nodes::name::NodeName;
 
 /// Passes a text in one format to the intake.
 type Reader = fn(&str, &mut Intake) -> Result<(), InventoryError>;

@@ -1,10 +1,11 @@
 //! Grids: finds the tables in lines of cells, as texts and workbooks have them, with titles, rules and sums around them.
 
+use collective_nodes::schema;
+
 use super::fields::{self, FAR, NODE};
 use super::intake::{Intake, Weight};
 use super::table::{Cell, Row, Table};
 use super::{InventoryError, Reading, refuse, secrets, values, xcat};
-use crate::nodes::schema;
 
 /// Maximum number of lines in which the header is searched. Titles may be above it.
 pub(super) const HEADER_LINES: usize = 30;

@@ -6,10 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::attributes::EVERYTHING;
+use collective_types::name::NodeName;
+
 use super::intake::{Intake, Weight};
 use super::{InventoryError, InventoryProblem};
-use crate::nodes::attributes::EVERYTHING;
-use crate::nodes::name::NodeName;
 
 pub(super) const ALL: &str = "all";
 pub(super) const UNGROUPED: &str = "ungrouped";

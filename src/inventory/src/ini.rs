@@ -1,9 +1,10 @@
 //! Ansible's INI: `[group]` with one host per line, `[group:children]` and `[group:vars]`.
 
+use collective_nodes::attributes::Owner;
+
 use super::hierarchy::{GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::intake::{Intake, Weight, cut};
 use super::{InventoryError, ranges};
-use crate::nodes::attributes::Owner;
 
 /// Reads an INI inventory.
 ///

@@ -9,8 +9,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::rc::Rc;
 
-pub use self::shown::ColumnReading;
+use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner};
+use collective_nodes::expression::Expression;
+use collective_nodes::schema::{self, CONTROLLER, Values};
+use collective_types::name::{AttributeName, GroupName, NodeName};
 
+pub use self::shown::ColumnReading;
 use self::shown::Name;
 use super::compared::kept_as;
 use super::fields::{self, METHOD, NODE};
@@ -18,10 +22,6 @@ use super::findings::Findings;
 pub(super) use super::findings::Weight;
 use super::hierarchy::{ALL, GROUP_PRIORITY};
 use super::{Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, values};
-use crate::nodes::attributes::{EVERYTHING, GROUPS, Owner};
-use crate::nodes::expression::Expression;
-use crate::nodes::name::{AttributeName, GroupName, NodeName};
-use crate::nodes::schema::{self, CONTROLLER, Values};
 
 /// An inventory that is being built.
 #[derive(Debug, Default)]
@@ -498,7 +498,7 @@ impl Intake {
 }
 
 /// Describes why a name is not valid, without showing a secret that was given as the name.
-fn naming(name: &str, error: crate::nodes::name::NameError) -> String {
+fn naming(name: &str, error: collective_types::name::NameError) -> String {
     if secrets::is_secret_value(name) { format!("this is no {} name", error.kind) } else { error.to_string() }
 }
 

@@ -12,6 +12,8 @@
 //!       -> workbook -----------------------^
 //! ```
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 mod aligned;
 mod ansible;
 mod columns;
@@ -48,20 +50,20 @@ mod xcat;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::attributes::plan::Draft;
+use collective_nodes::attributes::{
+    Assignment, AttributeError, Change, EVERYTHING, GROUPS, NODERANGE, Owner, Source, leave_repeated,
+};
+use collective_types::name::{AttributeName, GroupName, NodeName};
+
 pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::exported::ansible_host;
 pub use self::fields::NODE;
 pub use self::import::{Import, ImportFormat};
 pub use self::intake::ColumnReading;
+use self::intake::{Intake, Weight};
 pub use self::reading::{FileFormat, Reading, Replace, destination};
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
-
-use self::intake::{Intake, Weight};
-use super::attributes::plan::Draft;
-use super::attributes::{
-    Assignment, AttributeError, Change, EVERYTHING, GROUPS, NODERANGE, Owner, Source, leave_repeated,
-};
-use super::name::{AttributeName, GroupName, NodeName};
 
 /// Maximum number of nodes in an inventory.
 pub const NODES_MAX: usize = 100_000;
@@ -213,7 +215,7 @@ pub fn text_of(bytes: &[u8]) -> Result<String, InventoryProblem> {
 }
 
 /// Returns the note that a node and a group have the same name.
-pub(crate) fn shared_name_note(name: &str) -> String {
+pub fn shared_name_note(name: &str) -> String {
     format!("a node and a group are both called {name}: in a noderange @{name} names the nodes of the group")
 }
 
@@ -381,7 +383,8 @@ impl Inventory {
 /// Helpers for the tests of all readers.
 #[cfg(test)]
 mod testing {
-    use super::super::attributes::EVERYTHING;
+    use collective_nodes::attributes::EVERYTHING;
+
     use super::*;
 
     /// Reads a file without any options.
@@ -429,8 +432,9 @@ mod testing {
 
 #[cfg(test)]
 mod tests {
-    use super::super::attributes::testing::{Memory, group, node};
-    use super::super::attributes::{PRESENT, effective};
+    use collective_nodes::attributes::testing::{Memory, group, node};
+    use collective_nodes::attributes::{PRESENT, effective};
+
     use super::*;
 
     const SMALL: &str = r#"{

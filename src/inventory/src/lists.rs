@@ -3,15 +3,16 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use collective_nodes::attributes::{GROUPS, Owner};
+use collective_nodes::expression::Expression;
+use collective_nodes::schema;
+
 use super::fields::KEY;
 use super::hierarchy::Hierarchy;
 use super::intake::{Intake, Weight};
 use super::table::Table;
 use super::tree::{Place, Tree};
 use super::{InventoryError, values};
-use crate::nodes::attributes::{GROUPS, Owner};
-use crate::nodes::expression::Expression;
-use crate::nodes::schema;
 
 /// Returns the lines that are not empty, each with its number. A `#` after a blank begins a comment.
 pub(super) fn lines(text: &str) -> impl Iterator<Item = (usize, &str)> {

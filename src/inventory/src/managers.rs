@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::attributes::Owner;
+use collective_nodes::noderange;
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
+
 use super::Inventory;
-use crate::nodes::attributes::Owner;
-use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
-use crate::nodes::noderange;
-use crate::nodes::schema::{CANDIDATES, MANAGER};
 
 impl Inventory {
     /// Replaces groups among the candidates for managers by the members in them. In Confluent, members are also nodes,

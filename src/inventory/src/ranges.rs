@@ -2,10 +2,11 @@
 
 use std::fmt::Display;
 
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
+
 use super::intake::{Intake, cut};
 use super::{InventoryError, InventoryProblem, NODES_MAX};
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
 
 /// Maximum number of nodes that all rows of a table may name. A node counts each time that it is named.
 const NAMED_MAX: usize = 10 * NODES_MAX;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use collective_nodes::schema;
+use collective_nodes::secrets::TokenText;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::DumpKey;
 use super::fields::{self, NODE};
-use crate::nodes::schema;
-use crate::nodes::secrets::TokenText;
 
 /// The options that a request may set for its document. JSON has those that are not the default, in this order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

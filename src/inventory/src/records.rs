@@ -4,13 +4,14 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_nodes::attributes::GROUPS;
+use collective_nodes::schema::CONTROLLER;
+
 use super::fields::{self, ADDRESS, HWADDR, KEY, NODE};
 use super::reading::is_called;
 use super::table::{Cell, Row, Table};
 use super::tree::{Entries, Place, Tree, Value};
 use super::{Reading, secrets, values};
-use crate::nodes::attributes::GROUPS;
-use crate::nodes::schema::CONTROLLER;
 
 /// The column for a value that stands in the place of a record, as in `n1: 10.0.0.1`.
 pub(super) const VALUE: &str = "(value)";

@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use collective_nodes::attributes::Owner;
+
 use super::hierarchy::Hierarchy;
 use super::intake::Intake;
 use super::{InventoryError, ranges, values};
-use crate::nodes::attributes::Owner;
 
 /// The settings that describe a machine, in lowercase.
 const KEPT: [&str; 7] = ["feature", "features", "availablefeatures", "gres", "cpus", "cputot", "realmemory"];

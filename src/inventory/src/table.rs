@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use collective_nodes::attributes::{GROUPS, Owner};
+use collective_nodes::schema::{self, CONTROLLER};
+
 use super::columns::{self, Column};
 use super::fields::{self, ADDRESS, HWADDR, NODE};
 use super::intake::{Intake, Weight};
 use super::tree::Tree;
 use super::{InventoryError, ranges, values};
-use crate::nodes::attributes::{GROUPS, Owner};
-use crate::nodes::schema::{self, CONTROLLER};
 
 /// The rows of a file, before anything is known about their meaning.
 #[derive(Debug, Default)]

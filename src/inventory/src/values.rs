@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use collective_nodes::expression::Expression;
+pub use collective_nodes::schema::address::hardware_address;
+use collective_nodes::schema::{self, CONTROLLER};
+
 use super::fields::{ADDRESS, METHOD};
-use crate::nodes::expression::Expression;
-pub use crate::nodes::schema::address::hardware_address;
-use crate::nodes::schema::{self, CONTROLLER};
 
 /// Attributes with whole numbers. Spreadsheets and data frames also write 12 as `12.0` or `1.2E+01`.
 const NUMBERS: [&str; 7] = ["port", "vlan", "index", "height", "u", "mtu", "vlan_id"];

@@ -1,10 +1,11 @@
 //! Warewulf: `nodes.conf`, and what `wwctl node export` prints. Its profiles are groups with attributes.
 
+use collective_nodes::attributes::GROUPS;
+
 use super::InventoryError;
 use super::intake::Intake;
 use super::records::Records;
 use super::tree::Tree;
-use crate::nodes::attributes::GROUPS;
 
 const PROFILES: &str = "nodeprofiles";
 

@@ -6,13 +6,14 @@ mod formula;
 
 use std::collections::BTreeMap;
 
+use collective_nodes::attributes::GROUPS;
+use collective_types::name::NodeName;
+
 use super::InventoryError;
 use super::fields::{self, KEY, METHOD, PASSWORD, USER};
 use super::hierarchy::ALL;
 use super::intake::{Intake, Weight};
 use super::table::{Cell, Table};
-use crate::nodes::attributes::GROUPS;
-use crate::nodes::name::NodeName;
 use formula::Formula;
 
 /// xCAT's own names. The first two mean this only in the table of controllers.

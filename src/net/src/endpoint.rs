@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
+use collective_types::identity::Fingerprint;
 use quinn::{Connection, ConnectionId, EndpointConfig, Incoming, NoneTokenStore, ServerConfig, TransportConfig};
 use rand_chacha::ChaCha20Rng;
 use rand_core::{Rng, SeedableRng};
@@ -26,7 +27,6 @@ use super::paths::Paths;
 use super::slot::{Slot, Verdict, judge};
 use super::tls::{Identity, Pins, Protocol, Standing, Tls, peer_of};
 use super::{CloseCode, NetConfig, NetEvent, Peer, RefusedPeer, Resolver, Stall, join};
-use crate::proto::identity::Fingerprint;
 
 /// Every secret and random start value of an endpoint. The caller supplies them, so that a simulation is repeatable.
 #[derive(Clone)]

@@ -14,14 +14,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chitchat::{Chitchat, ChitchatConfig, ChitchatHandle, ChitchatId, FailureDetectorConfig, spawn_chitchat};
+use collective_protocols::facts::Facts;
+use collective_types::identity::{ClusterId, Fingerprint};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 
-use crate::proto::facts::Facts;
-use crate::proto::identity::{ClusterId, Fingerprint};
 use updates::Updates;
 
 mod admission;
@@ -29,7 +29,8 @@ mod transport;
 mod updates;
 mod wire;
 
-pub use crate::proto::facts::keys::{ADDRESSES_MAX, VALUE_BYTES_MAX};
+pub use collective_protocols::facts::keys::{ADDRESSES_MAX, VALUE_BYTES_MAX};
+
 pub use admission::{Admission, RECORDS_MAX, address_of};
 pub use transport::{Outgoing, PeerTransport};
 pub use wire::MESSAGE_BYTES_MAX;

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use collective_types::identity::Fingerprint;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use quinn::{Connection, ConnectionError, RecvStream, SendStream};
@@ -23,7 +24,6 @@ use super::limits::{JOIN_ANSWER_BYTES_MAX, JOIN_DECISION_TIMEOUT, JOIN_FRAME_BYT
 use super::link::{Ending, OTHER_KEY, TOO_BUSY};
 use super::tls::{ALPN_JOIN, Identity, peer_of};
 use super::{CloseCode, NetEvent};
-use crate::proto::identity::Fingerprint;
 
 /// Why a join failed. As far as this module knows, neither side has changed anything.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

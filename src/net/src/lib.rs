@@ -23,6 +23,7 @@
 mod dial;
 pub mod endpoint;
 mod frames;
+pub mod gossip;
 mod ids;
 pub mod join;
 pub mod limits;
@@ -44,15 +45,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+pub use collective_protocols::message::{Channel, Delivery};
+use collective_protocols::routes::Routes;
+use collective_types::identity::Fingerprint;
 use futures_util::future::BoxFuture;
 use quinn::{AsyncUdpSocket, Runtime, TimeSource, VarInt};
 use rustls::crypto::CryptoProvider;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::timeout;
 
-use crate::proto::identity::Fingerprint;
-pub use crate::proto::message::{Channel, Delivery};
-use crate::proto::routes::Routes;
 pub use endpoint::EndpointSeeds;
 pub use join::{JoinClient, JoinError, JoinStream};
 pub use switch::Switch;
@@ -126,7 +127,6 @@ pub struct Peer {
 
 /// An event from the network.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum NetEvent {
     /// A link is usable: the peer has accepted this member and sent its hello.
     LinkUp {

@@ -3,12 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use collective_protocols::message::{FRAME_BYTES_MAX, SYNC_FRAME_BYTES_MAX};
 use quinn::congestion::CubicConfig;
 use quinn::{IdleTimeout, TransportConfig, VarInt};
 use tokio::time::Instant;
-
-pub use crate::proto::message::FRAME_BYTES_MAX;
-pub use crate::proto::message::SYNC_FRAME_BYTES_MAX;
 
 /// A link is down after this time without a packet.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use collective_types::identity::Fingerprint;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -23,11 +24,10 @@ use tokio::time::{Instant, sleep_until};
 use super::frames::{FrameError, FrameReader, TOGETHER_BYTES_MAX, read_frame, write_frame, write_frames};
 use super::limits::{
     BULK_BYTES_IN_FLIGHT_MAX, CLOSE_MESSAGE_BYTES_MAX, DATAGRAM_FRAME_BYTES_MAX, FALLBACK_QUEUE_BYTES_MAX,
-    FRAME_BYTES_MAX, HELLO_BYTES_MAX, QUEUE_BYTES_MAX, SYNC_FRAME_BYTES_MAX,
+    HELLO_BYTES_MAX, QUEUE_BYTES_MAX,
 };
 use super::slot::Mark;
 use super::{Channel, CloseCode, Delivery, LinkInfo, NetEvent, Stall};
-use crate::proto::identity::Fingerprint;
 
 /// The tag of the control stream.
 const CONTROL: u8 = 0xff;

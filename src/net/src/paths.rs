@@ -21,6 +21,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use collective_protocols::routes::Routes;
+use collective_types::identity::Fingerprint;
+use collective_types::roster::Timing;
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
 
@@ -28,9 +31,6 @@ use super::endpoint::canonical;
 use super::ids::{ID_BYTES, Id, SeededIds};
 use super::limits::{CALL_LASTS, SIGN_INTERVAL, SIGNED_PEERS, TURNS_A_LEASE};
 use super::route::{Pace, Route};
-use crate::proto::identity::Fingerprint;
-use crate::proto::roster::Timing;
-use crate::proto::routes::Routes;
 
 /// Bytes in a sign of life: a zero, and a connection ID of the receiver. Every packet of QUIC is longer.
 const SIGN_BYTES: usize = 1 + ID_BYTES;

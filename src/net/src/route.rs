@@ -15,9 +15,9 @@ mod tests;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::proto::identity::Fingerprint;
-use crate::proto::routes::{HeardAt, RouteReport};
-use crate::proto::safeguards::ADDRESSES_TAKE_TURNS;
+use collective_protocols::routes::{HeardAt, RouteReport};
+use collective_types::identity::Fingerprint;
+use collective_types::safeguards::ADDRESSES_TAKE_TURNS;
 
 /// For how many intervals between signs of life an address counts as heard lately.
 const LATELY_SIGNS: u32 = 3;

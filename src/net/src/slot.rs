@@ -9,6 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_types::identity::Fingerprint;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 use ring::digest::{Context, SHA256};
@@ -18,7 +19,6 @@ use tokio::time::Instant;
 use super::limits::TROUBLE_AFTER;
 use super::link::Link;
 use super::{DialError, Peer};
-use crate::proto::identity::Fingerprint;
 
 /// Identifies the run of a peer in which it sent a hello, and the links lost in that run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

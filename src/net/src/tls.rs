@@ -9,6 +9,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use bytes::Bytes;
+use collective_types::identity::Fingerprint;
 use quinn::TimeSource;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, PKCS_ED25519, SerialNumber};
@@ -27,8 +28,6 @@ use rustls::{
     SignatureScheme,
 };
 use zeroize::Zeroizing;
-
-use crate::proto::identity::Fingerprint;
 
 /// The protocol between members. Both sides are pinned.
 pub const ALPN_MEMBER: &[u8] = b"collective/1";

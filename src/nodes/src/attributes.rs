@@ -15,22 +15,21 @@ mod repeated;
 use std::collections::BTreeMap;
 use std::fmt;
 
+use collective_types::name::{AttributeName, GroupName, NameError, NodeName};
 use minicbor::{Decode, Encode};
 
-use super::name::{AttributeName, GroupName, NameError, NodeName};
 use super::schema;
-
 pub use changed::{Changed, ChangedRow};
-pub(crate) use circle::circle;
+pub use circle::circle;
 pub use derived::{Shown, all_of, shown, values_of};
 pub use lineage::{Effective, Lineage, Origin, effective, effective_all, groups_of};
-pub(crate) use lineage::{list_text, listed};
+pub use lineage::{list_text, listed};
 pub use nodes::Nodes;
 pub use plan::{
     Assignment, Change, check_managers, parse_assignment, parse_clear, plan, plan_complete, plan_define, plan_remove,
     sets_secret,
 };
-pub(crate) use repeated::leave_repeated;
+pub use repeated::leave_repeated;
 
 /// The attribute that makes an entity exist; without it, its other attributes are hidden.
 pub const PRESENT: &str = "!present";
@@ -314,7 +313,7 @@ pub mod testing {
 
     /// Nodes and groups with their own attributes.
     #[derive(Clone, Debug, Default, PartialEq)]
-    pub(crate) struct Memory {
+    pub struct Memory {
         pub(crate) nodes: BTreeMap<NodeName, BTreeMap<String, String>>,
         pub(crate) groups: BTreeMap<GroupName, BTreeMap<String, String>>,
     }
@@ -322,7 +321,7 @@ pub mod testing {
     impl Memory {
         /// Applies changes like a document: the presence attribute creates and removes entities; others are set or
         /// cleared.
-        pub(crate) fn apply(&mut self, changes: &[Change]) {
+        pub fn apply(&mut self, changes: &[Change]) {
             for (entity, attribute, value) in changes {
                 match (entity, value) {
                     (Owner::Node(name), Some(value)) => {
@@ -380,11 +379,13 @@ pub mod testing {
         }
     }
 
-    pub(crate) fn node(name: &str) -> Owner {
+    /// Returns the node with this name.
+    pub fn node(name: &str) -> Owner {
         Owner::Node(NodeName::new(name).expect("a test's name"))
     }
 
-    pub(crate) fn group(name: &str) -> Owner {
+    /// Returns the group with this name.
+    pub fn group(name: &str) -> Owner {
         Owner::Group(GroupName::new(name).expect("a test's name"))
     }
 }

@@ -5,10 +5,7 @@
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
 pub mod attributes;
-pub mod count;
 pub mod expression;
-pub mod inventory;
-pub mod name;
 pub mod noderange;
 mod parsing;
 pub mod schema;

@@ -25,17 +25,17 @@ mod spelling;
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::name::MemberName;
+use collective_types::name::MemberName;
+
 use super::parsing::Excerpt;
 use super::schema;
-use condition::Pattern;
-use spelling::Piece;
-
 pub use condition::Comparison;
+use condition::Pattern;
 pub use evaluate::{Expansion, Meaning, Several, expand, expand_lenient, expand_names, few, places, resolve, select};
 pub use fold::{fold, fold_blocks};
 pub use foreign::meant_as_range;
 pub use parse::parse;
+use spelling::Piece;
 
 /// Maximum number of names in a result.
 pub const NAMES_MAX: usize = 100_000;

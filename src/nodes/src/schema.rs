@@ -4,12 +4,13 @@
 //! of our own in the family `collective` control the election of managers. Users may add any attribute under `custom`.
 //! In the families `net` and `power` a name may contain an instance: `net.eth0.switch` is described by `net.switch`.
 
-pub(crate) mod address;
+pub mod address;
 
 use std::time::Duration;
 
+use collective_types::name::AttributeName;
+
 use super::expression::Expression;
-use super::name::AttributeName;
 use super::secrets;
 
 /// The attribute with the preferred manager of a node.

@@ -5,12 +5,11 @@ pub mod keys;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use collective_nodes::secrets::PublicKey;
+use collective_types::identity::{MemberId, SessionId};
+use collective_types::quorum::Standing;
+use collective_types::roster::{MEMBERS_MAX, Version};
 use minicbor::{Decode, Encode};
-
-use super::identity::{MemberId, SessionId};
-use super::quorum::Standing;
-use super::roster::{MEMBERS_MAX, Version};
-use crate::nodes::secrets::PublicKey;
 
 /// The default port of a member.
 pub const PORT: u16 = 7461;

@@ -10,8 +10,15 @@
 //!
 //! No protocol depends on the core or on another protocol. The parts of the core own them and act on their results.
 
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
 pub mod epoch;
+pub mod facts;
 pub mod invite;
 pub mod lease;
+pub mod liveness;
+pub mod message;
+pub mod record;
+pub mod routes;
 pub mod swim;
 pub mod sync;

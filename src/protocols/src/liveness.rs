@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
 use minicbor::{Decode, Encode};
 use ring::digest;
 use serde::{Deserialize, Serialize};
-
-use super::identity::MemberId;
-use super::time::Instant;
 
 /// The state that a member is believed to be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode, Serialize, Deserialize)]

@@ -3,14 +3,14 @@
 //! A frame is one CBOR item: an array of the message's number and its body. A tag byte of the stream or datagram names
 //! the channel. Bodies are maps of numbered fields. Unknown fields are skipped, so that a later version may add some.
 
+use collective_types::identity::{ClusterId, SessionId};
+use collective_types::roster::Version;
 use minicbor::{Decode, Encode};
 
-use super::identity::{ClusterId, SessionId};
-use super::roster::Version;
-use crate::proto::protocols::epoch::EpochMessage;
-use crate::proto::protocols::lease::{LeaseAck, LeaseRelease, LeaseRequest};
-use crate::proto::protocols::swim::SwimFrame;
-use crate::proto::protocols::sync::SyncMessage;
+use crate::epoch::EpochMessage;
+use crate::lease::{LeaseAck, LeaseRelease, LeaseRequest};
+use crate::swim::SwimFrame;
+use crate::sync::SyncMessage;
 
 /// The oldest wire version this software speaks.
 pub const WIRE_MIN: u16 = 1;
@@ -147,7 +147,7 @@ pub enum RemoteCommand {
     Run {
         /// The nodes.
         #[n(0)]
-        nodes: Vec<crate::nodes::name::NodeName>,
+        nodes: Vec<collective_types::name::NodeName>,
         /// The action.
         #[n(1)]
         action: String,
@@ -165,7 +165,7 @@ pub enum RemoteCommand {
         anyway: Option<bool>,
         /// The node whose action under way asked the sender.
         #[n(6)]
-        part_of: Option<crate::nodes::name::NodeName>,
+        part_of: Option<collective_types::name::NodeName>,
     },
     /// Send the next part of the results of an earlier request. Only sent to a member whose response said that some are
     /// left.

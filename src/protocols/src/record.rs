@@ -1,15 +1,15 @@
 //! What must survive a crash. The core produces these records, and `store` writes them.
 
-use super::document::{ChangeId, NewSnapshot, ShardId};
-use super::facts::PeerRecord;
-use super::identity::{InviteId, MemberId};
-use super::roster::Roster;
-use crate::proto::protocols::epoch::AcceptorState;
-use crate::proto::protocols::invite::Invite;
+use collective_db::{ChangeId, NewSnapshot, ShardId};
+use collective_types::identity::{InviteId, MemberId};
+use collective_types::roster::Roster;
 
-/// One durable fact. The records of one [`Effect::Save`](super::event::Effect::Save) are stored together or not at all.
+use super::facts::PeerRecord;
+use crate::epoch::AcceptorState;
+use crate::invite::Invite;
+
+/// One durable fact. The records of one [`Effect::Save`](collective_core::event::Effect::Save) are stored together or not at all.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub enum Record {
     /// This member's incarnation.
     Incarnation(u64),

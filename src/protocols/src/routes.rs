@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use super::identity::Fingerprint;
+use collective_types::identity::Fingerprint;
 
 /// Where the linked members with several addresses are heard.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,13 +9,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_types::identity::MemberId;
+use collective_types::roster::Timing;
+use collective_types::time::Instant;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::proto::identity::MemberId;
-use crate::proto::liveness::{Belief, Liveness, LivenessView};
-use crate::proto::roster::Timing;
-use crate::proto::time::Instant;
+use crate::liveness::{Belief, Liveness, LivenessView};
 
 mod frame;
 mod out;

@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use anstream::adapter::StripBytes;
+use collective_api::ConsoleLine;
+use collective_types::name::NodeName;
 
 use super::dir::{self, Make};
-use crate::nodes::name::NodeName;
-use crate::proto::request::ConsoleLine;
 
 /// The directory of the files, in the state directory.
 const DIRECTORY: &str = "consoles";

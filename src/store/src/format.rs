@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use collective_types::identity::{InviteId, MemberId};
 use data_encoding::HEXLOWER;
 
 use super::vital::Records;
 use super::{
     Actor, Damage, Loaded, RecordKind, SETTING_KEY_BYTES_MAX, StoreError, StoredChange, StoredRecord, VALUE_BYTES_MAX,
 };
-use crate::proto::identity::{InviteId, MemberId};
 
 /// The version of the whole file: which keys there are and what they mean.
 pub(super) const FILE_VERSION: u32 = 1;

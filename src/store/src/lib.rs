@@ -29,7 +29,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::proto::identity::{InviteId, MemberId};
+use collective_types::identity::{InviteId, MemberId};
 
 pub use self::redb::{DATABASE_FILE, OnDamage, Opened, RedbStore};
 pub use aside::{Aside, aside_in, drop_aside, set_history_aside};

@@ -8,8 +8,9 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use collective_api::{ReceiptLine, ReceiptQuery, ReceiptSearch};
+
 use super::dir::{self, Make};
-use crate::proto::request::{ReceiptLine, ReceiptQuery, ReceiptSearch};
 
 /// The directory of the files, in the state directory.
 const DIRECTORY: &str = "receipts";

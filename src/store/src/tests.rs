@@ -459,12 +459,12 @@ fn an_almost_empty_file_gets_smaller_when_nobody_waits() {
 #[test]
 fn the_document_of_the_format_moves_with_its_source() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let source = std::fs::read_to_string(root.join("src/store/format.rs")).expect("is there");
+    let source = std::fs::read_to_string(root.join("src/format.rs")).expect("is there");
     let described = source.split("#[cfg(test)]").next().unwrap_or_default();
     let hash = ring::digest::digest(&ring::digest::SHA256, described.as_bytes());
     let line =
         format!("<!-- describes src/store/format.rs, sha256 {} -->", data_encoding::HEXLOWER.encode(hash.as_ref()));
-    let path = root.join("docs/storage.md");
+    let path = root.join("../../docs/storage.md");
     let document = std::fs::read_to_string(&path).expect("is there");
     if std::env::var_os("UPDATE").is_some() {
         let updated: Vec<_> = document

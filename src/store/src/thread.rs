@@ -162,7 +162,7 @@ fn attempt(store: &mut dyn Store, records: &[StoredRecord]) -> Result<(), StoreE
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{Loaded, MemoryStore};
+    use crate::{Loaded, MemoryStore};
 
     /// A store whose commits wait until the test releases them, and which reports how large they are.
     struct Gated {

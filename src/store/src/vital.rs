@@ -149,7 +149,7 @@ pub(super) fn repairs(records: &Records, stored: &Loaded, copy: &Vital) -> Vec<O
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{StoredRecord, cuts};
+    use crate::{StoredRecord, cuts};
 
     fn operations(record: &StoredRecord) -> Vec<Operation> {
         let mut operations = Vec::new();

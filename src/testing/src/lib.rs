@@ -8,7 +8,7 @@ const APART: &str = "RUNS_APART";
 /// Runs a test of this program again under `unshare` with these flags, and returns whether this is that second run.
 ///
 /// `test` is its full name. Where namespaces cannot be made, that is printed and nothing is run.
-pub(crate) fn runs_apart(test: &str, flags: &[&str]) -> bool {
+pub fn runs_apart(test: &str, flags: &[&str]) -> bool {
     if std::env::var_os(APART).is_some() {
         return true;
     }

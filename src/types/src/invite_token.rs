@@ -23,9 +23,9 @@ use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use zeroize::{ZeroizeOnDrop, Zeroizing};
 
-use crate::nodes::name::{MemberName, NameError};
-use crate::proto::identity::{ClusterId, Fingerprint, InviteId};
-use crate::proto::time::WallTime;
+use crate::identity::{ClusterId, Fingerprint, InviteId};
+use crate::name::{MemberName, NameError};
+use crate::time::WallTime;
 
 /// Maximum number of addresses in a token.
 pub const TOKEN_ADDRESSES_MAX: usize = 2;
@@ -51,11 +51,12 @@ impl Seed {
     }
 
     /// Returns the seed itself.
-    pub(super) const fn secret(&self) -> &[u8; 32] {
+    pub const fn secret(&self) -> &[u8; 32] {
         &self.0
     }
 
-    pub(super) fn key(&self) -> Ed25519KeyPair {
+    /// Returns the signing key that the seed determines.
+    pub fn key(&self) -> Ed25519KeyPair {
         Ed25519KeyPair::from_seed_unchecked(&self.0).expect("every 32 bytes are an Ed25519 seed")
     }
 }
@@ -255,7 +256,7 @@ impl Reader<'_> {
 ///
 /// The public half of the invitation is the key of this hash. Only members and the holder of the token have it: it is in
 /// no message of a join, and no signature reveals it.
-pub(crate) fn voucher(public: &[u8; 32], cluster: ClusterId, invite: InviteId, server: Fingerprint) -> [u8; 32] {
+pub fn voucher(public: &[u8; 32], cluster: ClusterId, invite: InviteId, server: Fingerprint) -> [u8; 32] {
     const VOUCHER: &[u8] = b"collective-voucher/1";
     // Every part has a fixed length, so they need no separators.
     let parts = [VOUCHER, &cluster.0, &invite.0, &server.0].concat();

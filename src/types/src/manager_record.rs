@@ -5,8 +5,8 @@ use std::str::FromStr;
 
 use minicbor::{Decode, Encode};
 
-use crate::nodes::name::MemberName;
-use crate::proto::roster::Version;
+use crate::name::MemberName;
+use crate::roster::Version;
 
 /// Identifies a claim on a node. Tokens are ordered by the roster under which the claim was made, then by its term.
 ///

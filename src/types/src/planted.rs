@@ -42,7 +42,7 @@ macro_rules! bugs {
             }
 
             /// Returns whether the members of this thread have the bug; never in a release build.
-            pub(crate) fn is_planted(self) -> bool {
+            pub fn is_planted(self) -> bool {
                 Planted::POSSIBLE && Planted(IN_THREAD.get()).has(self)
             }
         }

@@ -2,6 +2,6 @@
 
 /// Returns whether a member runs a release before 0.3. Those note no edits of lists, know no reservations, monitors of
 /// single nodes, services or shared hooks, and begin actions without asking again.
-pub(crate) fn is_earlier(software: &str) -> bool {
+pub fn is_earlier(software: &str) -> bool {
     ["0.1.", "0.2."].iter().any(|release| software.starts_with(release))
 }

@@ -26,7 +26,7 @@ pub use timing::Timing;
 
 use super::identity::{ClusterId, Fingerprint, InviteId, MemberId, RosterHash, RosterMark};
 use super::time::WallTime;
-use crate::nodes::name::MemberName;
+use crate::name::MemberName;
 
 /// The maximum number of members.
 pub const MEMBERS_MAX: usize = 1_000;

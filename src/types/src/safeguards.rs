@@ -2,37 +2,37 @@
 //!
 //! A safeguard *requires* a condition, *forbids* one, or *prefers* the right value to an easy mistake. This shows which
 //! rule demands a condition (docs/architecture.md lists the rules R1 to R15). The simulator can switch each safeguard
-//! off to show what it prevents; see [`planted`](crate::proto::planted).
+//! off to show what it prevents; see [`planted`](crate::planted).
 
-use crate::proto::planted::Bug;
+use crate::planted::Bug;
 
 /// One safeguard. It is in force unless the simulator planted the bug that it prevents.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Safeguard(Bug);
+pub struct Safeguard(Bug);
 
 impl Safeguard {
     /// Returns whether a required condition holds.
     #[inline]
-    pub(crate) fn requires(self, is_so: bool) -> bool {
+    pub fn requires(self, is_so: bool) -> bool {
         is_so || self.0.is_planted()
     }
 
     /// Returns whether a forbidden condition holds.
     #[inline]
-    pub(crate) fn forbids(self, is_so: bool) -> bool {
+    pub fn forbids(self, is_so: bool) -> bool {
         is_so && !self.0.is_planted()
     }
 
     /// Returns the right value, and never the mistake.
     #[inline]
-    pub(crate) fn prefers<T>(self, right: T, mistake: impl FnOnce() -> T) -> T {
+    pub fn prefers<T>(self, right: T, mistake: impl FnOnce() -> T) -> T {
         if self.0.is_planted() { mistake() } else { right }
     }
 }
 
 macro_rules! safeguards {
     ($($(#[doc = $doc:literal])* $name:ident = $bug:ident),* $(,)?) => {
-        $($(#[doc = $doc])* pub(crate) const $name: Safeguard = Safeguard(Bug::$bug);)*
+        $($(#[doc = $doc])* pub const $name: Safeguard = Safeguard(Bug::$bug);)*
     };
 }
 

@@ -67,13 +67,13 @@ pub struct Now {
 }
 
 /// Formats a wall time as RFC 3339 in UTC, to the second.
-pub(crate) fn time_text(time: WallTime) -> String {
+pub fn time_text(time: WallTime) -> String {
     // The year 9999 is the last that the format supports.
     let time = std::time::UNIX_EPOCH + Duration::from_millis(time.0.min(253_402_300_799_000));
     humantime::format_rfc3339_seconds(time).to_string()
 }
 
 /// Returns a duration in whole milliseconds.
-pub(crate) fn millis(duration: Duration) -> u64 {
+pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -9,11 +9,11 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective::nodes::name::NodeName;
-use collective::proto::identity::{ClusterId, MemberId, SessionId};
-use collective::proto::protocols::lease::{Holder, LeaseRequest, Recorded, Stamp, Verdict, Voter};
-use collective::proto::roster::{Change, Role, Roster, Timing};
-use collective::proto::time::Instant;
+use collective_protocols::lease::{Holder, LeaseRequest, Recorded, Stamp, Verdict, Voter};
+use collective_types::identity::{ClusterId, MemberId, SessionId};
+use collective_types::name::NodeName;
+use collective_types::roster::{Change, Role, Roster, Timing};
+use collective_types::time::Instant;
 
 use super::*;
 use crate::mix::{Mix, Purpose};
@@ -193,7 +193,7 @@ impl Walk {
         to: usize,
         request: &LeaseRequest,
         now: Instant,
-    ) -> collective::proto::protocols::lease::LeaseAck {
+    ) -> collective_protocols::lease::LeaseAck {
         let roster = &self.rosters[usize::from(self.state.voters[to].epoch)];
         self.voters[to].on_request(roster, STAMP, id(10 + at), request, &|_| Recorded::default(), now)
     }

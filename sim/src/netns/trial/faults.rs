@@ -7,8 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use collective::nodes::name::MemberName;
-use collective::proto::request::Request;
+use collective_api::Request;
+use collective_types::name::MemberName;
 use tokio::time::{Instant, sleep_until};
 
 use super::members::Members;

@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective::actions::now;
-use collective::admin::{Client, ClientError};
-use collective::nodes::name::MemberName;
-use collective::proto::request::{ErrorCode, Request, Response, Standing, Status};
-use collective::proto::roster::Role;
+use collective_api::{ErrorCode, Request, Response, Standing, Status};
+use collective_client::{Client, ClientError};
+use collective_daemon::actions::now;
+use collective_types::name::MemberName;
+use collective_types::roster::Role;
 use tokio::time::{Instant, sleep};
 
 use super::requests::Look;

@@ -26,11 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use clients::Clients;
-use collective::proto::planted::{Bug, Planted};
-use faults::{Disk, Faults};
-use members::Members;
-use rounds::Rounds;
+use collective_types::planted::{Bug, Planted};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::daemon_in;
@@ -40,6 +36,10 @@ use crate::check::Checker;
 use crate::member::name;
 use crate::mix::Mix;
 use crate::notation::units::read_duration;
+use clients::Clients;
+use faults::{Disk, Faults};
+use members::Members;
+use rounds::Rounds;
 
 /// The options of a trial.
 #[derive(Clone, Debug, clap::Args)]

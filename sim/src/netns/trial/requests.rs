@@ -13,8 +13,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use collective::nodes::name::{GroupName, NodeName};
-use collective::proto::request::{EntityAttributes, Request, Target, Wait};
+use collective_api::{EntityAttributes, Request, Target, Wait};
+use collective_types::name::{GroupName, NodeName};
 
 use crate::history::{Register, Value};
 use crate::mix::{Mix, Purpose};

@@ -1,9 +1,8 @@
 //! The receipts of changes: of what people wrote, and of what happened to members and their votes.
 
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::{Member, Roster};
 use serde::{Deserialize, Serialize};
-
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::roster::{Member, Roster};
 
 /// How something ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -104,12 +103,12 @@ impl ChangeLine {
     }
 
     /// Returns whether another change sets the same attributes, to whatever values.
-    pub(crate) fn has_same_attributes(&self, other: &Self) -> bool {
+    pub fn has_same_attributes(&self, other: &Self) -> bool {
         self.arguments.iter().map(|text| attribute_in(text)).eq(other.arguments.iter().map(|text| attribute_in(text)))
     }
 
     /// Keeps only the words that are true of another change as well, and lasts until that has ended.
-    pub(crate) fn generalize(&mut self, other: &Self) {
+    pub fn generalize(&mut self, other: &Self) {
         let until_ms = (self.at_ms + self.after_ms).max(other.at_ms + other.after_ms);
         self.at_ms = self.at_ms.min(other.at_ms);
         (self.after_ms, self.change, self.undo) = (until_ms - self.at_ms, None, None);

@@ -2,21 +2,24 @@
 
 use std::collections::BTreeSet;
 
+use collective_types::name::MemberName;
+use collective_types::time::{WallTime, time_text};
+
 use super::{Log, LogCut, ReceiptLine, ReceiptQuery, entries, managers, states, story};
-use crate::nodes::name::MemberName;
-use crate::proto::request::{Refusal, Response};
-use crate::proto::time::{WallTime, time_text};
+use crate::{Refusal, Response};
 
 /// What the members have answered, unread. Reading it takes longer than a lease may wait, so the core leaves that to the
 /// daemon.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gathered {
-    pub(crate) query: ReceiptQuery,
-    pub(crate) answers: Vec<(MemberName, Vec<String>)>,
+    /// The query that was sent to all members.
+    pub query: ReceiptQuery,
+    /// The audit records that each member returned, one line of JSON each.
+    pub answers: Vec<(MemberName, Vec<String>)>,
     /// The member that asked.
-    pub(crate) asker: MemberName,
+    pub asker: MemberName,
     /// The answer if nothing is found: the noderange names something that does not exist, and may be mistyped.
-    pub(crate) unknown: Option<Refusal>,
+    pub unknown: Option<Refusal>,
 }
 
 /// Lines with their times, and the time up to which members have more.

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
 
 use super::{ChangeLine, ReceiptLine};
-use crate::nodes::name::{MemberName, NodeName};
 
 /// The request that removes nodes.
 const REMOVE_NODES: &str = "remove-nodes";

@@ -8,12 +8,12 @@ mod tests;
 
 use std::collections::BTreeSet;
 
+use collective_nodes::noderange;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::{WallTime, time_text};
 use serde::{Deserialize, Serialize};
 
 use super::{LogFilter, Outcome, ReceiptLine};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::noderange;
-use crate::proto::time::{WallTime, time_text};
 
 /// The request after which one node has had two names.
 const RENAME_NODE: &str = "rename-node";

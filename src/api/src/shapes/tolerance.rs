@@ -1,10 +1,9 @@
 //! The JSON formats of how many servers may fail, and of why nodes have no manager.
 
+use collective_nodes::noderange;
+use collective_types::count::count;
+use collective_types::name::MemberName;
 use serde::{Deserialize, Serialize};
-
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::nodes::noderange;
 
 /// How many servers may fail, in view of their votes and of the nodes that they may manage.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

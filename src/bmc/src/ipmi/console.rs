@@ -11,7 +11,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::Session;
 use super::message::{APP, DEVICE_ID};
 use super::packet::MESSAGE;
-use crate::bmc::BmcError;
+use crate::BmcError;
 
 /// The kind of payload that carries a console.
 pub(super) const CONSOLE: u8 = 1;
@@ -57,11 +57,7 @@ struct Typed {
 ///
 /// # Errors
 /// [`BmcError`] when the controller ends the console, or does not answer any more.
-pub(in crate::bmc) fn relay(
-    session: &mut Session,
-    input: BorrowedFd<'_>,
-    output: &mut dyn Write,
-) -> Result<(), BmcError> {
+pub(crate) fn relay(session: &mut Session, input: BorrowedFd<'_>, output: &mut dyn Write) -> Result<(), BmcError> {
     let room = activate(session)?;
     let ended = exchange(session, room, input, output);
     // If it was taken by somebody else, it is theirs.

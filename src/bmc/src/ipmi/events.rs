@@ -9,8 +9,8 @@ use super::session::Session;
 use super::states::{Class, FIRMWARE, MEMORY, SPECIFIC, THRESHOLD};
 use super::text;
 use super::words::{FIRMWARE_ERRORS, FIRMWARE_STEPS};
-use crate::bmc::BmcError;
-use crate::bmc::model::{Event, Log, Severity, State, When};
+use crate::BmcError;
+use crate::model::{Event, Log, Severity, State, When};
 
 const CLEAR: u8 = 0x47;
 const CLOCK: u8 = 0x48;
@@ -136,7 +136,7 @@ pub(super) fn describe(entry: &Entry, sensors: &[Sensor]) -> (String, Severity) 
 /// Returns what the data of an event mean, for those who have no more of its record; none if the standard does not say.
 ///
 /// Without the kind of reading, it is a crossed limit if the data have a reading, and else a state of that kind of sensor.
-pub(in crate::bmc) fn meaning(subject: u8, reading: Option<u8>, data: [u8; 3]) -> Option<(String, Severity)> {
+pub(crate) fn meaning(subject: u8, reading: Option<u8>, data: [u8; 3]) -> Option<(String, Severity)> {
     let has_reading = data[0] >> 4 == TRIGGER << 2 | TRIGGER;
     let class = Class { subject, reading: reading.unwrap_or(if has_reading { THRESHOLD } else { SPECIFIC }) };
     let number = data[0] & 15;

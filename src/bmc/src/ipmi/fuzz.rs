@@ -3,7 +3,7 @@
 use super::message::{NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, tag_of};
 use super::packet::{Keys, SUITES, decode, encode};
 use super::{events, inventory, record, sensors};
-use crate::bmc::BmcError;
+use crate::BmcError;
 
 /// Takes the bytes for a packet: as they are, with a valid authentication code, and as its payload.
 pub fn ipmi_packet(bytes: &[u8]) {

@@ -6,8 +6,8 @@ use super::message::{
     APP, DEVICE_ID, NOT_PRESENT, Reply, Request, STORAGE, SYSTEM_GUID, Source, UNKNOWN_COMMAND, reason,
 };
 use super::text;
-use crate::bmc::BmcError;
-use crate::bmc::model::{Fact, Inventory, Unread, Uuid};
+use crate::BmcError;
+use crate::model::{Fact, Inventory, Unread, Uuid};
 
 const RECORD_SIZE: u8 = 0x10;
 const READ_RECORD: u8 = 0x11;

@@ -9,7 +9,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use super::message::{APP, Request};
 use super::packet::{Keys, MESSAGE, decode, encode};
-use crate::bmc::BmcError;
+use crate::BmcError;
 
 const CLOSE_SESSION: u8 = 0x3c;
 const PACKET_BYTES_MAX: usize = 1_024;

@@ -13,8 +13,8 @@ use super::message::{
     APP, DEVICE_ID, NOT_PRESENT, RESERVATION_LOST, Reply, Request, SENSOR, STORAGE, SYSTEM_GUID, Source, TIMED_OUT,
     TOO_LATE, reason,
 };
-use crate::bmc::BmcError;
-use crate::bmc::model::Unread;
+use crate::BmcError;
+use crate::model::Unread;
 
 /// The numbers that ask for the first record, and that follow the last.
 const FIRST: u16 = 0;
@@ -386,7 +386,7 @@ static NOTHING: Reply = Reply::refusal(0);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bmc::ipmi::cache::Cache;
+    use crate::ipmi::cache::Cache;
 
     /// A controller with a list of records about sensors.
     #[derive(Default)]

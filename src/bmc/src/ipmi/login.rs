@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use super::link::{Link, random};
 use super::packet::{Keys, SUITES, Suite};
-use crate::bmc::{Access, BmcError};
+use crate::{Access, BmcError};
 
 // Kinds of payloads. Each is answered with the next one.
 const OPEN: u8 = 0x10;

@@ -1,7 +1,7 @@
 //! The commands that a session carries, and their answers.
 
 use super::cache::Cache;
-use crate::bmc::BmcError;
+use crate::BmcError;
 
 // The groups of commands (network functions).
 pub(super) const CHASSIS: u8 = 0x00;

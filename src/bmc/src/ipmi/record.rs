@@ -7,8 +7,8 @@ use super::message::{Owner, Source, UNKNOWN_COMMAND, reason};
 use super::scale::Scale;
 use super::states::{Class, THRESHOLD};
 use super::text;
-use crate::bmc::BmcError;
-use crate::bmc::model::{Limits, Unread};
+use crate::BmcError;
+use crate::model::{Limits, Unread};
 
 // The kinds of records about sensors. The others describe boards and controllers.
 const FULL: u8 = 1;

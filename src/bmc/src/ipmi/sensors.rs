@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::message::{FORBIDDEN, NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, TIMED_OUT, TOO_LATE, reason};
 use super::record::{self, Sensor};
 use super::states::THRESHOLD;
-use crate::bmc::BmcError;
-use crate::bmc::model::{Part, Picture, Severity, State, Unread};
+use crate::BmcError;
+use crate::model::{Part, Picture, Severity, State, Unread};
 
 const FACTORS: u8 = 0x23;
 const READING: u8 = 0x2d;

@@ -8,7 +8,7 @@ use super::link::Link;
 use super::login::{Login, OPERATOR, log_in};
 use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, TOO_LATE, tag_of};
 use super::packet::MESSAGE;
-use crate::bmc::{Access, BmcError};
+use crate::{Access, BmcError};
 
 const SET_LEVEL: u8 = 0x3b;
 
@@ -34,7 +34,7 @@ const ONCE_WITHIN: Duration = Duration::from_secs(4);
 const BUSY_MAX: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(1));
 
 /// A session with a controller. It ends when it is dropped.
-pub(in crate::bmc) struct Session {
+pub(crate) struct Session {
     pub(super) link: Link,
     /// The privilege level that is still to be taken. A session begins with the right to read.
     level: Option<u8>,
@@ -79,7 +79,7 @@ struct Batch {
 
 impl Session {
     /// Logs in.
-    pub(in crate::bmc) fn open(access: &Access, port: u16) -> Result<Self, BmcError> {
+    pub(crate) fn open(access: &Access, port: u16) -> Result<Self, BmcError> {
         let reading_ends = Instant::now() + access.patience.reading;
         let Login { link, level, delay } = log_in(access, port)?;
         Ok(Self {

@@ -1,7 +1,7 @@
 //! What the bits of a reading and the number in an event mean for a class of sensors.
 
 use super::words::{self, LIMITS, States};
-use crate::bmc::model::{Kind, Severity, State};
+use crate::model::{Kind, Severity, State};
 
 // Kinds of readings.
 pub(super) const THRESHOLD: u8 = 0x01;

@@ -10,7 +10,7 @@ use super::console::CONSOLE;
 use super::message::{Request, SENSOR, Source};
 use super::packet::{Keys, SUITES, Suite, decode, encode};
 use super::{Session, relay};
-use crate::bmc::{Access, Answer, BmcError, run};
+use crate::{Access, Answer, BmcError, run};
 
 const USER: &str = "admin";
 const PASSWORD: &str = "pass $word# '\"";
@@ -415,6 +415,6 @@ fn a_reading_ends_in_time_but_the_power_has_no_such_end() {
     let mut access = Access::read(environment(port, PASSWORD)).expect("a good environment");
     access.patience.reading = std::time::Duration::ZERO;
     let late = "unknown: not read: sensor record 0x0000 and those after it (the controller is too slow)\n";
-    assert_eq!(crate::bmc::perform(&["health"], &access), Ok((late.to_owned(), 3)));
-    assert_eq!(crate::bmc::perform(&["power"], &access), said("off"));
+    assert_eq!(crate::perform(&["health"], &access), Ok((late.to_owned(), 3)));
+    assert_eq!(crate::perform(&["power"], &access), said("off"));
 }

@@ -3,7 +3,7 @@
 //! The place of a state in its list is its number. The standard does not rate them: a part that has failed is critical here,
 //! and one that still works but needs somebody is a warning.
 
-use crate::bmc::model::{Severity, State};
+use crate::model::{Severity, State};
 
 const GOOD: State = State::Rated(Severity::Good);
 const WARNING: State = State::Rated(Severity::Warning);

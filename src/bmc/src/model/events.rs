@@ -3,12 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
+use collective_types::time::{WallTime, time_text};
+
 use super::{Severity, Unread, not_read, one_line};
-use crate::proto::time::{WallTime, time_text};
 
 /// When something happened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::bmc) enum When {
+pub(crate) enum When {
     At(WallTime),
     /// So long after the controller started: its clock was not set yet.
     SinceStart(Duration),
@@ -18,7 +19,7 @@ pub(in crate::bmc) enum When {
 impl When {
     /// Returns what a controller's clock means, which counts seconds since 1970 in UTC. A clock that was not set begins at 0:
     /// IPMI keeps all times up to 1987 for that.
-    pub(in crate::bmc) const fn from_clock(seconds: u64) -> Self {
+    pub(crate) const fn from_clock(seconds: u64) -> Self {
         match seconds {
             0 | 0xffff_ffff => Self::Unknown,
             1..=0x2000_0000 => Self::SinceStart(Duration::from_secs(seconds)),
@@ -27,7 +28,7 @@ impl When {
     }
 
     /// Returns the time of day, if it is known.
-    pub(in crate::bmc) const fn time(self) -> Option<WallTime> {
+    pub(crate) const fn time(self) -> Option<WallTime> {
         if let Self::At(time) = self { Some(time) } else { None }
     }
 }
@@ -44,31 +45,31 @@ impl fmt::Display for When {
 
 /// An entry of the event log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::bmc) struct Event {
-    pub(in crate::bmc) when: When,
-    pub(in crate::bmc) severity: Severity,
-    pub(in crate::bmc) text: String,
+pub(crate) struct Event {
+    pub(crate) when: When,
+    pub(crate) severity: Severity,
+    pub(crate) text: String,
 }
 
 impl Event {
     /// Returns the line for it. The time is always one word, so that scripts find the text.
-    pub(in crate::bmc) fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         format!("{} {}{}", self.when, one_line(&self.text), self.severity.mark())
     }
 }
 
 /// The event log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::bmc) struct Log {
+pub(crate) struct Log {
     /// The oldest first.
-    pub(in crate::bmc) events: Vec<Event>,
-    pub(in crate::bmc) unread: Vec<Unread>,
+    pub(crate) events: Vec<Event>,
+    pub(crate) unread: Vec<Unread>,
 }
 
 impl Log {
     /// Sorts events that may have come in any order. Those of one second, and those without a time, keep their neighbours:
     /// a log that has the newest first is turned round before.
-    pub(in crate::bmc) fn sort(&mut self) {
+    pub(crate) fn sort(&mut self) {
         let times: Vec<_> = self.events.iter().filter_map(|event| event.when.time()).collect();
         let steps = || times.iter().zip(times.iter().skip(1));
         if steps().filter(|(one, next)| one > next).count() > steps().filter(|(one, next)| one < next).count() {
@@ -85,7 +86,7 @@ impl Log {
     }
 
     /// Returns a line for each event, and one for what could not be read.
-    pub(in crate::bmc) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         self.events.iter().map(Event::line).chain(not_read(&self.unread)).collect()
     }
 }

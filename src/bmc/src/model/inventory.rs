@@ -41,11 +41,11 @@ const PLACEHOLDERS: [&str; 29] = [
 
 /// A name or number that somebody has filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::bmc) struct Fact(String);
+pub(crate) struct Fact(String);
 
 impl Fact {
     /// Returns none for what is empty or a placeholder, such as `0000000` and `To be filled by O.E.M.`.
-    pub(in crate::bmc) fn new(text: &str) -> Option<Self> {
+    pub(crate) fn new(text: &str) -> Option<Self> {
         let bare = text.chars().filter(|letter| letter.is_alphanumeric()).collect::<String>().to_lowercase();
         let is_row = |of: char| bare.chars().all(|letter| letter == of);
         // Memory that was never written has all bits set.
@@ -72,15 +72,15 @@ fn is_set(bytes: &[u8]) -> bool {
 
 /// The UUID of a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::bmc) struct Uuid([u8; 16]);
+pub(crate) struct Uuid([u8; 16]);
 
 impl Uuid {
     /// Takes the bytes in the order in which they are printed; none if they are all 0 or all 255.
-    pub(in crate::bmc) fn new(bytes: [u8; 16]) -> Option<Self> {
+    pub(crate) fn new(bytes: [u8; 16]) -> Option<Self> {
         is_set(&bytes).then_some(Self(bytes))
     }
 
-    pub(in crate::bmc) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         Self::new(bytes_of(text)?)
     }
 }
@@ -94,11 +94,11 @@ impl fmt::Display for Uuid {
 
 /// The address of a network card.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::bmc) struct Mac(Vec<u8>);
+pub(crate) struct Mac(Vec<u8>);
 
 impl Mac {
     /// Reads six bytes, or the eight of InfiniBand; none if they are all 0 or all 255.
-    pub(in crate::bmc) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let bytes = bytes_of::<6>(text).map(Vec::from).or_else(|| bytes_of::<8>(text).map(Vec::from))?;
         is_set(&bytes).then_some(Self(bytes))
     }
@@ -112,28 +112,28 @@ impl fmt::Display for Mac {
 
 /// What a machine is, as far as its controller knows.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(in crate::bmc) struct Inventory {
-    pub(in crate::bmc) manufacturer: Option<Fact>,
-    pub(in crate::bmc) model: Option<Fact>,
-    pub(in crate::bmc) part_number: Option<Fact>,
+pub(crate) struct Inventory {
+    pub(crate) manufacturer: Option<Fact>,
+    pub(crate) model: Option<Fact>,
+    pub(crate) part_number: Option<Fact>,
     /// The number on the label of the machine.
-    pub(in crate::bmc) serial: Option<Fact>,
-    pub(in crate::bmc) uuid: Option<Uuid>,
+    pub(crate) serial: Option<Fact>,
+    pub(crate) uuid: Option<Uuid>,
     /// The version of the controller's firmware.
-    pub(in crate::bmc) bmc: Option<Fact>,
-    pub(in crate::bmc) bios: Option<Fact>,
+    pub(crate) bmc: Option<Fact>,
+    pub(crate) bios: Option<Fact>,
     /// The model of each processor, if it is known.
-    pub(in crate::bmc) processors: Vec<Option<Fact>>,
-    pub(in crate::bmc) accelerators: Vec<Option<Fact>>,
-    pub(in crate::bmc) memory_gib: Option<f64>,
+    pub(crate) processors: Vec<Option<Fact>>,
+    pub(crate) accelerators: Vec<Option<Fact>>,
+    pub(crate) memory_gib: Option<f64>,
     /// The machine's own addresses, not those of its controller. One may be here twice.
-    pub(in crate::bmc) macs: Vec<Mac>,
-    pub(in crate::bmc) unread: Vec<Unread>,
+    pub(crate) macs: Vec<Mac>,
+    pub(crate) unread: Vec<Unread>,
 }
 
 impl Inventory {
     /// Returns what is known, as names and values. `mac` may come several times.
-    pub(in crate::bmc) fn facts(&self) -> Vec<(&'static str, String)> {
+    pub(crate) fn facts(&self) -> Vec<(&'static str, String)> {
         let text = |fact: &Option<Fact>| fact.as_ref().map(ToString::to_string);
         let memory = self.memory_gib.map(|size| rounded(size, 1)).filter(|size| *size > 0.0);
         let facts = [
@@ -153,7 +153,7 @@ impl Inventory {
     }
 
     /// Returns a line for each fact, and one for what could not be read.
-    pub(in crate::bmc) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         let facts = self.facts().into_iter().map(|(name, value)| format!("{name}: {value}"));
         facts.chain(not_read(&self.unread)).collect()
     }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::{Severity, Unread, not_read, one_line, rounded};
-use crate::bmc::{Answer, lines};
+use crate::{Answer, lines};
 
 /// The exit code of `health` if the controller says nothing about it.
 const UNKNOWN: u8 = 3;
 
 /// What a part is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::bmc) enum Kind {
+pub(crate) enum Kind {
     Supply,
     Fan,
     Disk,
@@ -23,7 +23,7 @@ pub(in crate::bmc) enum Kind {
 
 /// What a reading measures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::bmc) enum Quantity {
+pub(crate) enum Quantity {
     Temperature,
     FanSpeed,
     Voltage,
@@ -35,7 +35,7 @@ pub(in crate::bmc) enum Quantity {
 
 /// How a part is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::bmc) enum State {
+pub(crate) enum State {
     /// The controller says how well it is.
     Rated(Severity),
     /// The controller does not say. A reading is compared with the limits.
@@ -52,11 +52,11 @@ pub(in crate::bmc) enum State {
 
 /// The readings at which a part is no longer well, in the unit of the reading.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub(in crate::bmc) struct Limits {
-    pub(in crate::bmc) low_critical: Option<f64>,
-    pub(in crate::bmc) low_warning: Option<f64>,
-    pub(in crate::bmc) high_warning: Option<f64>,
-    pub(in crate::bmc) high_critical: Option<f64>,
+pub(crate) struct Limits {
+    pub(crate) low_critical: Option<f64>,
+    pub(crate) low_warning: Option<f64>,
+    pub(crate) high_warning: Option<f64>,
+    pub(crate) high_critical: Option<f64>,
 }
 
 impl Limits {
@@ -77,31 +77,31 @@ impl Limits {
 
 /// A sensor, or a part that has a state.
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::bmc) struct Part {
-    pub(in crate::bmc) kind: Kind,
-    pub(in crate::bmc) name: String,
+pub(crate) struct Part {
+    pub(crate) kind: Kind,
+    pub(crate) name: String,
     /// Where it is, such as `bay 3`. It is shown if another part has the same name.
-    pub(in crate::bmc) place: Option<String>,
-    pub(in crate::bmc) reading: Option<f64>,
+    pub(crate) place: Option<String>,
+    pub(crate) reading: Option<f64>,
     /// Such as `degrees C`; empty if there is none.
-    pub(in crate::bmc) unit: String,
-    pub(in crate::bmc) limits: Limits,
-    pub(in crate::bmc) state: State,
+    pub(crate) unit: String,
+    pub(crate) limits: Limits,
+    pub(crate) state: State,
     /// Its state in words, such as `present` and `input lost`. Beside a reading they are shown only if it is not well.
-    pub(in crate::bmc) words: Vec<String>,
+    pub(crate) words: Vec<String>,
     /// How bad the controller calls it although it is absent or not in use. That may be left over, so it is only a hint.
-    pub(in crate::bmc) mark: Option<Severity>,
+    pub(crate) mark: Option<Severity>,
 }
 
 impl Part {
     /// Creates a part of which nothing else is known.
-    pub(in crate::bmc) fn new(kind: Kind, name: &str, state: State) -> Self {
+    pub(crate) fn new(kind: Kind, name: &str, state: State) -> Self {
         let (unit, limits, words) = Default::default();
         Self { kind, name: one_line(name), place: None, reading: None, unit, limits, state, words, mark: None }
     }
 
     /// Returns what the part measures.
-    pub(in crate::bmc) fn quantity(&self) -> Quantity {
+    pub(crate) fn quantity(&self) -> Quantity {
         match self.unit.as_str() {
             "degrees C" | "degrees F" | "degrees K" => Quantity::Temperature,
             "V" => Quantity::Voltage,
@@ -115,13 +115,13 @@ impl Part {
     }
 
     /// Returns the reading, to three decimals. What is off or not in use has none, whatever number the controller gives.
-    pub(in crate::bmc) fn value(&self) -> Option<f64> {
+    pub(crate) fn value(&self) -> Option<f64> {
         let is_working = matches!(self.state, State::Rated(_) | State::Unrated);
         self.reading.filter(|reading| is_working && reading.is_finite()).map(|reading| rounded(reading, 3))
     }
 
     /// Returns how well it is; none if nothing is known. What is absent, off or not in use has not failed.
-    pub(in crate::bmc) fn severity(&self) -> Option<Severity> {
+    pub(crate) fn severity(&self) -> Option<Severity> {
         match self.state {
             State::Rated(severity) => Some(severity),
             State::Unrated => self.value().map(|value| self.limits.rate(value)),
@@ -130,7 +130,7 @@ impl Part {
     }
 
     /// Returns the line for it, such as `Inlet: 45 degrees C (warning)`.
-    pub(in crate::bmc) fn line(&self) -> String {
+    pub(crate) fn line(&self) -> String {
         let severity = self.severity().unwrap_or(Severity::Good);
         let mut said: Vec<_> = self.value().map(|value| format!("{value} {}", self.unit)).into_iter().collect();
         if said.is_empty() || severity > Severity::Good {
@@ -152,15 +152,15 @@ impl Part {
 
 /// What was read of a machine's parts, and what was not.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(in crate::bmc) struct Picture {
+pub(crate) struct Picture {
     /// In the order of the controller, with those that are absent: they keep the numbers of the others right.
-    pub(in crate::bmc) parts: Vec<Part>,
-    pub(in crate::bmc) unread: Vec<Unread>,
+    pub(crate) parts: Vec<Part>,
+    pub(crate) unread: Vec<Unread>,
 }
 
 impl Picture {
     /// Returns the parts to show, each with a name of its own. An empty place is shown only if there are words for it.
-    pub(in crate::bmc) fn shown(&self) -> Vec<Part> {
+    pub(crate) fn shown(&self) -> Vec<Part> {
         let mut parts = self.named();
         parts.retain(|part| part.state != State::Absent || !part.words.is_empty());
         parts
@@ -169,7 +169,7 @@ impl Picture {
     /// Returns all parts, each with a name of its own.
     ///
     /// Parts with one name get their place. Where that does not help, they get their number among those of that name.
-    pub(in crate::bmc) fn named(&self) -> Vec<Part> {
+    pub(crate) fn named(&self) -> Vec<Part> {
         let mut places = BTreeMap::<_, Vec<_>>::new();
         for part in &self.parts {
             places.entry(&part.name).or_default().push(&part.place);
@@ -191,12 +191,12 @@ impl Picture {
     }
 
     /// Returns a line for each part, and one for what could not be read.
-    pub(in crate::bmc) fn lines(&self) -> Vec<String> {
+    pub(crate) fn lines(&self) -> Vec<String> {
         self.shown().iter().map(Part::line).chain(not_read(&self.unread)).collect()
     }
 
     /// Returns the worst state, with the parts that cause it, the worst first, and what could not be read.
-    pub(in crate::bmc) fn health(&self) -> Answer {
+    pub(crate) fn health(&self) -> Answer {
         let mut parts = self.shown();
         let unreadable = parts.iter().filter(|part| part.state == State::Unreadable);
         let unread: Vec<_> =
@@ -218,6 +218,6 @@ impl Picture {
 }
 
 /// Returns the answer of `health` when a machine does not say how it is.
-pub(in crate::bmc) fn unknown(why: &str) -> Answer {
+pub(crate) fn unknown(why: &str) -> Answer {
     (lines([format!("unknown: {why}")]), UNKNOWN)
 }

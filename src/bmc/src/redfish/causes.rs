@@ -3,7 +3,7 @@
 use super::document::{Document, Fields as _, bare};
 use super::tree::Tree;
 use super::{health, part, sensors};
-use crate::bmc::model::{Kind, Part, Picture, Severity, State};
+use crate::model::{Kind, Part, Picture, Severity, State};
 
 /// More marked places than this are a habit of the firmware.
 const SUSPECTS_MAX: usize = 3;

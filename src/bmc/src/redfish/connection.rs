@@ -17,7 +17,7 @@ use rustls::{AlertDescription, ClientConfig, ClientConnection, Error as TlsError
 
 use super::http::Answer;
 use super::key::{FOR_SHORT_KEYS, OwnerOnly};
-use crate::bmc::{Access, BmcError};
+use crate::{Access, BmcError};
 
 /// How long each address may take to accept a connection.
 const CONNECTS_WITHIN: Duration = Duration::from_secs(4);

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::document::{Document, Fields as _};
 use super::family::System;
 use super::sentence;
-use crate::bmc::model::{Event, When};
+use crate::model::{Event, When};
 
 /// Reads entries in the order of their numbers. `zone` is how many seconds the controller's clock is ahead of UTC.
 ///

@@ -11,8 +11,8 @@ use super::key::OwnerOnly;
 use super::service::Resource;
 use super::tree::Tree;
 use super::{health, inventory, logs, sensors, unread, wire};
-use crate::bmc::Access;
-use crate::bmc::model::{Log, Picture};
+use crate::Access;
+use crate::model::{Log, Picture};
 
 /// The machine whose documents are read.
 const SYSTEM: &str = "/redfish/v1/Systems/1";

@@ -9,7 +9,7 @@ use super::family::{self, System};
 use super::service::too_late;
 use super::tree::Tree;
 use super::{causes, logs, part, sensors};
-use crate::bmc::model::{Kind, Part, Severity, State};
+use crate::model::{Kind, Part, Severity, State};
 
 const GOOD: Option<Severity> = Some(Severity::Good);
 

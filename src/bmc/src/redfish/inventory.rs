@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::document::{Document, Fields as _, id_of, plain};
 use super::family::{self, System};
 use super::tree::Tree;
-use crate::bmc::model::{Fact, Inventory, Mac, Uuid};
+use crate::model::{Fact, Inventory, Mac, Uuid};
 
 /// More processors than this are a wrong number.
 const PROCESSORS_MAX: f64 = 1_024.0;

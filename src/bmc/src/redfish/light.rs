@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 use super::document::Fields as _;
 use super::service::Reply;
 use super::{Machine, family};
-use crate::bmc::BmcError;
-use crate::bmc::controller::Light;
+use crate::BmcError;
+use crate::controller::Light;
 
 pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), BmcError> {
     // The light may belong to the system or to its chassis.

@@ -7,7 +7,7 @@ use super::family::{self, System};
 use super::service::ROOT;
 use super::tree::Tree;
 use super::{events, sentence};
-use crate::bmc::model::{Event, Severity};
+use crate::model::{Event, Severity};
 
 /// The names of event logs, the best first.
 const NAMES: [&str; 10] =

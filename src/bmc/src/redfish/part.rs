@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::document::{Fields as _, id_of, link_of};
-use crate::bmc::model::{Fact, Kind, Limits, Part, Severity, State};
+use crate::model::{Fact, Kind, Limits, Part, Severity, State};
 
 /// Returns what a word such as `Warning` means. Old firmware has words of its own.
 pub(super) fn severity(word: Option<&str>) -> Option<Severity> {

@@ -7,8 +7,8 @@ use serde_json::json;
 use super::Machine;
 use super::document::{Document, Fields as _};
 use super::service::{Reply, Service};
-use crate::bmc::controller::Power;
-use crate::bmc::{BmcError, printable};
+use crate::controller::Power;
+use crate::{BmcError, printable};
 
 /// What resets a machine that is on.
 const RESETS: [&str; 2] = ["ForceRestart", "PowerCycle"];

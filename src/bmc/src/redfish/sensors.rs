@@ -15,7 +15,7 @@ use super::family::{System, is_small};
 use super::part;
 use super::service::ROOT;
 use super::tree::Tree;
-use crate::bmc::model::{Kind, Limits, Part, Quantity, Severity, State};
+use crate::model::{Kind, Limits, Part, Quantity, Severity, State};
 
 /// A list in `Thermal` or `Power`.
 struct List {

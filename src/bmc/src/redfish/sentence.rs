@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use super::document::{Fields as _, plain};
 use super::part;
-use crate::bmc::ipmi;
-use crate::bmc::model::Severity;
+use crate::ipmi;
+use crate::model::Severity;
 
 /// Redfish's names for what IPMI's sensors watch, in the order of their numbers from 1 on.
 #[rustfmt::skip]

@@ -11,7 +11,7 @@ use super::document::{Document, Fields as _, bare, link_of};
 use super::http::Answer;
 use super::pace::Pace;
 use super::wire::{Call, SESSIONS, local, mentions, own_words, reason};
-use crate::bmc::{Access, BmcError, printable};
+use crate::{Access, BmcError, printable};
 
 pub(super) const ROOT: &str = "/redfish/v1/";
 /// How often a request is sent to another place of the same service.

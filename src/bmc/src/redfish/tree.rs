@@ -12,8 +12,8 @@ use serde_json::Value;
 
 use super::document::{Document, Fields as _, bare, link_of};
 use super::service::{Found, ROOT, Resource, Service};
-use crate::bmc::BmcError;
-use crate::bmc::model::Unread;
+use crate::BmcError;
+use crate::model::Unread;
 
 /// How many members of a list are read. A faulty service may list them without end.
 const MEMBERS_MAX: usize = 10_000;

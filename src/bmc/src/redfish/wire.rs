@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::document::Fields as _;
 use super::http::Answer;
-use crate::bmc::{Access, BmcError, printable};
+use crate::{Access, BmcError, printable};
 
 pub(super) const SESSIONS: &str = "/redfish/v1/SessionService/Sessions";
 /// How much of a service's own words is shown.

@@ -3,17 +3,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES, parse_assignment};
-use crate::nodes::expression::Expression;
-use crate::nodes::name::AttributeName;
-use crate::nodes::noderange;
-use crate::nodes::schema::{self, Values};
-use crate::proto::request::{AttributeValue, Attributes, EntityAttributes, Request, Response, Target};
+use collective_api::{AttributeValue, Attributes, EntityAttributes, Request, Response, Target};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES, parse_assignment};
+use collective_nodes::expression::Expression;
+use collective_nodes::noderange;
+use collective_nodes::schema::{self, Values};
+use collective_types::name::AttributeName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 
 /// What a change affects. This is determined before the change, because removed nodes cannot be listed afterwards.
 #[derive(Debug)]
-pub(in crate::cli) enum Changed {
+pub(crate) enum Changed {
     /// These nodes or groups were defined or removed.
     Names(Vec<String>, &'static str),
     /// This node or group was renamed.
@@ -26,7 +27,7 @@ pub(in crate::cli) enum Changed {
 
 impl Changed {
     /// Returns what a request changes; none if Confluent has no command for it.
-    pub(in crate::cli) fn by(cx: &mut Context<'_, '_>, request: &Request) -> Result<Option<Self>, Failure> {
+    pub(crate) fn by(cx: &mut Context<'_, '_>, request: &Request) -> Result<Option<Self>, Failure> {
         let spelt = |names: &String| {
             noderange::parse(names).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default()
         };
@@ -55,7 +56,7 @@ impl Changed {
     }
 
     /// Prints the change as Confluent does.
-    pub(in crate::cli) fn print(self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    pub(crate) fn print(self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
         let lines = match self {
             Self::Names(names, done) => names.iter().map(|name| format!("{name}: {done}\n")).collect(),
             Self::Renamed(node, name) => format!("{node}: {name}\n"),
@@ -85,7 +86,7 @@ impl Changed {
 
 /// Returns the first of these names that Confluent does not know because no node has such an attribute: one under
 /// `custom`, or of an interface that is not there. An empty group has nothing to print, and nothing is missing.
-pub(in crate::cli) fn missing<'n>(found: &Attributes, names: &'n [String]) -> Option<&'n str> {
+pub(crate) fn missing<'n>(found: &Attributes, names: &'n [String]) -> Option<&'n str> {
     if found.nodes.is_empty() {
         return None;
     }
@@ -113,7 +114,7 @@ pub(in crate::cli) fn missing<'n>(found: &Attributes, names: &'n [String]) -> Op
 
 /// Adds the attributes without a value that Confluent prints for these names: with `all`, `location` or a pattern, every
 /// one that there is. Blanks at the end of a line are left out, as there.
-pub(in crate::cli) fn complete(found: &mut Attributes, names: &[String], is_group: bool) {
+pub(crate) fn complete(found: &mut Attributes, names: &[String], is_group: bool) {
     let pattern = |name: &String| {
         let name = schema::resolve(name);
         if schema::is_family(name) { format!("{name}.*") } else { name.to_owned() }
@@ -139,7 +140,7 @@ pub(in crate::cli) fn complete(found: &mut Attributes, names: &[String], is_grou
 }
 
 /// Converts values to Confluent's notation.
-pub(in crate::cli) fn rewrite(found: &mut Attributes, is_group: bool) {
+pub(crate) fn rewrite(found: &mut Attributes, is_group: bool) {
     for entity in &mut found.nodes {
         for (name, value) in &mut entity.attributes {
             (value.written_by, value.written_at) = (None, None);

@@ -4,9 +4,9 @@ use std::ffi::OsString;
 use std::os::unix::fs::FileTypeExt;
 
 use clap::ValueEnum;
+use collective_api::{ErrorCode, Refusal};
 
-use crate::cli::options::Format;
-use crate::proto::request::{ErrorCode, Refusal};
+use crate::options::Format;
 
 /// What becomes of an option.
 #[derive(Clone, Copy)]
@@ -52,7 +52,7 @@ const FLAGS: [char; 5] = ['j', 'c', 'x', 'q', 'y'];
 ///
 /// # Errors
 /// A refusal with the way out, for an option that cannot be followed.
-pub(in crate::cli) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString>, Refusal> {
+pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString>, Refusal> {
     let options = || OPTIONS.iter().filter(|(of, ..)| *of == command);
     let mut translated = args.iter().take(1).cloned().collect::<Vec<_>>();
     let mut is_value = false;

@@ -3,64 +3,64 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
+use collective_api::Wait;
 
-use crate::cli::history::{HistoryArgs, UndoArgs};
-use crate::proto::request::Wait;
+use crate::history::{HistoryArgs, UndoArgs};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
-pub(in crate::cli) struct AttribArgs {
+pub(crate) struct AttribArgs {
     #[command(subcommand)]
-    pub(in crate::cli) action: Option<AttribAction>,
+    pub(crate) action: Option<AttribAction>,
     /// Use this group instead of a noderange
     #[arg(long, value_name = "GROUP")]
-    pub(in crate::cli) group: Option<String>,
+    pub(crate) group: Option<String>,
     /// A noderange, then attributes to read, or `name=value`, `name,=item`, `name^=item` to set
     #[arg(value_name = "NODERANGE|ATTR[=VALUE]", required_unless_present = "group")]
-    pub(in crate::cli) words: Vec<String>,
+    pub(crate) words: Vec<String>,
     /// Clear the named attributes
     #[arg(short, long, conflicts_with_all = ["blame", "prompt", "environment", "set"])]
-    pub(in crate::cli) clear: bool,
+    pub(crate) clear: bool,
     /// Show where each value comes from, who wrote it and when
     #[arg(short, long)]
-    pub(in crate::cli) blame: bool,
+    pub(crate) blame: bool,
     /// Show secrets in clear text; `collective events` records who did so
     #[arg(long, conflicts_with_all = ["clear", "prompt", "environment", "set", "at"])]
-    pub(in crate::cli) reveal: bool,
+    pub(crate) reveal: bool,
     /// Keep running and print changes
     #[arg(short, long, conflicts_with_all = ["clear", "prompt", "environment", "set", "stale", "at", "reveal"])]
-    pub(in crate::cli) watch: bool,
+    pub(crate) watch: bool,
     /// Prompt for the values of the named attributes without showing them
     #[arg(short, long, conflicts_with = "environment")]
-    pub(in crate::cli) prompt: bool,
+    pub(crate) prompt: bool,
     /// Take the values from environment variables: CUSTOM_OWNER for custom.owner
     #[arg(short, long)]
-    pub(in crate::cli) environment: bool,
+    pub(crate) environment: bool,
     /// Read `name=value` pairs from a file, one or more per line; - is standard input
     #[arg(long, value_name = "FILE")]
-    pub(in crate::cli) set: Option<PathBuf>,
+    pub(crate) set: Option<PathBuf>,
     /// Show the values of an earlier time, such as 2026-11-21T09:15:00Z, or "2h ago"
     #[arg(long, value_name = "TIME", conflicts_with_all = ["clear", "prompt", "environment", "set"])]
-    pub(in crate::cli) at: Option<String>,
+    pub(crate) at: Option<String>,
     /// Without quorum, read this member's own copy, which may be out of date
     #[arg(long)]
-    pub(in crate::cli) stale: bool,
+    pub(crate) stale: bool,
     /// How many copies must be stored before the answer is "ok"
     #[arg(long, default_value = "majority", value_name = "COPIES")]
-    pub(in crate::cli) wait: WaitArg,
+    pub(crate) wait: WaitArg,
     /// Only show what would change
     #[arg(long)]
-    pub(in crate::cli) dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Change more than 500 nodes without asking
     #[arg(short, long)]
-    pub(in crate::cli) yes: bool,
+    pub(crate) yes: bool,
     /// Ask before setting attributes of more nodes than this
     #[arg(short, long, value_name = "N", conflicts_with = "group")]
-    pub(in crate::cli) maxnodes: Option<usize>,
+    pub(crate) maxnodes: Option<usize>,
 }
 
 #[derive(Debug, Subcommand)]
-pub(in crate::cli) enum AttribAction {
+pub(crate) enum AttribAction {
     /// Show the values that concurrent writers left
     Conflicts {
         /// Only on these nodes
@@ -77,7 +77,7 @@ pub(in crate::cli) enum AttribAction {
 
 /// How many copies of a write must be stored before the answer is "ok".
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(in crate::cli) enum WaitArg {
+pub(crate) enum WaitArg {
     /// Stored on this member
     Local,
     /// Stored on a majority of the voters

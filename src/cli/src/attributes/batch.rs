@@ -3,7 +3,7 @@
 //! Confluent parses such a line as a shell does: `location.rack=r1 custom.note="two words"` are two pairs. Here a value
 //! may also contain blanks without quotes. It then ends before the next word that begins a pair.
 
-use crate::nodes::schema;
+use collective_nodes::schema;
 
 /// Returns the pairs of a line as `name=value`, without the quotes around a whole value.
 pub(super) fn pairs(line: &str) -> Result<Vec<String>, String> {

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::cli::render::Form;
-use crate::cli::shared::{may_pass, pause};
-use crate::nodes::name::NodeName;
-use crate::proto::request::{Attributes, EntityAttributes, ErrorCode, EventKind, Request, Response, Target};
+use collective_api::{Attributes, EntityAttributes, ErrorCode, EventKind, Request, Response, Target};
+use collective_types::name::NodeName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::render::Form;
+use crate::shared::{may_pass, pause};
 
 /// How often to check for changes.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -109,9 +110,10 @@ fn difference(before: &[EntityAttributes], now: &[EntityAttributes]) -> Vec<Enti
 
 #[cfg(test)]
 mod tests {
+    use collective_api::AttributeValue;
+    use collective_types::name::AttributeName;
+
     use super::*;
-    use crate::nodes::name::AttributeName;
-    use crate::proto::request::AttributeValue;
 
     fn nodes(lines: &[&str]) -> Vec<EntityAttributes> {
         let node = |line: &&str| {

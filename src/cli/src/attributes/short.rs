@@ -1,12 +1,13 @@
 //! Accepts input that the daemon does not: short attribute names, and nodes after the attributes.
 
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure};
-use crate::nodes::schema;
-use crate::proto::request::{ErrorCode, Refusal, Request, Response};
+use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_nodes::schema;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 
 /// Replaces names that are the last word of exactly one known attribute by the full name, and prints a note: `rack=r7`
 /// sets `location.rack`. Each word is a name, or begins with a name and an equals sign.
-pub(in crate::cli) fn in_full(cx: &mut Context<'_, '_>, words: &mut [String]) -> Result<(), Failure> {
+pub(crate) fn in_full(cx: &mut Context<'_, '_>, words: &mut [String]) -> Result<(), Failure> {
     for word in words {
         let name = name_of(word);
         let Some(full) = schema::by_last_word(name) else { continue };

@@ -8,23 +8,23 @@ use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use clap::Args;
+use collective_api::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status};
+use collective_db::{Entity, Values};
+use collective_inventory::{FileFormat, Reading, Replace};
+use collective_nodes::attributes::{self, GROUPS};
+use collective_nodes::noderange::{self, NoderangeError};
+use collective_nodes::schema;
+use collective_nodes::secrets::Keyring;
+use collective_types::time::{WallTime, millis};
 
 use super::{BACKUP_BYTES_MAX, Backup, LONG_TIMEOUT};
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use crate::cli::export::confluent;
-use crate::cli::export::formats::{Group, Node, NodeValue, Site};
-use crate::cli::import::note_undo;
-use crate::cli::import::summary::{shorten, summary};
-use crate::cli::shared::{MANY_TIMEOUT, is_attended};
-use crate::cli::text::Text;
-use crate::nodes::attributes::{self, GROUPS};
-use crate::nodes::inventory::{FileFormat, Reading, Replace};
-use crate::nodes::noderange::{self, NoderangeError};
-use crate::nodes::schema;
-use crate::nodes::secrets::Keyring;
-use crate::proto::document::{Entity, Values};
-use crate::proto::request::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status};
-use crate::proto::time::{WallTime, millis};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::export::confluent;
+use crate::export::formats::{Group, Node, NodeValue, Site};
+use crate::import::note_undo;
+use crate::import::summary::{shorten, summary};
+use crate::shared::{MANY_TIMEOUT, is_attended};
+use crate::text::Text;
 
 /// How many bytes of settings one request has at most, as JSON. The daemon takes a megabyte.
 const SETTINGS_BYTES_MAX: usize = 1_000_000;
@@ -34,7 +34,7 @@ const NOT_IN_A_BACKUP: &str =
 
 /// What `collective restore` is told.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// The file that `collective backup` wrote
     file: PathBuf,
     /// Only these nodes, as they were called then; all nodes, groups and settings when left out
@@ -48,7 +48,7 @@ pub(in crate::cli) struct RestoreArgs {
 }
 
 /// Restores nodes and groups, and with all of them the settings.
-pub(in crate::cli) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8, Failure> {
+pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8, Failure> {
     let path = args.file.display();
     let backup = Backup::read(&cx.read_bytes(&args.file, BACKUP_BYTES_MAX)?).map_err(|what| {
         let hint = "name a file that `collective backup` wrote; nothing was changed";

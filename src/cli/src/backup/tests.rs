@@ -1,10 +1,11 @@
 //! Tests of backups and restores against documents in memory.
 
+use collective_db::{Actor, Documents, Put, Saved};
+use collective_inventory::Replace;
+use collective_types::name::GroupName;
+use collective_types::time::WallTime;
+
 use super::*;
-use crate::nodes::inventory::Replace;
-use crate::nodes::name::GroupName;
-use crate::proto::document::{Actor, Documents, Put, Saved};
-use crate::proto::time::WallTime;
 
 /// Returns a node, or a group if the name begins with `@`.
 fn entity(name: &str) -> Entity {

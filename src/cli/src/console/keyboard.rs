@@ -1,8 +1,7 @@
 //! The keyboard of a console: every key goes to the machine, except a few that begin with Ctrl-E c.
 
+use collective_api::whole_characters;
 use rustix::termios::{self, InputModes, LocalModes, OptionalActions, Termios};
-
-use crate::proto::request::whole_characters;
 
 /// What somebody wants with the keys pressed.
 #[derive(Clone, Debug, PartialEq, Eq)]

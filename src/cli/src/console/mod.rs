@@ -7,6 +7,12 @@ use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::{
+    CONSOLE_ACTION, ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, MemberStatus, Ran, Refusal, Refused, Request,
+    Response,
+};
+use collective_client::Client;
+use collective_types::name::{MemberName, NodeName};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,12 +21,6 @@ use super::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node,
 use super::options::Format;
 use super::render::Form;
 use super::shared::own_number;
-use crate::admin::Client;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{
-    CONSOLE_ACTION, ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, MemberStatus, Ran, Refusal, Refused, Request,
-    Response,
-};
 
 /// How long one request keeps a console open. Another one follows.
 const HOLD: Duration = Duration::from_secs(3_000);

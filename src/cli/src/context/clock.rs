@@ -2,35 +2,35 @@
 
 use std::time::{Duration, SystemTime};
 
+use collective_api::ErrorCode;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Failure, refuse};
-use crate::proto::request::ErrorCode;
 
 /// The present moment, and the time zone.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Clock {
+pub(crate) struct Clock {
     now: Timestamp,
     zone: TimeZone,
 }
 
 /// The time that a text names, in milliseconds since 1970. `18:00` lasts for a minute, and a date for a day.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Period {
-    pub(in crate::cli) begin_ms: u64,
-    pub(in crate::cli) end_ms: u64,
+pub(crate) struct Period {
+    pub(crate) begin_ms: u64,
+    pub(crate) end_ms: u64,
 }
 
 impl Clock {
     /// Reads the clock. If the system names no time zone, it is UTC.
-    pub(in crate::cli) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { now: Timestamp::now(), zone: TimeZone::try_system().unwrap_or(TimeZone::UTC) }
     }
 
     /// Parses the value of a flag.
-    pub(in crate::cli) fn period(&self, text: &str, flag: &str) -> Result<Period, Failure> {
+    pub(crate) fn period(&self, text: &str, flag: &str) -> Result<Period, Failure> {
         let words = text.trim();
         let found = self.age(words).or_else(|| self.local(words)).or_else(|| {
             let time = Timestamp::try_from(utc(words)?).ok()?;
@@ -91,42 +91,42 @@ impl Clock {
         self.zone.to_datetime(time).strftime(&pattern).to_string()
     }
 
-    pub(in crate::cli) fn is_today(&self, at_ms: u64) -> bool {
+    pub(crate) fn is_today(&self, at_ms: u64) -> bool {
         self.format(at_ms, "%F") == self.zone.to_datetime(self.now).strftime("%F").to_string()
     }
 
     /// Returns hour and minute, perhaps after the date.
-    pub(in crate::cli) fn minute(&self, at_ms: u64, with_date: bool) -> String {
+    pub(crate) fn minute(&self, at_ms: u64, with_date: bool) -> String {
         self.format(at_ms, if with_date { "%F %H:%M" } else { "%H:%M" })
     }
 
     /// Returns a time in RFC 3339, with the offset of the zone.
-    pub(in crate::cli) fn exact(&self, at_ms: u64) -> String {
+    pub(crate) fn exact(&self, at_ms: u64) -> String {
         self.format(at_ms, "%FT%T%:z")
     }
 
     /// Returns the name of the zone at that time, such as `CET`.
-    pub(in crate::cli) fn zone(&self, at_ms: u64) -> String {
+    pub(crate) fn zone(&self, at_ms: u64) -> String {
         self.format(at_ms, "%Z")
     }
 
     /// Returns a time as it stands in a sentence: with the zone, and with the date unless it is today.
-    pub(in crate::cli) fn words(&self, at_ms: u64) -> String {
+    pub(crate) fn words(&self, at_ms: u64) -> String {
         format!("{} {}", self.minute(at_ms, !self.is_today(at_ms)), self.zone(at_ms))
     }
 
     /// Returns the same for a time in RFC 3339.
-    pub(in crate::cli) fn words_for(&self, time: &str) -> String {
+    pub(crate) fn words_for(&self, time: &str) -> String {
         ms_of(time).map_or_else(|| time.to_owned(), |at_ms| self.words(at_ms))
     }
 
-    pub(in crate::cli) fn now_ms(&self) -> u64 {
+    pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.now.as_millisecond()).unwrap_or_default()
     }
 }
 
 /// Returns a time in RFC 3339 in milliseconds since 1970.
-pub(in crate::cli) fn ms_of(time: &str) -> Option<u64> {
+pub(crate) fn ms_of(time: &str) -> Option<u64> {
     u64::try_from(time.parse::<Timestamp>().ok()?.as_millisecond()).ok()
 }
 

@@ -14,12 +14,12 @@ use std::borrow::Cow;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_inventory::{OUR_SECTION, ansible_host};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
+use collective_nodes::expression::has_braces;
 use serde_json::{Value as Json, json};
 
 use super::formats::{Node, Site, pretty};
-use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
-use crate::nodes::expression::has_braces;
-use crate::nodes::inventory::{OUR_SECTION, ansible_host};
 
 /// Attributes by their names.
 type Texts<'s> = BTreeMap<&'s str, Cow<'s, str>>;
@@ -65,7 +65,7 @@ impl Names {
 
 /// Creates an Ansible inventory. With `exact_names`, groups and variables have the names that they have here, which Ansible
 /// reports or refuses.
-pub(in crate::cli) fn ansible(site: &Site, exact_names: bool) -> String {
+pub(crate) fn ansible(site: &Site, exact_names: bool) -> String {
     let mut inventory = inventory(site);
     let (mut groups, mut variables) =
         (Names { is_exact: exact_names, ..Names::default() }, Names { is_exact: exact_names, ..Names::default() });

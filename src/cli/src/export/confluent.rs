@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_inventory::{DumpKey, OUR_SECTION};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
+use collective_nodes::expression::Expression;
+use collective_nodes::noderange::{self, fold};
+use collective_nodes::schema::{self, Values};
+use collective_nodes::secrets::passwords::GRUB;
 use serde_json::{Value as Json, json};
 
 use super::formats::{Group, Site, pretty};
-use crate::nodes::attributes::{EVERYTHING, GROUPS, NODERANGE};
-use crate::nodes::expression::Expression;
-use crate::nodes::inventory::{DumpKey, OUR_SECTION};
-use crate::nodes::noderange::{self, fold};
-use crate::nodes::schema::{self, Values};
-use crate::nodes::secrets::passwords::GRUB;
 
 /// The attribute in which Confluent numbers its nodes.
 const INDEX: &str = "id.index";
@@ -23,13 +23,13 @@ const NAMES_MAX: usize = 5;
 
 /// An export for Confluent.
 #[derive(Debug)]
-pub(in crate::cli) struct Dump {
+pub(crate) struct Dump {
     /// The content of main.json.
-    pub(in crate::cli) main: String,
+    pub(crate) main: String,
     /// The content of globals.json. Without it, a new node could get the index of another one.
-    pub(in crate::cli) globals: String,
+    pub(crate) globals: String,
     /// Notes for users about what is different in Confluent.
-    pub(in crate::cli) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 /// Nodes or groups with their attributes.
@@ -53,7 +53,7 @@ struct Writer<'k> {
 }
 
 /// Creates an export for Confluent. Secrets are in plain text, unless there is a new key to seal them.
-pub(in crate::cli) fn dump(site: &Site, key: Option<&DumpKey>) -> Dump {
+pub(crate) fn dump(site: &Site, key: Option<&DumpKey>) -> Dump {
     let mut writer = Writer { key, ..Writer::default() };
     let [mut groups, mut our_groups, mut nodes, mut our_nodes] = [(); 4].map(|()| Section::new());
     // This group has every node, and `restore` refuses nodes in groups that do not exist.

@@ -2,53 +2,52 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_inventory::is_no_value;
+use collective_nodes::attributes::GROUPS;
+use collective_nodes::expression::Expression;
+use collective_nodes::schema;
 use serde_json::{Value as Json, json};
-
-use crate::nodes::attributes::GROUPS;
-use crate::nodes::expression::Expression;
-use crate::nodes::inventory::{self, is_no_value};
-use crate::nodes::schema;
 
 /// The nodes and groups of an export.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct Site {
-    pub(in crate::cli) groups: BTreeMap<String, Group>,
+pub(crate) struct Site {
+    pub(crate) groups: BTreeMap<String, Group>,
     /// In natural order.
-    pub(in crate::cli) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<Node>,
 }
 
 /// A group.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct Group {
+pub(crate) struct Group {
     /// Its attributes, as they were typed.
-    pub(in crate::cli) attributes: BTreeMap<String, String>,
+    pub(crate) attributes: BTreeMap<String, String>,
     /// The nodes in it, among those that are exported.
-    pub(in crate::cli) nodes: Vec<String>,
+    pub(crate) nodes: Vec<String>,
 }
 
 /// A node.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct Node {
-    pub(in crate::cli) name: String,
+pub(crate) struct Node {
+    pub(crate) name: String,
     /// In order of precedence, without `everything`.
-    pub(in crate::cli) groups: Vec<String>,
-    pub(in crate::cli) attributes: BTreeMap<String, NodeValue>,
+    pub(crate) groups: Vec<String>,
+    pub(crate) attributes: BTreeMap<String, NodeValue>,
 }
 
 /// An attribute value of a node, own or inherited.
 #[derive(Debug, Default)]
-pub(in crate::cli) struct NodeValue {
+pub(crate) struct NodeValue {
     /// As it was typed.
-    pub(in crate::cli) typed: String,
+    pub(crate) typed: String,
     /// The value for this node; none if its expression has no value.
-    pub(in crate::cli) value: Option<String>,
+    pub(crate) value: Option<String>,
     /// The group that it comes from, if it is not the node's own.
-    pub(in crate::cli) from: Option<String>,
+    pub(crate) from: Option<String>,
 }
 
 /// Creates the targets of an exporter for management controllers, as Prometheus reads them from a file. Nodes without an
 /// address of theirs are left out.
-pub(in crate::cli) fn prometheus(site: &Site, managers: &BTreeMap<String, String>) -> String {
+pub(crate) fn prometheus(site: &Site, managers: &BTreeMap<String, String>) -> String {
     let target = |node: &Node| {
         let address = node.attributes.get("hardwaremanagement.manager")?.value.as_deref()?;
         let address = schema::address::without_url(address).split('/').next().filter(|address| !address.is_empty())?;
@@ -61,7 +60,7 @@ pub(in crate::cli) fn prometheus(site: &Site, managers: &BTreeMap<String, String
 }
 
 /// Creates a table with one row for each node and its present values.
-pub(in crate::cli) fn csv(site: &Site) -> String {
+pub(crate) fn csv(site: &Site) -> String {
     let columns: BTreeSet<&String> = site.nodes.iter().flat_map(|node| node.attributes.keys()).collect();
     let mut writer = csv::Writer::from_writer(Vec::new());
     let header = ["node", GROUPS].into_iter().chain(columns.iter().map(|name| name.as_str()));
@@ -81,13 +80,13 @@ pub(in crate::cli) fn csv(site: &Site) -> String {
 
 /// Formats a value so that a spreadsheet shows it unchanged. Spreadsheets evaluate formulas, turn `1-2` into a date,
 /// and remove zeros and blanks.
-pub(in crate::cli) fn cell(value: String) -> String {
+pub(crate) fn cell(value: String) -> String {
     let is_formula = value.starts_with(['=', '+', '-', '@', '\t', '\r']);
     let is_other_number = value.parse::<f64>().is_ok_and(|number| value.len() > 15 || number.to_string() != value);
     let is_date =
         value.contains(['-', '/', ':']) && value.bytes().all(|sign| matches!(sign, b'0'..=b'9' | b'-' | b'/' | b':'));
     let has_blanks = value.trim() != value;
-    let seems_changed = inventory::is_date(&value) || inventory::is_rounded(&value);
+    let seems_changed = collective_inventory::is_date(&value) || collective_inventory::is_rounded(&value);
     if is_formula || is_other_number || is_date || seems_changed || has_blanks || is_no_value(&value) {
         format!("=\"{}\"", value.replace('"', "\"\""))
     } else {
@@ -103,12 +102,13 @@ pub(super) fn pretty(document: &Json) -> String {
 /// Nodes and groups for the tests of all formats.
 #[cfg(test)]
 pub(super) mod testing {
+    use collective_api::{Import, ImportFormat};
+    use collective_inventory::{Reading, read};
+
     use super::*;
-    use crate::nodes::inventory::{Reading, read};
-    use crate::proto::request::{Import, ImportFormat};
 
     /// Two racks, and three nodes of which one is in both; values that need care.
-    pub(in crate::cli::export) fn site() -> Site {
+    pub(in crate::export) fn site() -> Site {
         let texts = |texts: &[(&str, &str)]| -> BTreeMap<String, String> {
             texts.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
         };
@@ -166,7 +166,7 @@ pub(super) mod testing {
 
     /// Imports an export, and returns each value as `owner attribute=value`, and the groups of each node.
     #[track_caller]
-    pub(in crate::cli::export) fn read_back(text: &str, file: &str) -> Vec<String> {
+    pub(in crate::export) fn read_back(text: &str, file: &str) -> Vec<String> {
         let reading = Reading { file: Some(file.to_owned()), strict: true, ..Reading::default() };
         let import = Import { format: ImportFormat::As(Box::new(reading)), document: text.to_owned(), dry_run: false };
         let plan = read(&import).unwrap_or_else(|error| panic!("{error}\n{text}"));
@@ -184,7 +184,7 @@ pub(super) mod testing {
     }
 
     /// Returns what an import must find in a format that keeps everything.
-    pub(in crate::cli::export) fn everything() -> Vec<String> {
+    pub(in crate::export) fn everything() -> Vec<String> {
         let mut expected = vec![
             "group big noderange=n2-n3".to_owned(),
             "group everything collective.failback=prefer".to_owned(),

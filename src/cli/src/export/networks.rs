@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use crate::nodes::inventory::{hardware_address, is_unusable};
-use crate::nodes::name::NodeName;
-use crate::nodes::schema::{self, CONTROLLER};
+use collective_inventory::{hardware_address, is_unusable};
+use collective_nodes::schema::{self, CONTROLLER};
+use collective_types::name::NodeName;
 
 /// One network of a node: its attributes `net.*`, or `net.NAME.*`.
 #[derive(Clone, Debug, Default)]

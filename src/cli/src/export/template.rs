@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use collective_api::{ErrorCode, Request, Response};
+use collective_nodes::schema;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Enumerator, Object, Value};
 use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior};
@@ -11,9 +13,7 @@ use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior};
 use super::formats::Site;
 use super::networks::{self, Network, is_word};
 use super::{EXPORT_TIMEOUT, ExportArgs, read_site, write_file};
-use crate::cli::context::{Context, Failure, refuse, unexpected};
-use crate::nodes::schema;
-use crate::proto::request::{ErrorCode, Request, Response};
+use crate::context::{Context, Failure, refuse, unexpected};
 
 /// The attributes of a node, or those of one family of them, as a template sees them: `node.location.rack`.
 #[derive(Debug)]

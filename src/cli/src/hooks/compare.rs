@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::{ErrorCode, OwnFile, Request, Response, Sources};
+use collective_types::name::MemberName;
 use serde::Serialize;
 
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::cli::format::{fold_for_people, table};
-use crate::nodes::name::MemberName;
-use crate::proto::request::{ErrorCode, OwnFile, Request, Response, Sources};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::format::{fold_for_people, table};
 
 /// The checksums of one member's files, by their names.
 type Checksums = BTreeMap<String, String>;

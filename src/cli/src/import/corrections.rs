@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use collective_api::ErrorCode;
+use collective_inventory::{ColumnReading, Inventory, NODE, destination};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::{ImportArg, ImportArgs};
-use crate::cli::context::{Context, Failure, refuse};
-use crate::cli::export::write_file;
-use crate::nodes::inventory::{ColumnReading, Inventory, NODE, destination};
-use crate::proto::request::ErrorCode;
+use crate::context::{Context, Failure, refuse};
+use crate::export::write_file;
 
 /// The options that a reading file has, under the names of their flags.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

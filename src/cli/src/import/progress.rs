@@ -7,13 +7,12 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use collective_api::{Import, Request, Response};
+use collective_client::Client;
+use collective_types::name::NodeName;
 use tokio::runtime::Runtime;
 
-use crate::admin::Client;
-use crate::cli::context::ANSWER_TIMEOUT;
-use crate::nodes::inventory;
-use crate::nodes::name::NodeName;
-use crate::proto::request::{Import, Request, Response};
+use crate::context::ANSWER_TIMEOUT;
 
 /// How often the line on a terminal is updated, and how often another line is printed without a terminal.
 const RENEWED: Duration = Duration::from_secs(1);
@@ -93,7 +92,7 @@ impl Counter {
     /// Creates a counter; none if the file is not an inventory or the daemon does not answer. The import reports such
     /// errors.
     fn new(socket: &Path, import: &Import) -> Option<Self> {
-        let wanted: BTreeSet<NodeName> = inventory::read(import).ok()?.nodes.into_keys().collect();
+        let wanted: BTreeSet<NodeName> = collective_inventory::read(import).ok()?.nodes.into_keys().collect();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
         let mut client = runtime.block_on(Client::connect(socket)).ok()?;
         let request = Request::ListNodes { nodes: None, stale: true };
@@ -126,9 +125,10 @@ impl Counter {
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use collective_api::{ImportFormat, Nodes, Refusal, Status};
+
     use super::*;
-    use crate::cli::tests::{Daemon, node};
-    use crate::proto::request::{ImportFormat, Nodes, Refusal, Status};
+    use crate::tests::{Daemon, node};
 
     #[test]
     fn the_nodes_that_are_in_are_counted() {
@@ -143,7 +143,7 @@ mod tests {
                 status.data.nodes = nodes.fetch_add(1, Ordering::Relaxed);
                 Response::Status(Box::new(status))
             }
-            _ => Refusal::new(crate::proto::request::ErrorCode::Internal, "not expected", "").into(),
+            _ => Refusal::new(collective_api::ErrorCode::Internal, "not expected", "").into(),
         });
         let import = |dry_run| Import { format: ImportFormat::Csv, document: "node\nn1\nn2\nn3\n".to_owned(), dry_run };
 

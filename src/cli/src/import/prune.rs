@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::{Done, ErrorCode, NODES_UNASKED_MAX, Request, Response, Target};
+use collective_inventory::Inventory;
+use collective_nodes::attributes::{EVERYTHING, GROUPS};
+use collective_types::count::count;
+use collective_types::name::{GroupName, NodeName};
+
 use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, confirm, note_undo};
-use crate::cli::context::{Context, Failure, refuse, unexpected};
-use crate::cli::format::fold_for_people;
-use crate::nodes::attributes::{EVERYTHING, GROUPS};
-use crate::nodes::count::count;
-use crate::nodes::inventory::Inventory;
-use crate::nodes::name::{GroupName, NodeName};
-use crate::proto::request::{Done, ErrorCode, NODES_UNASKED_MAX, Request, Response, Target};
+use crate::context::{Context, Failure, refuse, unexpected};
+use crate::format::fold_for_people;
 
 /// So many nodes a script may remove even if they are most of their groups.
 const FEW: usize = 10;
@@ -87,7 +88,7 @@ pub(super) fn remove(cx: &mut Context<'_, '_>, nodes: &[NodeName], dry_run: bool
     if nodes.is_empty() {
         return Ok(None);
     }
-    let nodes = crate::nodes::noderange::fold(nodes.iter().map(NodeName::as_str));
+    let nodes = collective_nodes::noderange::fold(nodes.iter().map(NodeName::as_str));
     // So the log and the history say what this part of the import does.
     cx.set_command("node import --prune: remove");
     let Response::Done(mut done) = cx.ask(&Request::RemoveNodes { nodes, dry_run, yes: true }, IMPORT_TIMEOUT)? else {

@@ -1,9 +1,10 @@
 //! The reading of an inventory as text, on half a screen.
 
-use crate::cli::format::{fold_for_people, table};
-use crate::nodes::count::count;
-use crate::nodes::inventory::{ColumnReading, Inventory, NODE};
-use crate::nodes::schema::is_sealed;
+use collective_inventory::{ColumnReading, Inventory, NODE};
+use collective_nodes::schema::is_sealed;
+use collective_types::count::count;
+
+use crate::format::{fold_for_people, table};
 
 /// How many columns get a line of their own, at least and at most, and how many guesses do.
 const ROWS_MIN: usize = 5;

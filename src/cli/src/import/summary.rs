@@ -2,17 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::cli::context::Context;
-use crate::cli::format::fold_for_people;
-use crate::cli::options::Format;
-use crate::cli::render::shortened;
-use crate::nodes::count::{count, tally};
+use collective_types::count::{count, tally};
+
+use crate::context::Context;
+use crate::format::fold_for_people;
+use crate::options::Format;
+use crate::render::shortened;
 
 /// How many changes a terminal shows one by one.
 const LISTED_MAX: usize = 6;
 
 /// Replaces many changes by their summary, if they go to a terminal and `-v` was not given.
-pub(in crate::cli) fn shorten(cx: &Context<'_, '_>, changes: &mut Vec<String>) {
+pub(crate) fn shorten(cx: &Context<'_, '_>, changes: &mut Vec<String>) {
     let is_text = matches!(cx.format, Format::Table | Format::Wide);
     if is_text && cx.io.stdout_is_terminal && !cx.verbose && changes.len() > LISTED_MAX {
         let all = format!("-v shows all {} lines", changes.len());
@@ -21,7 +22,7 @@ pub(in crate::cli) fn shorten(cx: &Context<'_, '_>, changes: &mut Vec<String>) {
 }
 
 /// Sums up lines such as `node n1: created` and `node n1: id.serial=J3`: what is created, changed and removed, and which values.
-pub(in crate::cli) fn summary(changes: &[String]) -> Vec<String> {
+pub(crate) fn summary(changes: &[String]) -> Vec<String> {
     let (mut fates, mut values) = (BTreeMap::new(), BTreeMap::<&str, usize>::new());
     for (owner, what) in changes.iter().filter_map(|line| line.split_once(": ")) {
         let Some(owner) = owner.split_once(' ') else { continue };

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 /// The example configuration, which explains every key.
-pub(super) const EXAMPLE: &str = include_str!("../../../packaging/collective.toml");
+pub(super) const EXAMPLE: &str = include_str!("../../../../packaging/collective.toml");
 
 /// Creates the man page of the configuration; `files` and `environment` are the topics with those names.
 pub(super) fn configuration(files: &str, environment: &str) -> String {
@@ -66,8 +66,9 @@ fn plain(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use collective_config::{Config, KEYS, Overrides};
+
     use super::*;
-    use crate::config::{Config, KEYS, Overrides};
 
     #[test]
     fn the_example_explains_every_key_and_is_valid() {

@@ -1,10 +1,11 @@
 //! Changes of a few nodes that have no receipt: a member of an earlier release made them, or their receipts are gone.
 
+use collective_api::{History, LineKind, LogFilter, LogLine, PastValue, Request, Response, Target};
+use collective_types::name::{MemberName, NodeName};
+
 use super::ASK_WITHIN;
-use crate::cli::context::clock::ms_of;
-use crate::cli::context::{ANSWER_TIMEOUT, Context};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{History, LineKind, LogFilter, LogLine, PastValue, Request, Response, Target};
+use crate::context::clock::ms_of;
+use crate::context::{ANSWER_TIMEOUT, Context};
 
 /// For how many nodes the history is read. Each is a question of its own.
 const NODES_MAX: usize = 20;
@@ -53,7 +54,7 @@ pub(super) fn complete(
     }
     let whole = |(line, nodes): (LogLine, Vec<&str>)| LogLine {
         count: nodes.len(),
-        nodes: crate::nodes::noderange::fold(nodes),
+        nodes: collective_nodes::noderange::fold(nodes),
         ..line
     };
     lines.extend(more.into_iter().map(whole));

@@ -1,17 +1,17 @@
 //! `log --summary`: the hand-over for the next shift. What was done, what failed, what is off or reserved, and what is wrong.
 
+use collective_api::{
+    ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, Request, ReservedNodes, Response, STATE_UNKNOWN,
+};
+use collective_types::count::count;
+use collective_types::name::MemberName;
+use collective_types::time::{WallTime, time_text};
 use serde::Serialize;
 
 use super::table::Table;
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use crate::cli::text::Text;
-use crate::cli::watch::judge;
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::proto::request::{
-    ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, Request, ReservedNodes, Response, STATE_UNKNOWN,
-};
-use crate::proto::time::{WallTime, time_text};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::text::Text;
+use crate::watch::judge;
 
 /// The states that the next shift should know of.
 const NOTABLE: [&str; 5] = ["off", "warning", "critical", "failed", STATE_UNKNOWN];

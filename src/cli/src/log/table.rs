@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::cli::context::clock::Clock;
-use crate::cli::format::age;
-use crate::cli::text::{Text, shown};
-use crate::nodes::count::count;
-use crate::proto::request::{LineKind, LogLine, Outcome};
+use collective_api::{LineKind, LogLine, Outcome};
+use collective_types::count::count;
+
+use crate::context::clock::Clock;
+use crate::format::age;
+use crate::text::{Text, shown};
 
 /// How many characters are shown of a noderange, of the arguments, and of a result.
 const NODES_CHARS_MAX: usize = 28;

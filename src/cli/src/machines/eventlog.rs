@@ -3,16 +3,16 @@
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
+use collective_api::{ActionResult, ErrorCode};
 
 use super::{MachineArgs, NOT_READ, keep_lines};
-use crate::cli::context::{Context, Failure, refuse};
-use crate::cli::options::duration;
-use crate::cli::run::{Order, Run};
-use crate::proto::request::{ActionResult, ErrorCode};
+use crate::context::{Context, Failure, refuse};
+use crate::options::duration;
+use crate::run::{Order, Run};
 
 /// Which events of which machines.
 #[derive(Debug, Args)]
-pub(in crate::cli) struct EventlogArgs {
+pub(crate) struct EventlogArgs {
     #[command(flatten)]
     machines: MachineArgs,
     /// Only the latest entries of each machine, up to this number
@@ -24,7 +24,7 @@ pub(in crate::cli) struct EventlogArgs {
 }
 
 /// Prints event logs, or clears them.
-pub(in crate::cli) fn eventlog(cx: &mut Context<'_, '_>, args: EventlogArgs) -> Result<u8, Failure> {
+pub(crate) fn eventlog(cx: &mut Context<'_, '_>, args: EventlogArgs) -> Result<u8, Failure> {
     let EventlogArgs { machines: MachineArgs { manner, noderange, word }, lines, timeframe } = args;
     let chooses = lines.is_some() || timeframe.is_some();
     if chooses && word.as_deref() == Some("clear") {

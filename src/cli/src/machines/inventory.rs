@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
+use collective_api::{ActionResult, Ran};
 use serde_json::json;
 
 use super::{HELP, NOT_READ, listed, note_unread, store};
-use crate::cli::context::{Context, Failure};
-use crate::cli::options::Format;
-use crate::cli::run::{Manner, Order, Run, trouble};
-use crate::proto::request::{ActionResult, Ran};
+use crate::context::{Context, Failure};
+use crate::options::Format;
+use crate::run::{Manner, Order, Run, trouble};
 
 /// What to learn of which machines.
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
-pub(in crate::cli) struct InventoryArgs {
+pub(crate) struct InventoryArgs {
     #[command(flatten)]
     manner: Manner,
     /// Which nodes
@@ -31,7 +31,7 @@ pub(in crate::cli) struct InventoryArgs {
 }
 
 /// Prints what machines are, or stores it.
-pub(in crate::cli) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result<u8, Failure> {
+pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result<u8, Failure> {
     let InventoryArgs { mut manner, noderange, facts, json, store } = args;
     // The machines are read in any case.
     let dry_run = store && std::mem::take(&mut manner.dry_run);

@@ -3,19 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use collective_api::{ActionResult, Ran};
 
 use super::{HELP, NOT_READ, keep_lines, listed, note_unread};
-use crate::cli::context::{Context, Failure};
-use crate::cli::export::formats::cell;
-use crate::cli::options::Format;
-use crate::cli::run::{Manner, Order, Run};
-use crate::cli::text::shown;
-use crate::proto::request::{ActionResult, Ran};
+use crate::context::{Context, Failure};
+use crate::export::formats::cell;
+use crate::options::Format;
+use crate::run::{Manner, Order, Run};
+use crate::text::shown;
 
 /// Which sensors of which machines.
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
-pub(in crate::cli) struct SensorsArgs {
+pub(crate) struct SensorsArgs {
     #[command(flatten)]
     manner: Manner,
     /// Which nodes
@@ -32,7 +32,7 @@ pub(in crate::cli) struct SensorsArgs {
 }
 
 /// Prints the readings of sensors.
-pub(in crate::cli) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8, Failure> {
+pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8, Failure> {
     let SensorsArgs { manner, noderange, sensors, csv, skipnumberless } = args;
     let order = Order::new(&noderange, "sensors", listed(&sensors));
     let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use clap::Args;
+use collective_api::{EntityAttributes, Request, Response, Target};
 
 use self::command::Command;
-pub(in crate::cli) use self::command::quoted;
-use crate::cli::context::{Context, Failure, unexpected};
-use crate::cli::options::Format;
-use crate::cli::run::{Manner, Order, Run, may_be_sent};
-use crate::cli::shared::MANY_TIMEOUT;
-use crate::cli::text::Text;
-use crate::proto::request::{EntityAttributes, Request, Response, Target};
+pub(crate) use self::command::quoted;
+use crate::context::{Context, Failure, unexpected};
+use crate::options::Format;
+use crate::run::{Manner, Order, Run, may_be_sent};
+use crate::shared::MANY_TIMEOUT;
+use crate::text::Text;
 
 /// A command for the operating systems of machines.
 #[derive(Debug, Args)]
@@ -25,7 +25,7 @@ only reach the machines after --: collective shell n1 -- dnf --help
 
 {node}, {n1}, {location.rack} and other expressions are replaced by each node's value, quoted for the
 shell. Other braces, such as those of awk and ${HOME}, stay as they are.")]
-pub(in crate::cli) struct ShellArgs {
+pub(crate) struct ShellArgs {
     #[command(flatten)]
     manner: Manner,
     /// Log in as this user
@@ -51,7 +51,7 @@ pub(in crate::cli) struct ShellArgs {
 }
 
 /// Runs a command on machines.
-pub(in crate::cli) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
+pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
     let ShellArgs { manner, login, count, nonodeprefix, noexpression, noderange, command, .. } = args;
     if !may_be_sent(cx, "shell", &command)? {
         return Ok(0);

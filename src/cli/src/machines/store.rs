@@ -4,24 +4,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::{ActionResult, Done, EntityAttributes, Import, ImportFormat, Ran, Request, Response, Target};
+use collective_inventory::{FileFormat, OUR_SECTION, Reading, hardware_address};
+use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::expression::Expression;
+use collective_nodes::schema;
+use collective_types::count::count;
 use serde::Serialize;
 use serde_json::json;
 
 use super::inventory::facts;
-use crate::cli::context::{Context, Failure, unexpected};
-use crate::cli::format::fold_for_people;
-use crate::cli::options::Format;
-use crate::cli::run::trouble;
-use crate::cli::shared::MANY_TIMEOUT;
-use crate::cli::text::Text;
-use crate::nodes::attributes::EVERYTHING;
-use crate::nodes::count::count;
-use crate::nodes::expression::Expression;
-use crate::nodes::inventory::{FileFormat, OUR_SECTION, Reading, hardware_address};
-use crate::nodes::schema;
-use crate::proto::request::{
-    ActionResult, Done, EntityAttributes, Import, ImportFormat, Ran, Request, Response, Target,
-};
+use crate::context::{Context, Failure, unexpected};
+use crate::format::fold_for_people;
+use crate::options::Format;
+use crate::run::trouble;
+use crate::shared::MANY_TIMEOUT;
+use crate::text::Text;
 
 /// The facts that have one attribute each.
 const IDENTITY: [(&str, &str); 3] = [("model", "id.model"), ("serial", "id.serial"), ("uuid", "id.uuid")];

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::{MachineSummary, NodesInState, ReservedNodes};
+use collective_types::count::count;
+
 use super::{Style, clock, shortened};
-use crate::cli::format::age_since;
-use crate::cli::text::Text;
-use crate::nodes::count::count;
-use crate::proto::request::{MachineSummary, NodesInState, ReservedNodes};
+use crate::format::age_since;
+use crate::text::Text;
 
 /// How many states of one monitor, and how many reservations, the status names.
 const NAMED_MAX: usize = 6;
@@ -55,7 +56,7 @@ pub(super) fn in_trouble(text: &mut Text, summary: &MachineSummary) {
 }
 
 /// Formats one reservation.
-pub(in crate::cli) fn reserved(found: &ReservedNodes) -> String {
+pub(crate) fn reserved(found: &ReservedNodes) -> String {
     let (one, nodes) = (&found.reservation, shortened(&found.folded));
     let nodes = if found.nodes > 1 { format!("{nodes} ({})", count(found.nodes, "node")) } else { nodes };
     match &one.until {

@@ -1,8 +1,9 @@
 //! Rights as a table.
 
+use collective_api::Rights;
+use collective_nodes::attributes::EVERYTHING;
+
 use super::Style;
-use crate::nodes::attributes::EVERYTHING;
-use crate::proto::request::Rights;
 
 /// Formats a row for each group or user and noderange.
 pub(super) fn table(found: &Rights, style: Style) -> String {

@@ -6,12 +6,12 @@ use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Response, RunSoFar};
+use collective_types::name::NodeName;
 use futures_util::{StreamExt, stream};
 
 use super::{Order, RUN_TIMEOUT, Run, takeover};
-use crate::cli::context::{Context, Failure, refuse};
-use crate::nodes::name::NodeName;
-use crate::proto::request::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Response, RunSoFar};
+use crate::context::{Context, Failure, refuse};
 
 /// How many requests are under way at once. The daemon's socket serves 64 clients, and others need it, too.
 const REQUESTS_MAX: usize = 24;
@@ -23,7 +23,7 @@ type NodeOrder = (NodeName, Result<Vec<String>, Refusal>);
 
 impl Run {
     /// Runs an action on nodes, on at most `at_once` of them at the same time.
-    pub(in crate::cli) fn ask_each(
+    pub(crate) fn ask_each(
         &mut self,
         cx: &mut Context<'_, '_>,
         action: &str,

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran};
+use collective_types::count::count;
+use collective_types::name::NodeName;
+
 use super::{takeover, trouble};
-use crate::cli::format::fold_for_people;
-use crate::cli::hints::shell_word;
-use crate::cli::render::shortened;
-use crate::nodes::count::count;
-use crate::nodes::name::NodeName;
-use crate::proto::request::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran};
+use crate::format::fold_for_people;
+use crate::hints::shell_word;
+use crate::render::shortened;
 
 /// Sentences about nodes, of which those that differ only in names and addresses are told as one.
 #[derive(Debug, Default)]

@@ -3,20 +3,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_api::{
+    ActionResult, ActionSummary, ErrorCode, Request, ReservedNodes, Response, STATE_UNKNOWN, Target, owner_of,
+};
+use collective_nodes::noderange;
+use collective_types::count::count;
+use collective_types::name::{NodeName, natural_cmp};
 use serde::Serialize;
 
 use super::{Order, takeover, trouble};
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::cli::machines::nodes_of;
-use crate::cli::render::{machines, shortened};
-use crate::cli::reserve::under_way;
-use crate::cli::text::Text;
-use crate::nodes::count::count;
-use crate::nodes::name::{NodeName, natural_cmp};
-use crate::nodes::noderange;
-use crate::proto::request::{
-    ActionResult, ActionSummary, ErrorCode, Request, ReservedNodes, Response, STATE_UNKNOWN, Target, owner_of,
-};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::machines::nodes_of;
+use crate::render::{machines, shortened};
+use crate::reserve::under_way;
+use crate::text::Text;
 
 /// The attributes that say where a machine is, each with its word.
 const PLACES: [(&str, &str); 4] =

@@ -1,13 +1,14 @@
 //! The question before an action changes several machines.
 
+use collective_api::{ErrorCode, NODES_UNASKED_MAX};
+use collective_types::count::count;
+
 use super::preview::Preview;
 use super::{Manner, Order, known_actions};
-use crate::cli::context::{Context, Failure, refuse};
-use crate::cli::data;
-use crate::cli::machines::nodes_of;
-use crate::cli::shared::{ask_above, is_attended};
-use crate::nodes::count::count;
-use crate::proto::request::{ErrorCode, NODES_UNASKED_MAX};
+use crate::context::{Context, Failure, refuse};
+use crate::data;
+use crate::machines::nodes_of;
+use crate::shared::{ask_above, is_attended};
 
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
 pub(super) fn ask_first(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> Result<Option<Preview>, Failure> {

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
-use crate::admin::Client;
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, Io};
-use crate::cli::format::{fold_for_people, paint};
-use crate::cli::options::Format;
-use crate::cli::render::{self, Form, Style};
-use crate::cli::shared::own_number;
-use crate::nodes::name::NodeName;
-use crate::proto::request::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar};
+use collective_api::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar};
+use collective_client::Client;
+use collective_types::name::NodeName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, Io};
+use crate::format::{fold_for_people, paint};
+use crate::options::Format;
+use crate::render::{self, Form, Style};
+use crate::shared::own_number;
 
 /// How often to look for results.
 const EVERY: Duration = Duration::from_millis(500);

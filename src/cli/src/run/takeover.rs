@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::proto::request::{ActionResult, ErrorCode, Managers, Ran, Request, Response};
+use collective_api::{ActionResult, ErrorCode, Managers, Ran, Request, Response};
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 
 /// How long to wait for a manager. After a change of attributes it takes about two seconds.
 const WITHIN: Duration = Duration::from_secs(5);

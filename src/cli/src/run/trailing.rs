@@ -1,9 +1,10 @@
 //! `--help` and `--dry-run` among the words for machines. Who types them asks a question, and no machine must get the command.
 
-use crate::cli::context::{Context, Failure, refuse};
-use crate::cli::shared::is_attended;
-use crate::cli::topics;
-use crate::proto::request::ErrorCode;
+use collective_api::ErrorCode;
+
+use crate::context::{Context, Failure, refuse};
+use crate::shared::is_attended;
+use crate::topics;
 
 const HELP: &str = "--help";
 const DRY_RUN: &str = "--dry-run";
@@ -11,7 +12,7 @@ const DRY_RUN: &str = "--dry-run";
 const PASS_ON: &str = "--";
 
 /// Looks for these options in the last words of a command line. Returns false if help was printed, and nothing is left to do.
-pub(in crate::cli) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[String]) -> Result<bool, Failure> {
+pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[String]) -> Result<bool, Failure> {
     let is_asked = |option: &str| {
         words.iter().any(|word| word == option)
             && cx.typed.iter().find(|word| *word == option || *word == PASS_ON).is_some_and(|word| word == option)

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use collective_types::name::GroupName;
+
 use super::*;
-use crate::nodes::name::GroupName;
 
 /// A collective with the nodes n1 and n2, both in the group rack1.
 fn small() -> Daemon {

@@ -163,9 +163,9 @@ fn a_token_comes_from_many_places_and_never_from_nowhere() {
 
 #[test]
 fn a_token_is_recognised_wherever_it_stands() {
-    use crate::proto::identity::{Fingerprint, InviteId};
-    use crate::proto::protocols::invite::{InviteToken, Seed};
-    use crate::proto::time::WallTime;
+    use collective_types::identity::{Fingerprint, InviteId};
+    use collective_types::invite_token::{InviteToken, Seed};
+    use collective_types::time::WallTime;
     let token = InviteToken {
         id: InviteId([1; 8]),
         expires: WallTime(1),

@@ -14,17 +14,17 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use collective_api::*;
+use collective_config::Environment;
+use collective_daemon::admin::{AdminSockets, Handler, RequestOrigin, serve};
+use collective_types::name::{AttributeName, MemberName, NodeName};
+use collective_types::roster::Role;
 use tempfile::TempDir;
 use tokio::runtime::Runtime;
 
 use super::context::Io;
 use super::offline::Offline;
 use super::{DemoArgs, InitArgs, RecoverArgs, run};
-use crate::admin::{AdminSockets, Handler, RequestOrigin, serve};
-use crate::config::Environment;
-use crate::nodes::name::{AttributeName, MemberName, NodeName};
-use crate::proto::request::*;
-use crate::proto::roster::Role;
 
 /// A fake daemon with given responses.
 pub(super) struct Daemon {
@@ -45,7 +45,7 @@ impl Handler for Scripted {
         request: Request,
         RequestOrigin { peer, .. }: RequestOrigin,
         deadline: Duration,
-    ) -> crate::proto::core::Answer {
+    ) -> collective_core::core::Answer {
         assert!(peer.uid.is_some() && peer.pid.is_some());
         let response = (self.answer)(&request);
         self.asked.lock().expect("no panic before").push(request);

@@ -2,8 +2,9 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use collective_nodes::noderange;
+
 use super::*;
-use crate::nodes::noderange;
 
 /// A plan for so many nodes, which mgt1 would hand to mgt2.
 fn plan(nodes: usize) -> Balance {

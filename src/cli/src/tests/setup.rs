@@ -1,8 +1,9 @@
 //! Tests of commands that need no member: ranges, inventories, configuration, and the files that packages ship.
 
+use collective_inventory::FileFormat;
+use collective_types::name::GroupName;
+
 use super::*;
-use crate::nodes::inventory::FileFormat;
-use crate::nodes::name::GroupName;
 
 #[test]
 fn ranges_are_expanded_folded_and_counted() {

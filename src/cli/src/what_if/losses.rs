@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use collective_types::count::count;
 use serde::{Deserialize, Serialize};
 
 use super::model::Model;
-use crate::cli::format::fold_for_people;
-use crate::nodes::count::count;
+use crate::format::fold_for_people;
 
 /// One second of a simulation.
 #[derive(Debug, Deserialize)]
@@ -141,8 +141,9 @@ impl Model {
 
 #[cfg(test)]
 mod tests {
+    use collective_types::name::MemberName;
+
     use super::*;
-    use crate::nodes::name::MemberName;
 
     /// Reads a letter a second for each of two members (`w` writes, `?` unanswered), and a manager for each of three nodes.
     fn told(writes: [&str; 2], managers: [&str; 3]) -> Vec<(bool, String)> {

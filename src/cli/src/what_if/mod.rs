@@ -7,15 +7,15 @@ mod simulate;
 use std::path::PathBuf;
 
 use clap::Args;
+use collective_api::{Forecast, Request, Response, Tolerance};
+use collective_types::count::count;
+use collective_types::name::MemberName;
 
 use super::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 use super::format::fold_for_people;
 use super::options::Format;
 use super::render::{Form, shortened};
 use super::text::Text;
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::proto::request::{Forecast, Request, Response, Tolerance};
 
 /// What `collective what-if` is told.
 #[derive(Debug, Args)]
@@ -124,7 +124,7 @@ fn moved(nodes: usize) -> String {
 }
 
 fn stranded(forecast: &Forecast) -> Vec<String> {
-    let line = |group: &crate::proto::request::StrandedNodes| {
+    let line = |group: &collective_api::StrandedNodes| {
         let (nodes, names) = (count(group.nodes.len(), "node"), shortened(&group.folded));
         let get = if group.nodes.len() == 1 { "gets" } else { "get" };
         if !group.draining.is_empty() {

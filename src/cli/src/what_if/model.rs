@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::cli::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::config::Profile;
-use crate::nodes::name::MemberName;
-use crate::proto::request::{MemberStatus, Request, Response};
+use collective_api::{MemberStatus, Request, Response};
+use collective_config::Profile;
+use collective_types::name::MemberName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 
 /// How many nodes are simulated. More behave alike, and take longer.
 const NODES_MAX: usize = 200;

@@ -6,17 +6,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use collective_api::ErrorCode;
+use collective_types::count::count;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::losses::{Notice, Probe, notices};
 use super::model::Model;
-use crate::cli::context::{Context, Failure, refuse};
-use crate::cli::format::fold_for_people;
-use crate::cli::options::Format;
-use crate::cli::text::Text;
-use crate::nodes::count::count;
-use crate::proto::request::ErrorCode;
+use crate::context::{Context, Failure, refuse};
+use crate::format::fold_for_people;
+use crate::options::Format;
+use crate::text::Text;
 
 /// The program that plays them.
 const SIMULATOR: &str = "collective-sim";

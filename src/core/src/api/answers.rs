@@ -8,22 +8,23 @@ mod tolerance;
 
 use std::collections::BTreeSet;
 
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::proto::facts;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::quorum::votes;
-use crate::proto::liveness::Liveness;
-use crate::proto::ownership::candidates::is_draining;
-use crate::proto::parts::Parts;
-use crate::proto::peers::publish::state_of_letter;
-use crate::proto::quorum::Quorum;
-use crate::proto::request::{
+use collective_api::{
     DataSummary, Done, EventKind, Events, MemberStatus, Members, QuorumReport, Refusal, Response, Sees, Show, Silent,
     Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
 };
-use crate::proto::roster::Member;
-use crate::proto::time::{millis, time_text};
+use collective_protocols::facts;
+use collective_protocols::liveness::Liveness;
+use collective_types::count::count;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::quorum::Quorum;
+use collective_types::roster::Member;
+use collective_types::time::{millis, time_text};
+
+use crate::leases::quorum::votes;
+use crate::ownership::candidates::is_draining;
+use crate::parts::Parts;
+use crate::peers::publish::state_of_letter;
 
 impl Parts<'_> {
     pub(crate) fn show(&self) -> Show {

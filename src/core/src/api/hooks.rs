@@ -4,17 +4,18 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::api::plans::PlannedWrite;
-use crate::proto::document::internal_keys::HOOK_PREFIX;
-use crate::proto::document::{Entity, Put};
-use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, Source, is_hook_file};
-use crate::proto::liveness::Liveness;
-use crate::proto::parts::Parts;
-use crate::proto::release;
-use crate::proto::request::{ErrorCode, Refusal};
-use crate::proto::roster::Member;
-use crate::proto::time::Instant;
+use collective_api::{ErrorCode, Refusal};
+use collective_db::internal_keys::HOOK_PREFIX;
+use collective_db::{Entity, Put};
+use collective_protocols::liveness::Liveness;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::release;
+use collective_types::roster::Member;
+use collective_types::time::Instant;
+
+use crate::api::plans::PlannedWrite;
+use crate::hooks::{BATCH_DIR, SERVICE_DIR, Source, is_hook_file};
+use crate::parts::Parts;
 
 /// How long a member waits to learn whether one before it is there. In a large collective, most seldom hear each other.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);

@@ -6,16 +6,17 @@
 
 use std::collections::BTreeMap;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::secrets::Keyring;
-use crate::nodes::{attributes, noderange};
-use crate::proto::api::refusals::refuse_range;
-use crate::proto::document::Values;
-use crate::proto::election::{Exclusion, Expressions};
-use crate::proto::ownership::actions::attributes_for_job;
-use crate::proto::ownership::candidates::ElectionSnapshot;
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Refusal};
+use collective_db::Values;
+use collective_nodes::secrets::Keyring;
+use collective_nodes::{attributes, noderange};
+use collective_types::name::{MemberName, NodeName};
+
+use crate::api::refusals::refuse_range;
+use crate::election::{Exclusion, Expressions};
+use crate::ownership::actions::attributes_for_job;
+use crate::ownership::candidates::ElectionSnapshot;
+use crate::parts::Parts;
 
 /// What a member without quorum knows about machines. It is used outside the core.
 #[derive(Debug)]

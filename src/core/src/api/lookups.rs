@@ -11,23 +11,23 @@ pub(crate) mod undo;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use moment::Moment;
-pub use parts::{Answer, AnswerStream};
-
-use crate::nodes::attributes::{self, EVERYTHING, Nodes, Owner, Source};
-use crate::nodes::name::{GroupName, MemberName, NodeName};
-use crate::nodes::{noderange, schema};
-use crate::proto::api::lookups::history::former_names;
-use crate::proto::api::refusals::refuse_range;
-use crate::proto::document::{Entity, Past, ShardId};
-use crate::proto::election::{Candidates, Expressions};
-use crate::proto::identity::MemberId;
-use crate::proto::parts::Parts;
-use crate::proto::request::{
+use collective_api::{
     ErrorCode, ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText,
 };
-use crate::proto::roster::Roster;
-use crate::proto::time::Now;
+use collective_db::{Entity, Past, ShardId};
+use collective_nodes::attributes::{self, EVERYTHING, Nodes, Owner, Source};
+use collective_nodes::{noderange, schema};
+use collective_types::identity::MemberId;
+use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::roster::Roster;
+use collective_types::time::Now;
+
+use crate::api::lookups::history::former_names;
+use crate::api::refusals::refuse_range;
+use crate::election::{Candidates, Expressions};
+use crate::parts::Parts;
+use moment::Moment;
+pub use parts::{Answer, AnswerStream};
 
 /// Returns the members that a noderange over the names of a roster selects, in its order.
 ///

@@ -13,26 +13,26 @@ pub(crate) mod targets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::{ErrorCode, Refusal, Request, Target, Wait};
+use collective_db::internal_keys::DRAIN_PREFIX;
+use collective_db::{Entity, PRESENT, Put, ShardId};
+use collective_nodes::attributes::{self, Assignment, Owner, Source};
+use collective_nodes::schema::{self, MANAGER};
+use collective_nodes::secrets;
+use collective_types::count::count;
+use collective_types::manager_record::ManagerRecord;
+use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
+use collective_types::quorum::majority;
+
+use crate::api::lookups::{place, unserved};
+use crate::api::refusals::refuse_attribute;
+use crate::data::asked::{Asked, Wish};
+use crate::data::records::{put_record, record_ahead};
+use crate::ownership::candidates::DRAIN_NOW;
+use crate::parts::Parts;
 use advice::notes_on_change;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use overridden::notes_on_overrides;
-
-use crate::nodes::attributes::{self, Assignment, Owner, Source};
-use crate::nodes::count::count;
-use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
-use crate::nodes::schema::MANAGER;
-use crate::nodes::{schema, secrets};
-use crate::proto::api::lookups::{place, unserved};
-use crate::proto::api::refusals::refuse_attribute;
-use crate::proto::data::asked::{Asked, Wish};
-use crate::proto::data::records::{put_record, record_ahead};
-use crate::proto::document::internal_keys::DRAIN_PREFIX;
-use crate::proto::document::{Entity, PRESENT, Put, ShardId};
-use crate::proto::election::ManagerRecord;
-use crate::proto::ownership::candidates::DRAIN_NOW;
-use crate::proto::parts::Parts;
-use crate::proto::quorum::majority;
-use crate::proto::request::{ErrorCode, Refusal, Request, Target, Wait};
 
 /// What a request would write.
 #[derive(Debug, Default)]

@@ -1,12 +1,13 @@
 //! Refusals: why a request is not served, and errors of lower modules, as messages with the next command to type.
 
-use crate::nodes::attributes::{AttributeError, Owner, Problem};
-use crate::nodes::name::{GroupName, MemberName};
-use crate::nodes::noderange::{NoderangeError, NoderangeProblem};
-use crate::nodes::schema;
-use crate::proto::identity::MemberId;
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Needs, Refusal, Request, Standing};
+use collective_api::{ErrorCode, Needs, Refusal, Request, Standing};
+use collective_nodes::attributes::{AttributeError, Owner, Problem};
+use collective_nodes::noderange::{NoderangeError, NoderangeProblem};
+use collective_nodes::schema;
+use collective_types::identity::MemberId;
+use collective_types::name::{GroupName, MemberName};
+
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Implements the table "Without quorum": a request that needs a seated member is refused before anything is
@@ -100,8 +101,9 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use collective_types::name::NodeName;
+
     use super::*;
-    use crate::nodes::name::NodeName;
 
     #[test]
     fn a_refusal_names_the_command_that_helps() {

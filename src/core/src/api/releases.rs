@@ -1,13 +1,14 @@
 //! Compatibility between neighbouring releases: what an older member cannot read is not written while it is on the
 //! roster.
 
-use crate::nodes::attributes::EVERYTHING;
-use crate::nodes::name::{NAME_BYTES_MAX, NodeName};
-use crate::nodes::schema::{CANDIDATES, MONITOR, SERVICE};
-use crate::proto::document::{Entity, PRESENT, Put};
-use crate::proto::parts::Parts;
-use crate::proto::release;
-use crate::proto::request::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Refusal};
+use collective_db::{Entity, PRESENT, Put};
+use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::schema::{CANDIDATES, MONITOR, SERVICE};
+use collective_types::name::{NAME_BYTES_MAX, NodeName};
+use collective_types::release;
+
+use crate::parts::Parts;
 
 /// Returns whether a node's name is too long for the first release.
 pub(crate) fn is_long(node: &NodeName) -> bool {

@@ -10,13 +10,14 @@ mod writes;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use crate::nodes::attributes::{self, EVERYTHING, Source};
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::proto::api::lookups::{fold, nodes_of, some_of};
-use crate::proto::document::internal_keys::RIGHT_PREFIX;
-use crate::proto::document::{Entity, Values};
-use crate::proto::request::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights};
+use collective_api::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights};
+use collective_db::internal_keys::RIGHT_PREFIX;
+use collective_db::{Entity, Values};
+use collective_nodes::attributes::{self, EVERYTHING, Source};
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
+
+use crate::api::lookups::{fold, nodes_of, some_of};
 
 /// One right of a group or user, for one noderange.
 #[derive(Clone, Debug)]

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::nodes::name::NodeName;
-use crate::proto::api::plans::PlannedWrite;
-use crate::proto::document::internal_keys::ACTION_PREFIX;
-use crate::proto::document::{Entity, Put};
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Refusal};
+use collective_db::internal_keys::ACTION_PREFIX;
+use collective_db::{Entity, Put};
+use collective_types::name::NodeName;
+
+use crate::api::plans::PlannedWrite;
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Returns the text of each shared definition, by the name of its action.

@@ -1,12 +1,13 @@
 //! What is stored when a request arrives whose values are compared with it. An import takes long, so that happens outside
 //! the core.
 
-use crate::nodes::attributes::{Lineage, Owner};
-use crate::nodes::secrets::Keyring;
-use crate::proto::api::lookups::owners;
-use crate::proto::document::Values;
-use crate::proto::parts::Parts;
-use crate::proto::request::Target;
+use collective_api::Target;
+use collective_db::Values;
+use collective_nodes::attributes::{Lineage, Owner};
+use collective_nodes::secrets::Keyring;
+
+use crate::api::lookups::owners;
+use crate::parts::Parts;
 
 /// The stored nodes and groups, with the keys of their secrets.
 #[derive(Clone, Debug)]

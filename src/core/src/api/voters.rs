@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use crate::proto::api::plans::PlannedWrite;
-use crate::proto::document::Put;
-use crate::proto::document::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER};
-use crate::proto::elastic::VoterPolicy;
-use crate::proto::membership::voters::VoterSettings;
-use crate::proto::parts::Parts;
-use crate::proto::request::{Done, Response};
-use crate::proto::roster::Member;
+use collective_api::{Done, Response};
+use collective_db::Put;
+use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER};
+use collective_types::roster::Member;
+
+use crate::api::plans::PlannedWrite;
+use crate::elastic::VoterPolicy;
+use crate::membership::voters::VoterSettings;
+use crate::parts::Parts;
 
 impl Parts<'_> {
     pub(crate) fn plan_voters(&self, ideal: Option<usize>, replace_after_ms: Option<u64>) -> PlannedWrite {

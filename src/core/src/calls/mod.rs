@@ -15,12 +15,13 @@ pub(crate) mod words;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::proto::context::Context;
-use crate::proto::event::{Effect, Job, JobId, RequestId, Work};
-use crate::proto::identity::MemberId;
-use crate::proto::message::{Message, RemoteCommand, RemoteRequest, RemoteResponse};
-use crate::proto::request::ActionResult;
-use crate::proto::time::Instant;
+use collective_api::ActionResult;
+use collective_protocols::message::{Message, RemoteCommand, RemoteRequest, RemoteResponse};
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::event::{Effect, Job, JobId, RequestId, Work};
 
 /// How much earlier another member must answer before this one gives up; never more than a quarter of the time left.
 const GRACE: Duration = Duration::from_millis(500);

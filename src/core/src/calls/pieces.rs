@@ -5,8 +5,8 @@
 
 use std::collections::VecDeque;
 
-use crate::nodes::name::NodeName;
-use crate::proto::request::ActionResult;
+use collective_api::ActionResult;
+use collective_types::name::NodeName;
 
 /// The approximate maximum size of a part in bytes. One more line of output may exceed it, and frames have room for that.
 const PART_BYTES_MAX: usize = 256 << 10;
@@ -93,8 +93,9 @@ fn split_off(result: &mut ActionResult, at: usize) -> ActionResult {
 
 #[cfg(test)]
 mod tests {
+    use collective_protocols::message::FRAME_BYTES_MAX;
+
     use super::*;
-    use crate::proto::message::FRAME_BYTES_MAX;
 
     fn result(number: usize, output: Vec<String>) -> ActionResult {
         let node = NodeName::new(&format!("{number:063}")).expect("a valid name");

@@ -3,15 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_api::{ActionResult, ErrorCode, Gathered, Log, Ping, Ran, ReceiptQuery, Refusal, Response};
+use collective_protocols::message::{Message, RemoteResponse};
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::time::Instant;
+
 use super::words::Question;
 use super::{Arrived, Asker, Calls, Unsent, begin_own_job, time_for_call};
-use crate::nodes::name::MemberName;
-use crate::proto::context::Context;
-use crate::proto::event::{JobId, RequestId, Work};
-use crate::proto::identity::MemberId;
-use crate::proto::message::{Message, RemoteResponse};
-use crate::proto::request::{ActionResult, ErrorCode, Gathered, Log, Ping, Ran, ReceiptQuery, Refusal, Response};
-use crate::proto::time::Instant;
+use crate::context::Context;
+use crate::event::{JobId, RequestId, Work};
 
 /// The questions that this member has put to members, and those that it answers.
 #[derive(Debug, Default)]

@@ -6,11 +6,12 @@
 
 use std::time::Duration;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::event::Work;
-use crate::proto::message::RemoteCommand;
-use crate::proto::request::{EventKind, LIST_ACTIONS, ReceiptQuery, Request};
-use crate::proto::time::millis;
+use collective_api::{EventKind, LIST_ACTIONS, ReceiptQuery, Request};
+use collective_protocols::message::RemoteCommand;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::millis;
+
+use crate::event::Work;
 
 const HAND_OVER: &str = "--hand-over";
 const ANSWER: &str = "--answer";

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::nodes::name::MemberName;
-use crate::proto::context::{About, Link};
-use crate::proto::core::Core;
-use crate::proto::event::Effect;
-use crate::proto::identity::MemberId;
-use crate::proto::record::Record;
-use crate::proto::request::{EventKind, Standing};
-use crate::proto::roster::{Roster, Version};
+use collective_api::{EventKind, Standing};
+use collective_protocols::record::Record;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::roster::{Roster, Version};
+
+use crate::context::{About, Link};
+use crate::core::Core;
+use crate::event::Effect;
 
 impl Core {
     /// Puts a stored roster in force.

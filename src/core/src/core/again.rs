@@ -4,15 +4,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::proto::api::plans::again::unsure;
-use crate::proto::api::plans::places;
-use crate::proto::core::Core;
-use crate::proto::data::asked::{Asked, Wish};
-use crate::proto::data::writes::{NewWrite, OnConfirmed, Outdated};
-use crate::proto::document::{Put, ShardId};
-use crate::proto::event::RequestId;
-use crate::proto::request::{Response, Wait};
-use crate::proto::time::Instant;
+use collective_api::{Response, Wait};
+use collective_db::{Put, ShardId};
+use collective_types::time::Instant;
+
+use crate::api::plans::again::unsure;
+use crate::api::plans::places;
+use crate::core::Core;
+use crate::data::asked::{Asked, Wish};
+use crate::data::writes::{NewWrite, OnConfirmed, Outdated};
+use crate::event::RequestId;
 
 impl Core {
     /// Plans a request again, writes what is missing, and answers it once that is confirmed.

@@ -11,16 +11,18 @@ mod words;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::nodes::attributes::GROUPS;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema;
-use crate::proto::calls::{self, words::keep};
-use crate::proto::context::Context;
-use crate::proto::core::Core;
-use crate::proto::document::{Documents, Entity, PRESENT, Put, Requester};
-use crate::proto::event::{Effect, RequestId, Work};
-use crate::proto::request::{ChangeLine, ErrorCode, Outcome, ReceiptLine, Request, Response, Target};
-use crate::proto::time::{Instant, Now};
+use collective_api::{ChangeLine, ErrorCode, Outcome, ReceiptLine, Request, Response, Target};
+use collective_db::{Documents, Entity, PRESENT, Put, Requester};
+use collective_nodes::attributes::GROUPS;
+use collective_nodes::schema;
+use collective_types::name::NodeName;
+use collective_types::time::{Instant, Now};
+
+use crate::calls;
+use crate::calls::words::keep;
+use crate::context::Context;
+use crate::core::Core;
+use crate::event::{Effect, RequestId, Work};
 
 /// The request that clients send by the thousand.
 const SET: &str = "set-attributes";

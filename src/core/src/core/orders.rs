@@ -10,22 +10,21 @@ mod writes;
 
 use std::time::Duration;
 
-use crate::nodes::count::count;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::api::plans::PlannedWrite;
-use crate::proto::api::plans::targets::Selection;
-use crate::proto::calls::words::{ActionOrder, OrderedBy, Task};
-use crate::proto::core::Core;
-use crate::proto::event::RequestId;
-use crate::proto::identity::Fingerprint;
-use crate::proto::membership::changes::{Origin, refuse_change};
-use crate::proto::ownership::actions::ActionInputs;
-use crate::proto::protocols::invite::InviteTerms;
-use crate::proto::request::{
-    Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Refusal, Request, Response, ServedBy, Standing,
-};
-use crate::proto::roster::{Change, Role, RosterError};
-use crate::proto::time::Instant;
+use collective_api::{Done, ErrorCode, HAND_OVER_MAX, LIST_ACTIONS, Refusal, Request, Response, ServedBy, Standing};
+use collective_protocols::invite::InviteTerms;
+use collective_types::count::count;
+use collective_types::identity::Fingerprint;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::{Change, Role, RosterError};
+use collective_types::time::Instant;
+
+use crate::api::plans::PlannedWrite;
+use crate::api::plans::targets::Selection;
+use crate::calls::words::{ActionOrder, OrderedBy, Task};
+use crate::core::Core;
+use crate::event::RequestId;
+use crate::membership::changes::{Origin, refuse_change};
+use crate::ownership::actions::ActionInputs;
 
 /// A request that may have to wait.
 #[derive(Debug)]

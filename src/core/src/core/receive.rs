@@ -2,21 +2,22 @@
 
 use std::net::SocketAddr;
 
-use crate::proto::calls::words::RemoteOrder;
-use crate::proto::context::{About, AfterSave, Link};
-use crate::proto::core::Core;
-use crate::proto::data::Data;
-use crate::proto::data::records::recorded;
-use crate::proto::event::Ticket;
-use crate::proto::facts::{self, Facts};
-use crate::proto::identity::{Fingerprint, MemberId};
-use crate::proto::leases::Acked;
-use crate::proto::liveness::Liveness;
-use crate::proto::membership::invitations::share;
-use crate::proto::message::{Hello, Message, RemoteRequest, WIRE_MAX, WIRE_MIN};
-use crate::proto::protocols::lease::{ClaimEvent, Stamp};
-use crate::proto::release;
-use crate::proto::request::EventKind;
+use collective_api::EventKind;
+use collective_protocols::facts::{self, Facts};
+use collective_protocols::lease::{ClaimEvent, Stamp};
+use collective_protocols::liveness::Liveness;
+use collective_protocols::message::{Hello, Message, RemoteRequest, WIRE_MAX, WIRE_MIN};
+use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::release;
+
+use crate::calls::words::RemoteOrder;
+use crate::context::{About, AfterSave, Link};
+use crate::core::Core;
+use crate::data::Data;
+use crate::data::records::recorded;
+use crate::event::Ticket;
+use crate::leases::Acked;
+use crate::membership::invitations::share;
 
 impl Core {
     pub(crate) fn on_saved(&mut self, ticket: Ticket) {

@@ -1,16 +1,17 @@
 //! Planted bugs at the interface of the core: in its events, and in the saves, messages and replies among its effects.
 //!
-//! Only the simulator plants bugs; see [`planted`](crate::proto::planted).
+//! Only the simulator plants bugs; see [`planted`](collective_types::planted).
 
-use crate::proto::context::AfterSave;
-use crate::proto::core::Core;
-use crate::proto::event::{Effect, Event, Ticket};
-use crate::proto::message::{Hello, Message, WIRE_MAX};
-use crate::proto::parts::Parts;
-use crate::proto::planted::{Bug, Planted};
-use crate::proto::protocols::sync::SyncMessage;
-use crate::proto::record::Record;
-use crate::proto::request::{ErrorCode, Refusal, Response};
+use collective_api::{ErrorCode, Refusal, Response};
+use collective_protocols::message::{Hello, Message, WIRE_MAX};
+use collective_protocols::record::Record;
+use collective_protocols::sync::SyncMessage;
+use collective_types::planted::{Bug, Planted};
+
+use crate::context::AfterSave;
+use crate::core::Core;
+use crate::event::{Effect, Event, Ticket};
+use crate::parts::Parts;
 
 /// Applies the planted bugs to an event. An event that must be ignored becomes a wake-up.
 pub(super) fn spoil_event(parts: Parts<'_>, event: Event) -> Event {

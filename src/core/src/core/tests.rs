@@ -15,22 +15,22 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::nodes::inventory;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::secrets::MemberKey;
-use crate::proto::api::lookups::Answer;
-use crate::proto::core::Core;
-use crate::proto::data::writes::{OnConfirmed, TURNS_AHEAD};
-use crate::proto::document::{Actor, Documents, Entity, Put, SHARDS};
-use crate::proto::election;
-use crate::proto::event::{Effect, Event, InitialState, JobId, RequestId, Ticket, Work};
-use crate::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId, SessionId};
-use crate::proto::protocols::invite::Seed;
-use crate::proto::protocols::lease::Stamp;
-use crate::proto::record::Record;
-use crate::proto::request::{ActionResult, ErrorCode, ImportFormat, Request, Response, Standing, Target, Wait};
-use crate::proto::roster::{Change, Member, Role, Roster, Timing};
-use crate::proto::time::{Instant, Now, WallTime};
+use collective_api::{ActionResult, ErrorCode, ImportFormat, Request, Response, Standing, Target, Wait};
+use collective_db::{Actor, Documents, Entity, Put, SHARDS};
+use collective_nodes::secrets::MemberKey;
+use collective_protocols::lease::Stamp;
+use collective_protocols::record::Record;
+use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId, SessionId};
+use collective_types::invite_token::Seed;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::{Change, Member, Role, Roster, Timing};
+use collective_types::time::{Instant, Now, WallTime};
+
+use crate::api::lookups::Answer;
+use crate::core::Core;
+use crate::data::writes::{OnConfirmed, TURNS_AHEAD};
+use crate::election;
+use crate::event::{Effect, Event, InitialState, JobId, RequestId, Ticket, Work};
 
 /// A single member.
 struct Lone {
@@ -283,7 +283,7 @@ fn a_large_write_goes_on_after_a_moment_without_quorum_and_a_small_one_ends() {
 
 impl Lone {
     fn import(&mut self, inventory: &str) {
-        let inventory = Box::new(inventory::parse(ImportFormat::Csv, inventory).expect("an inventory"));
+        let inventory = Box::new(collective_inventory::parse(ImportFormat::Csv, inventory).expect("an inventory"));
         let request = Request::ImportParsed { inventory, dry_run: false };
         self.handle(Event::Request {
             id: RequestId(2),

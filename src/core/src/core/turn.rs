@@ -1,9 +1,10 @@
 //! A turn: the core takes in one event, or several that only concern values, and then derives what follows from them.
 
-use crate::proto::core::Core;
-use crate::proto::core::spoil::spoil_event;
-use crate::proto::event::{Effect, Event};
-use crate::proto::time::Now;
+use collective_types::time::Now;
+
+use crate::core::Core;
+use crate::core::spoil::spoil_event;
+use crate::event::{Effect, Event};
 
 /// What the events of the present turn require.
 #[derive(Debug, Default)]
@@ -39,7 +40,7 @@ impl Core {
     }
 
     /// Changes the state by an event. Call [`Self::end_turn`] before and after it, unless it [may share a
-    /// turn](crate::proto::parts::Parts::may_share_turn).
+    /// turn](crate::parts::Parts::may_share_turn).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
         let event = spoil_event(self.parts(), event);

@@ -3,16 +3,17 @@
 
 use std::time::Duration;
 
-use crate::proto::context::About;
-use crate::proto::core::Core;
-use crate::proto::data::writes::{Ended, OnConfirmed};
-use crate::proto::event::Effect;
-use crate::proto::message::Message;
-use crate::proto::ownership::actions::ActionInputs;
-use crate::proto::ownership::candidates::ends_actions;
-use crate::proto::protocols::lease::LeaseRelease;
-use crate::proto::request::{EventKind, Standing};
-use crate::proto::safeguards::RESYNC_FIRST;
+use collective_api::{EventKind, Standing};
+use collective_protocols::lease::LeaseRelease;
+use collective_protocols::message::Message;
+use collective_types::safeguards::RESYNC_FIRST;
+
+use crate::context::About;
+use crate::core::Core;
+use crate::data::writes::{Ended, OnConfirmed};
+use crate::event::Effect;
+use crate::ownership::actions::ActionInputs;
+use crate::ownership::candidates::ends_actions;
 
 /// How long a clean stop may take to hand over nodes.
 const STOP_WITHIN: Duration = Duration::from_millis(400);

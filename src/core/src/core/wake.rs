@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use crate::proto::core::Core;
-use crate::proto::core::orders::{catching_up, imports};
-use crate::proto::event::Effect;
-use crate::proto::parts::Parts;
-use crate::proto::request::Standing;
-use crate::proto::time::Instant;
+use collective_api::Standing;
+use collective_types::time::Instant;
+
+use crate::core::Core;
+use crate::core::orders::{catching_up, imports};
+use crate::event::Effect;
+use crate::parts::Parts;
 
 /// How long the result of the last update stays valid.
 #[derive(Debug, Default)]

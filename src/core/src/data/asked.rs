@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::nodes::attributes::{Assignment, GROUPS, NODES, Owner};
-use crate::nodes::inventory::Inventory;
-use crate::nodes::name::NodeName;
-use crate::proto::document::{Entity, Put};
+use collective_db::{Entity, Put};
+use collective_inventory::Inventory;
+use collective_nodes::attributes::{Assignment, GROUPS, NODES, Owner};
+use collective_types::name::NodeName;
 
 /// A request that writes. Its nodes and groups are named, since a noderange may mean others once it has taken effect.
 #[derive(Clone, Debug)]

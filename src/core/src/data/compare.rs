@@ -3,20 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::proto::context::{About, AfterSave, Context};
-use crate::proto::data::Data;
-use crate::proto::data::writes::record_of_change;
-use crate::proto::document::{Actor, ChangeId, Documents, Rejected, ShardId};
-use crate::proto::identity::MemberId;
-use crate::proto::message::Message;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::swim::LARGE_CLUSTER;
-use crate::proto::protocols::sync::{self, Resync, Step, SyncError, SyncMessage, Watch};
-use crate::proto::quorum::majority;
-use crate::proto::record::Record;
-use crate::proto::request::EventKind;
-use crate::proto::safeguards::FORMER_AUTHORS;
-use crate::proto::time::Instant;
+use collective_api::EventKind;
+use collective_db::{Actor, ChangeId, Documents, Rejected, ShardId};
+use collective_protocols::message::Message;
+use collective_protocols::record::Record;
+use collective_protocols::swim::LARGE_CLUSTER;
+use collective_protocols::sync::{self, Resync, Step, SyncError, SyncMessage, Watch};
+use collective_types::identity::MemberId;
+use collective_types::quorum::majority;
+use collective_types::safeguards::FORMER_AUTHORS;
+use collective_types::time::Instant;
+
+use crate::context::{About, AfterSave, Context};
+use crate::data::Data;
+use crate::data::writes::record_of_change;
+use crate::peers::Peers;
 
 /// How often the published roots of members are compared.
 pub(crate) const WATCH_EVERY: Duration = Duration::from_secs(2);

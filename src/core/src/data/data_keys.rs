@@ -14,22 +14,22 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use collective_api::{ErrorCode, Refusal};
+use collective_db::internal_keys::{DATA_KEY, DATA_KEY_RENEWAL};
+use collective_db::{Entity, Put, ShardId};
+use collective_nodes::schema;
+use collective_nodes::secrets::{DataKey, KeyId, Keyring, MemberKey, PublicKey, sealed_with};
+use collective_types::identity::MemberId;
+use collective_types::quorum::majority;
+use collective_types::roster::Version;
+use collective_types::time::Instant;
 use rand_chacha::ChaCha20Rng;
 use rand_core::Rng;
 use zeroize::Zeroizing;
 
-use crate::nodes::schema;
-use crate::nodes::secrets::{DataKey, KeyId, Keyring, MemberKey, PublicKey, sealed_with};
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::document::internal_keys::{DATA_KEY, DATA_KEY_RENEWAL};
-use crate::proto::document::{Entity, Put, ShardId};
-use crate::proto::identity::MemberId;
-use crate::proto::peers::Peers;
-use crate::proto::quorum::majority;
-use crate::proto::request::{ErrorCode, Refusal};
-use crate::proto::roster::Version;
-use crate::proto::time::Instant;
+use crate::context::Context;
+use crate::data::Data;
+use crate::peers::Peers;
 
 /// The number of nodes whose values are sealed again in one turn.
 const TURN_NODES: usize = 250;

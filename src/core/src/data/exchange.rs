@@ -7,18 +7,19 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::handover::held;
-use crate::proto::document::ChangeId;
-use crate::proto::event::RequestId;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::message::Message;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::sync::SyncMessage;
-use crate::proto::request::{ErrorCode, Refusal, Response};
-use crate::proto::time::Instant;
+use collective_api::{ErrorCode, Refusal, Response};
+use collective_db::ChangeId;
+use collective_protocols::message::Message;
+use collective_protocols::sync::SyncMessage;
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::handover::held;
+use crate::event::RequestId;
+use crate::leases::Leases;
+use crate::peers::Peers;
 
 /// How often to check the progress. A check looks at the last change of every author.
 const LOOK: Duration = Duration::from_millis(50);

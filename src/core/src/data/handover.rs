@@ -16,23 +16,24 @@
 
 use std::collections::BTreeSet;
 
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::document::{ChangeId, Documents, ShardId};
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::message::Message;
-use crate::proto::protocols::sync::SyncMessage;
-use crate::proto::quorum::majority;
-use crate::proto::roster::Change;
-use crate::proto::safeguards::WRITES_MOVE_FIRST;
-use crate::proto::time::{Instant, WallTime};
+use collective_db::{ChangeId, Documents, ShardId};
+use collective_protocols::message::Message;
+use collective_protocols::sync::SyncMessage;
+use collective_types::identity::MemberId;
+use collective_types::quorum::majority;
+use collective_types::roster::Change;
+use collective_types::safeguards::WRITES_MOVE_FIRST;
+use collective_types::time::{Instant, WallTime};
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::leases::Leases;
 
 /// The proposer's progress in moving the data ahead of a vote.
 #[derive(Debug, Default)]
 pub(crate) struct Handover {
     /// Since when the voters for which this began have been in force
-    /// ([`Tenure`](crate::proto::protocols::epoch::Tenure)).
+    /// ([`Tenure`](collective_protocols::epoch::Tenure)).
     of: Option<Instant>,
     stage: Stage,
     /// Whether a change was waiting for this when the queue was last checked.
@@ -147,9 +148,10 @@ pub(super) fn held(documents: &Documents) -> Vec<ChangeId> {
 
 #[cfg(test)]
 mod tests {
+    use collective_db::{Actor, Entity, Put};
+    use collective_types::name::NodeName;
+
     use super::*;
-    use crate::nodes::name::NodeName;
-    use crate::proto::document::{Actor, Entity, Put};
 
     #[test]
     fn every_document_moves_before_a_vote_does() {

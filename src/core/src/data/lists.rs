@@ -8,16 +8,15 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use crate::nodes::attributes::GROUPS;
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::asked::Asked;
-use crate::proto::document::{
-    Actor, Batch, DocumentError, Documents, EDITS, Entity, PRESENT, Put, RENAMED_FROM, Touched,
-};
-use crate::proto::peers::Peers;
-use crate::proto::release;
-use crate::proto::time::Instant;
+use collective_db::{Actor, Batch, DocumentError, Documents, EDITS, Entity, PRESENT, Put, RENAMED_FROM, Touched};
+use collective_nodes::attributes::GROUPS;
+use collective_types::release;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::asked::Asked;
+use crate::peers::Peers;
 
 /// The maximum number of lists that are merged in one turn.
 const TURN_MAX: usize = 250;

@@ -4,18 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
+use collective_api::Reservation;
+use collective_db::internal_keys::STATE_PREFIX;
+use collective_db::{Entity, Put, ReservationRecord, Values};
+use collective_nodes::attributes::{EVERYTHING, Lineage, Source};
+use collective_types::manager_record::FencingToken;
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::{WallTime, time_text};
 use serde::{Deserialize, Serialize};
-
-use crate::nodes::attributes::{EVERYTHING, Lineage, Source};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::proto::document::ReservationRecord;
-use crate::proto::document::internal_keys::{RESERVATION_PREFIX, STATE_PREFIX};
-use crate::proto::document::{Entity, Put, Values};
-use crate::proto::election::FencingToken;
-use crate::proto::request::{Reservation, owner_of};
-use crate::proto::time::{WallTime, time_text};
 
 /// The last state that one monitor found on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -17,29 +17,28 @@ pub(crate) mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::proto::context::{About, AfterSave, Context};
-use crate::proto::data::compare::Comparisons;
-use crate::proto::data::data_keys::Keys;
-use crate::proto::data::exchange::Exchange;
-use crate::proto::data::handover::Handover;
-use crate::proto::data::lists::Lists;
-use crate::proto::data::news::Arrivals;
-use crate::proto::data::refill::Refill;
-use crate::proto::data::renamed::Renamed;
-use crate::proto::data::repeats::Repeats;
-use crate::proto::data::second_names::SecondNames;
-use crate::proto::data::writes::Writes;
-use crate::proto::document::{
-    Actor, ChangeId, Documents, Entity, NAME_FLAG, NewChange, PRESENT, REQUESTER, ShardId, Touched,
-};
-use crate::proto::election::ManagerRecord;
-use crate::proto::identity::MemberId;
-use crate::proto::message::Message;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::sync::{self, Acks, SyncMessage};
-use crate::proto::record::Record;
-use crate::proto::request::EventKind;
-use crate::proto::time::Instant;
+use collective_api::EventKind;
+use collective_db::{Actor, ChangeId, Documents, Entity, NAME_FLAG, NewChange, PRESENT, REQUESTER, ShardId, Touched};
+use collective_protocols::message::Message;
+use collective_protocols::record::Record;
+use collective_protocols::sync::{self, Acks, SyncMessage};
+use collective_types::identity::MemberId;
+use collective_types::manager_record::ManagerRecord;
+use collective_types::time::Instant;
+
+use crate::context::{About, AfterSave, Context};
+use crate::data::compare::Comparisons;
+use crate::data::data_keys::Keys;
+use crate::data::exchange::Exchange;
+use crate::data::handover::Handover;
+use crate::data::lists::Lists;
+use crate::data::news::Arrivals;
+use crate::data::refill::Refill;
+use crate::data::renamed::Renamed;
+use crate::data::repeats::Repeats;
+use crate::data::second_names::SecondNames;
+use crate::data::writes::Writes;
+use crate::peers::Peers;
 
 /// The maximum number of values that an event names; the others are only counted.
 const NAMED_MAX: usize = 5;

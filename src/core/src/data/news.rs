@@ -19,12 +19,13 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::document::{ChangeId, Entity, PRESENT, REQUESTER, ShardId, Touched};
-use crate::proto::identity::MemberId;
-use crate::proto::quorum::majority;
-use crate::proto::safeguards::NEWS_COUNTS;
+use collective_db::{ChangeId, Entity, PRESENT, REQUESTER, ShardId, Touched};
+use collective_types::identity::MemberId;
+use collective_types::quorum::majority;
+use collective_types::safeguards::NEWS_COUNTS;
+
+use crate::context::Context;
+use crate::data::Data;
 
 /// Changes of other members since writes of this one were planned.
 #[derive(Debug, Default)]

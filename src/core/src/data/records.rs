@@ -1,10 +1,12 @@
 //! The last manager of each node, as the documents record it.
 
-use crate::nodes::name::NodeName;
-use crate::proto::document::{Documents, Entity, Put, Values};
-use crate::proto::election::{self, FencingToken, ManagerRecord};
-use crate::proto::protocols::lease::Recorded;
-use crate::proto::roster::{Roster, Version};
+use collective_db::{Documents, Entity, Put, Values};
+use collective_protocols::lease::Recorded;
+use collective_types::manager_record::{FencingToken, ManagerRecord};
+use collective_types::name::NodeName;
+use collective_types::roster::{Roster, Version};
+
+use crate::election;
 
 /// Returns what the documents record of a node's managers: the minimum for the terms of new claims.
 pub(crate) fn recorded(documents: &Documents, roster: &Roster, node: &NodeName) -> Recorded {

@@ -7,13 +7,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::proto::context::{About, Context};
-use crate::proto::data::Data;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::quorum::majority;
-use crate::proto::record::Record;
-use crate::proto::request::EventKind;
+use collective_api::EventKind;
+use collective_protocols::record::Record;
+use collective_types::identity::MemberId;
+use collective_types::quorum::majority;
+
+use crate::context::{About, Context};
+use crate::data::Data;
+use crate::leases::Leases;
 
 /// The voters whose documents were received in full since this member started; none if it lost nothing.
 pub(crate) type Refill = Option<BTreeSet<MemberId>>;

@@ -12,13 +12,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::repeats::CHAIN_MAX;
-use crate::proto::document::{
+use collective_db::{
     Ahead, ChangeId, Documents, Entity, FORMERLY, KeptRow, PRESENT, Put, RENAMED_FROM, RENAMED_TO, Touched, Values,
 };
-use crate::proto::time::Instant;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::repeats::CHAIN_MAX;
 
 /// How long a second name is left out. If it has not ended by then, no leader has quorum, and people must see both.
 const HIDDEN_FOR: Duration = Duration::from_secs(60);

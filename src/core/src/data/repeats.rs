@@ -8,14 +8,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::attributes::{GROUPS, list_text, listed};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::schema;
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::second_names::without_repeats;
-use crate::proto::document::{Ahead, Entity, MOVED, PRESENT, Put, RENAMED_FROM, RENAMED_TO, Touched};
-use crate::proto::time::Instant;
+use collective_db::{Ahead, Entity, MOVED, PRESENT, Put, RENAMED_FROM, RENAMED_TO, Touched};
+use collective_nodes::attributes::{GROUPS, list_text, listed};
+use collective_nodes::schema;
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::second_names::without_repeats;
 
 /// Maximum number of nodes whose edits are remembered for one write.
 const EDITS_MAX: usize = 20_000;

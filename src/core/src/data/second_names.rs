@@ -7,17 +7,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::nodes::attributes::{GROUPS, Source, list_text, listed};
-use crate::nodes::name::GroupName;
-use crate::nodes::schema;
-use crate::proto::context::{About, Context};
-use crate::proto::data::records::raised_record;
-use crate::proto::data::renamed::not_ended;
-use crate::proto::data::repeats::TURN_MAX;
-use crate::proto::data::{Data, NAMED_MAX};
-use crate::proto::document::{Actor, Ahead, Entity, FORMERLY, PRESENT, Put, RENAMED_FROM, RENAMED_TO};
-use crate::proto::request::{ErrorCode, EventKind, Refusal};
-use crate::proto::time::Instant;
+use collective_api::{ErrorCode, EventKind, Refusal};
+use collective_db::{Actor, Ahead, Entity, FORMERLY, PRESENT, Put, RENAMED_FROM, RENAMED_TO};
+use collective_nodes::attributes::{GROUPS, Source, list_text, listed};
+use collective_nodes::schema;
+use collective_types::name::GroupName;
+use collective_types::time::Instant;
+
+use crate::context::{About, Context};
+use crate::data::records::raised_record;
+use crate::data::renamed::not_ended;
+use crate::data::repeats::TURN_MAX;
+use crate::data::{Data, NAMED_MAX};
 
 /// For how many leases the leader leaves a name to the member that gave it.
 const LEFT_FOR: u32 = 3;

@@ -15,26 +15,26 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::nodes::name::NodeName;
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::asked::Asked;
-use crate::proto::data::lists::ListsBefore;
-use crate::proto::data::records::record_ahead;
-use crate::proto::document::{
-    Actor, Batch, ChangeId, DocumentError, Documents, Generation, NewChange, Put, Replaces, ShardId,
-};
-use crate::proto::election::{self, FencingToken};
-use crate::proto::event::RequestId;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::message::Message;
-use crate::proto::protocols::sync::SyncMessage;
-use crate::proto::quorum::majority;
-use crate::proto::record::Record;
-use crate::proto::request::{ErrorCode, Refusal, Response, Wait};
-use crate::proto::safeguards::{ACK_BY_MAJORITY, EVERY_VOTER_COUNTS, NEWS_COUNTS, UNCHANGED_IS_AWAITED};
-use crate::proto::time::Instant;
+use collective_api::{ErrorCode, Refusal, Response, Wait};
+use collective_db::{Actor, Batch, ChangeId, DocumentError, Documents, Generation, NewChange, Put, Replaces, ShardId};
+use collective_protocols::message::Message;
+use collective_protocols::record::Record;
+use collective_protocols::sync::SyncMessage;
+use collective_types::identity::MemberId;
+use collective_types::manager_record::FencingToken;
+use collective_types::name::NodeName;
+use collective_types::quorum::majority;
+use collective_types::safeguards::{ACK_BY_MAJORITY, EVERY_VOTER_COUNTS, NEWS_COUNTS, UNCHANGED_IS_AWAITED};
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::asked::Asked;
+use crate::data::lists::ListsBefore;
+use crate::data::records::record_ahead;
+use crate::election;
+use crate::event::RequestId;
+use crate::leases::Leases;
 
 /// The approximate number of values that a write sets in one turn.
 pub(crate) const TURN_PUTS: usize = 1_000;

@@ -4,22 +4,22 @@ pub(crate) mod quorum;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::name::NodeName;
-use crate::proto::context::{About, Context};
-use crate::proto::facts::PeerRecord;
-use crate::proto::identity::{MemberId, SessionId};
-use crate::proto::message::Message;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::epoch::Tenure;
-use crate::proto::protocols::lease::Recorded;
-use crate::proto::protocols::lease::{
-    ClaimEvent, Holder, LeaseAck, LeaseRelease, LeaseRequest, OldDisk, Stamp, Verdict, Voter,
+use collective_api::{EventKind, Standing};
+use collective_protocols::epoch::Tenure;
+use collective_protocols::facts::PeerRecord;
+use collective_protocols::lease::{
+    ClaimEvent, Holder, LeaseAck, LeaseRelease, LeaseRequest, OldDisk, Recorded, Stamp, Verdict, Voter,
 };
-use crate::proto::record::Record;
-use crate::proto::request::{EventKind, Standing};
-use crate::proto::roster::Roster;
-use crate::proto::safeguards::LOOK_AGAIN;
-use crate::proto::time::Instant;
+use collective_protocols::message::Message;
+use collective_protocols::record::Record;
+use collective_types::identity::{MemberId, SessionId};
+use collective_types::name::NodeName;
+use collective_types::roster::Roster;
+use collective_types::safeguards::LOOK_AGAIN;
+use collective_types::time::Instant;
+
+use crate::context::{About, Context};
+use crate::peers::Peers;
 
 /// The leases that this member holds and grants, and its resulting standing.
 #[derive(Debug)]

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::nodes::name::MemberName;
-use crate::proto::context::Context;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::liveness::Liveness;
-use crate::proto::peers::Peers;
-use crate::proto::quorum::Quorum;
-use crate::proto::request::{Refusal, Votes};
-use crate::proto::safeguards::LEARN_FIRST;
-use crate::proto::time::Instant;
+use collective_api::{Refusal, Votes};
+use collective_protocols::liveness::Liveness;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::quorum::Quorum;
+use collective_types::safeguards::LEARN_FIRST;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::leases::Leases;
+use crate::peers::Peers;
 
 impl Leases {
     /// Returns whether this member has quorum at this moment.
@@ -70,7 +71,7 @@ impl Leases {
 
     /// Returns the refusal for missing quorum: since when, and which voters are missing.
     pub(crate) fn no_quorum(&self, cx: &Context, peers: &Peers) -> Refusal {
-        use crate::proto::request::ErrorCode;
+        use collective_api::ErrorCode;
         if let Some(notice) = &cx.removed {
             return Refusal::new(ErrorCode::NoQuorum, notice.clone(), "collective show");
         }

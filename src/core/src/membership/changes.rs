@@ -3,23 +3,24 @@
 
 use std::time::Duration;
 
-use crate::nodes::count::count;
-use crate::nodes::name::MemberName;
-use crate::proto::context::{About, AfterSave, Context};
-use crate::proto::data::Data;
-use crate::proto::event::{JoinId, RequestId};
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::membership::Membership;
-use crate::proto::membership::joining::JoinOutcome;
-use crate::proto::message::Message;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::epoch::{Adoption, EpochMessage, NotYet, ProposeError, ProposerOut, adopts, may_propose};
-use crate::proto::record::Record;
-use crate::proto::request::{Done, ErrorCode, EventKind, Refusal, Response, Standing};
-use crate::proto::roster::{Change, Member, Roster, RosterError};
-use crate::proto::safeguards::{GENERATION_FIRST, TELL_BEFORE_LEAVING};
-use crate::proto::time::Instant;
+use collective_api::{Done, ErrorCode, EventKind, Refusal, Response, Standing};
+use collective_protocols::epoch::{Adoption, EpochMessage, NotYet, ProposeError, ProposerOut, adopts, may_propose};
+use collective_protocols::message::Message;
+use collective_protocols::record::Record;
+use collective_types::count::count;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::roster::{Change, Member, Roster, RosterError};
+use collective_types::safeguards::{GENERATION_FIRST, TELL_BEFORE_LEAVING};
+use collective_types::time::Instant;
+
+use crate::context::{About, AfterSave, Context};
+use crate::data::Data;
+use crate::event::{JoinId, RequestId};
+use crate::leases::Leases;
+use crate::membership::Membership;
+use crate::membership::joining::JoinOutcome;
+use crate::peers::Peers;
 
 /// How long a requested change may wait to be decided.
 const DECIDE_WITHIN: Duration = Duration::from_secs(15);

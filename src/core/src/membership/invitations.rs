@@ -6,27 +6,26 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use data_encoding::HEXLOWER;
-
-use crate::nodes::name::MemberName;
-use crate::proto::context::{AfterSave, Context, Sharing};
-use crate::proto::data::Data;
-use crate::proto::data::writes::OnConfirmed;
-use crate::proto::document::internal_keys::INVITE_PREFIX;
-use crate::proto::document::{Entity, Put};
-use crate::proto::event::RequestId;
-use crate::proto::identity::InviteId;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::liveness::Liveness;
-use crate::proto::membership::Membership;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::invite::{Invite, InviteState, InviteTerms, Invites};
-use crate::proto::record::Record;
-use crate::proto::request::{
+use collective_api::{
     ErrorCode, Invited, Invites as Pending, PendingInvite, Refusal, Response, Standing, TokenText, Wait,
 };
-use crate::proto::time::{Instant, time_text};
+use collective_db::internal_keys::INVITE_PREFIX;
+use collective_db::{Entity, Put};
+use collective_protocols::invite::{Invite, InviteState, InviteTerms, Invites};
+use collective_protocols::liveness::Liveness;
+use collective_protocols::record::Record;
+use collective_types::identity::{InviteId, MemberId};
+use collective_types::name::MemberName;
+use collective_types::time::{Instant, time_text};
+use data_encoding::HEXLOWER;
+
+use crate::context::{AfterSave, Context, Sharing};
+use crate::data::Data;
+use crate::data::writes::OnConfirmed;
+use crate::event::RequestId;
+use crate::leases::Leases;
+use crate::membership::Membership;
+use crate::peers::Peers;
 
 /// A request of an administrator, and when they stop waiting.
 pub(crate) type Waiting = (RequestId, Instant);

@@ -3,21 +3,22 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::nodes::name::MemberName;
-use crate::proto::context::Context;
-use crate::proto::event::{Effect, JoinId};
-use crate::proto::identity::{Fingerprint, InviteId, MemberId};
-use crate::proto::leases::Leases;
-use crate::proto::membership::Membership;
-use crate::proto::membership::changes::Origin;
-use crate::proto::message::{WIRE_MAX, WIRE_MIN};
-use crate::proto::peers::Peers;
-use crate::proto::protocols::invite::{
+use collective_api::Standing;
+use collective_protocols::invite::{
     self, ADDRESSES_MAX, Invite, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript,
 };
-use crate::proto::request::Standing;
-use crate::proto::roster::{Change, Role, Roster, RosterError};
-use crate::proto::time::Instant;
+use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
+use collective_types::identity::{Fingerprint, InviteId, MemberId};
+use collective_types::name::MemberName;
+use collective_types::roster::{Change, Role, Roster, RosterError};
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::event::{Effect, JoinId};
+use crate::leases::Leases;
+use crate::membership::Membership;
+use crate::membership::changes::Origin;
+use crate::peers::Peers;
 
 /// How long a joiner may take from its hello to its proof.
 const PROVE_WITHIN: Duration = Duration::from_secs(10);

@@ -8,23 +8,23 @@ pub(crate) mod voters;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use collective_api::{EventKind, Standing};
+use collective_protocols::epoch::{Acceptor, Proposer};
+use collective_protocols::invite::{Invite, Invites};
+use collective_types::identity::{Fingerprint, InviteId, MemberId};
+use collective_types::name::MemberName;
+use collective_types::roster::Version;
+use collective_types::time::Instant;
+
+use crate::context::{About, Context};
+use crate::data::Data;
+use crate::event::{Intent, JoinId};
+use crate::leases::Leases;
+use crate::membership::changes::Renaming;
+use crate::peers::Peers;
 use changes::PendingChange;
 use joining::Joining;
 use voters::Voters;
-
-use crate::nodes::name::MemberName;
-use crate::proto::context::{About, Context};
-use crate::proto::data::Data;
-use crate::proto::event::{Intent, JoinId};
-use crate::proto::identity::{Fingerprint, InviteId, MemberId};
-use crate::proto::leases::Leases;
-use crate::proto::membership::changes::Renaming;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::epoch::{Acceptor, Proposer};
-use crate::proto::protocols::invite::{Invite, Invites};
-use crate::proto::request::{EventKind, Standing};
-use crate::proto::roster::Version;
-use crate::proto::time::Instant;
 
 /// Pending changes of the roster, and what leads to them.
 #[derive(Debug)]

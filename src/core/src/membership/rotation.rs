@@ -1,12 +1,13 @@
 //! Replacing this member's key, while it stays a member.
 
-use crate::proto::context::{AfterSave, Context};
-use crate::proto::event::Effect;
-use crate::proto::membership::Membership;
-use crate::proto::membership::changes::Origin;
-use crate::proto::peers::Peers;
-use crate::proto::record::Record;
-use crate::proto::roster::Change;
+use collective_protocols::record::Record;
+use collective_types::roster::Change;
+
+use crate::context::{AfterSave, Context};
+use crate::event::Effect;
+use crate::membership::Membership;
+use crate::membership::changes::Origin;
+use crate::peers::Peers;
 
 impl Membership {
     /// Switches to the second key that the roster accepts, then has the first one dropped. Returns whether either is in

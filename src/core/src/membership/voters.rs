@@ -5,21 +5,22 @@
 
 use std::time::Duration;
 
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::document::internal_keys::{
+use collective_db::internal_keys::{
     IDEAL_VOTERS, NONVOLUNTEER_PREFIX, ORDERED_VOTER_PREFIX, REPLACE_VOTER_AFTER, STANDBY_PREFIX,
 };
-use crate::proto::document::{Documents, Entity, Put};
-use crate::proto::elastic::{self, Slot, Status, Step, VoterPolicy};
-use crate::proto::event::Intent;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::membership::Membership;
-use crate::proto::membership::changes::Origin;
-use crate::proto::peers::Peers;
-use crate::proto::roster::{Change, Member, Role};
-use crate::proto::time::Instant;
+use collective_db::{Documents, Entity, Put};
+use collective_types::identity::MemberId;
+use collective_types::roster::{Change, Member, Role};
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::elastic::{self, Slot, Status, Step, VoterPolicy};
+use crate::event::Intent;
+use crate::leases::Leases;
+use crate::membership::Membership;
+use crate::membership::changes::Origin;
+use crate::peers::Peers;
 
 /// The number of voters above which a configured number is recommended.
 const VOTERS_UNASKED_MAX: usize = 9;

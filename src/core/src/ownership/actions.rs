@@ -17,24 +17,24 @@ mod under_way;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::nodes::name::NodeName;
-use crate::proto::calls::words::{self, ActionOrder, OrderedBy, Task};
-use crate::proto::calls::{self, Asker, Call, Calls, Unsent};
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::event::{Effect, JobId, RequestId};
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::ownership::Ownership;
-use crate::proto::ownership::actions::early::Early;
-use crate::proto::ownership::actions::receipts::{Begun, Duty, Keeping, Receipt};
-use crate::proto::ownership::actions::routing::{Elsewhere, Strays};
-use crate::proto::ownership::actions::starting::{Lane, Permission, Running, Weight};
-use crate::proto::ownership::states::{Found, States};
-use crate::proto::peers::Peers;
-use crate::proto::request::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
-use crate::proto::time::Instant;
+use collective_api::{ActionResult, CONSOLE_ACTION, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Response};
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
 
+use crate::calls::words::{self, ActionOrder, OrderedBy, Task};
+use crate::calls::{self, Asker, Call, Calls, Unsent};
+use crate::context::Context;
+use crate::data::Data;
+use crate::event::{Effect, JobId, RequestId};
+use crate::leases::Leases;
+use crate::ownership::Ownership;
+use crate::ownership::actions::early::Early;
+use crate::ownership::actions::receipts::{Begun, Duty, Keeping, Receipt};
+use crate::ownership::actions::routing::{Elsewhere, Strays};
+use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
+use crate::ownership::states::{Found, States};
+use crate::peers::Peers;
 pub(crate) use starting::attributes_for_job;
 
 /// The hint for an action that may have done part of its work.

@@ -2,26 +2,25 @@
 
 use std::time::Duration;
 
-use crate::nodes::attributes::Lineage;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::proto::context::{Context, REFUSES_FOR};
-use crate::proto::data::Data;
-use crate::proto::data::records::record_of;
-use crate::proto::document::internal_keys::DRAIN_PREFIX;
-use crate::proto::document::{Documents, Entity, Values};
-use crate::proto::election::{
-    self, Candidate, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy,
-};
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::liveness::Liveness;
-use crate::proto::ownership::Ownership;
-use crate::proto::peers::Peers;
-use crate::proto::request::Standing;
-use crate::proto::roster::Roster;
-use crate::proto::safeguards::{ABILITY_EXPIRES, HOLDER_KEEPS_NODE};
-use crate::proto::time::Instant;
+use collective_api::Standing;
+use collective_db::internal_keys::DRAIN_PREFIX;
+use collective_db::{Documents, Entity, Values};
+use collective_nodes::attributes::Lineage;
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_protocols::liveness::Liveness;
+use collective_types::identity::MemberId;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Roster;
+use collective_types::safeguards::{ABILITY_EXPIRES, HOLDER_KEEPS_NODE};
+use collective_types::time::Instant;
+
+use crate::context::{Context, REFUSES_FOR};
+use crate::data::Data;
+use crate::data::records::record_of;
+use crate::election::{self, Candidate, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy};
+use crate::leases::Leases;
+use crate::ownership::Ownership;
+use crate::peers::Peers;
 
 /// The value of such a setting if the member ends its actions. Older releases do so with any value.
 pub(crate) const DRAIN_NOW: &str = "now";

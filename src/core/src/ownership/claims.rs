@@ -8,26 +8,27 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_api::{EventKind, Wait};
+use collective_db::{Entity, Put};
+use collective_nodes::attributes;
+use collective_nodes::schema::MANAGER;
+use collective_protocols::lease::RefusalReason;
+use collective_protocols::liveness::Liveness;
+use collective_types::manager_record::{FencingToken, ManagerRecord};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::safeguards::{BACK_OFF, HOLDER_MAY_RETURN, QUIET_START, RISING_TERMS};
+use collective_types::time::Instant;
 use rand_core::Rng;
 
-use crate::nodes::attributes;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::schema::MANAGER;
-use crate::proto::context::{About, Context};
-use crate::proto::data::Data;
-use crate::proto::data::records::{recorded, token_of};
-use crate::proto::data::writes::OnConfirmed;
-use crate::proto::document::{Entity, Put};
-use crate::proto::election::{By, FencingToken, ManagerRecord};
-use crate::proto::event::Effect;
-use crate::proto::leases::Leases;
-use crate::proto::liveness::Liveness;
-use crate::proto::ownership::{Ownership, TURN_NODES, is_overtaken};
-use crate::proto::peers::Peers;
-use crate::proto::protocols::lease::RefusalReason;
-use crate::proto::request::{EventKind, Wait};
-use crate::proto::safeguards::{BACK_OFF, HOLDER_MAY_RETURN, QUIET_START, RISING_TERMS};
-use crate::proto::time::Instant;
+use crate::context::{About, Context};
+use crate::data::Data;
+use crate::data::records::{recorded, token_of};
+use crate::data::writes::OnConfirmed;
+use crate::election::By;
+use crate::event::Effect;
+use crate::leases::Leases;
+use crate::ownership::{Ownership, TURN_NODES, is_overtaken};
+use crate::peers::Peers;
 
 /// The maximum number of manager records in one write.
 const RECORDS_MAX: usize = 2_000;

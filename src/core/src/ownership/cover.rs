@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::nodes::attributes;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::proto::data::records::record_of;
-use crate::proto::document::Values;
-use crate::proto::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
-use crate::proto::identity::MemberId;
+use collective_db::Values;
+use collective_nodes::attributes;
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+
+use crate::data::records::record_of;
+use crate::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
 
 /// How many expansions of candidates are kept. When there are more, all are forgotten.
 const EXPRESSIONS_MAX: usize = 4_096;

@@ -8,16 +8,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::records::record_ahead;
-use crate::proto::document::{Entity, Put};
-use crate::proto::election::{Candidates, ElectionResult, Expressions, ManagerRecord, Reason};
-use crate::proto::identity::MemberId;
-use crate::proto::ownership::Ownership;
-use crate::proto::ownership::balance::{BalancePlan, Place, Places};
-use crate::proto::time::Instant;
+use collective_db::{Entity, Put};
+use collective_types::identity::MemberId;
+use collective_types::manager_record::ManagerRecord;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::records::record_ahead;
+use crate::election::{Candidates, ElectionResult, Expressions, Reason};
+use crate::ownership::Ownership;
+use crate::ownership::balance::{BalancePlan, Place, Places};
 
 /// How long this member must have had quorum, and the next manager been available, before a node moves by itself.
 pub(crate) const STABLE_FOR: Duration = Duration::from_secs(60);

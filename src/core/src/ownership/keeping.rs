@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::name::NodeName;
-use crate::proto::context::Context;
-use crate::proto::election::FencingToken;
-use crate::proto::event::{EVERY_HOOK, Effect};
-use crate::proto::leases::Leases;
-use crate::proto::ownership::Ownership;
-use crate::proto::ownership::claims::ClaimState;
-use crate::proto::safeguards::ASK_EACH_TIME;
-use crate::proto::time::Instant;
+use collective_types::manager_record::FencingToken;
+use collective_types::name::NodeName;
+use collective_types::safeguards::ASK_EACH_TIME;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::event::{EVERY_HOOK, Effect};
+use crate::leases::Leases;
+use crate::ownership::Ownership;
+use crate::ownership::claims::ClaimState;
 
 impl Ownership {
     /// Returns whether this member acts for a node at this moment (R5). The result is never cached.

@@ -2,18 +2,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::name::NodeName;
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::records::record_of;
-use crate::proto::document::Values;
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::ownership::Ownership;
-use crate::proto::peers::Peers;
-use crate::proto::roster::Roster;
-use crate::proto::safeguards::REFUSED_ARE_KNOWN;
-use crate::proto::time::Instant;
+use collective_db::Values;
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+use collective_types::roster::Roster;
+use collective_types::safeguards::REFUSED_ARE_KNOWN;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::records::record_of;
+use crate::leases::Leases;
+use crate::ownership::Ownership;
+use crate::peers::Peers;
 
 /// The managers of nodes at one moment.
 #[derive(Clone, Debug, Default)]

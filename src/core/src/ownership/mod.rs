@@ -16,24 +16,25 @@ pub(crate) mod states;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use collective_nodes::attributes::Source;
+use collective_types::identity::MemberId;
+use collective_types::manager_record::FencingToken;
+use collective_types::name::NodeName;
+use collective_types::safeguards::BACK_OFF;
+use collective_types::time::Instant;
 use rand_chacha::ChaCha8Rng;
 
-use crate::nodes::attributes::Source;
-use crate::nodes::name::NodeName;
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::records::record_of;
-use crate::proto::election::{Candidates, Expressions, FencingToken};
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::ownership::claims::{ClaimState, Claims, claims_at_once};
-use crate::proto::ownership::cover::{Allowed, Cover};
-use crate::proto::ownership::failback::FailBacks;
-use crate::proto::ownership::returning::{Due, Returning};
-use crate::proto::ownership::services::Services;
-use crate::proto::peers::Peers;
-use crate::proto::safeguards::BACK_OFF;
-use crate::proto::time::Instant;
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::records::record_of;
+use crate::election::{Candidates, Expressions};
+use crate::leases::Leases;
+use crate::ownership::claims::{ClaimState, Claims, claims_at_once};
+use crate::ownership::cover::{Allowed, Cover};
+use crate::ownership::failback::FailBacks;
+use crate::ownership::returning::{Due, Returning};
+use crate::ownership::services::Services;
+use crate::peers::Peers;
 
 /// The number of nodes that are reviewed in one turn, so that nothing waits long when there are tens of thousands.
 const TURN_NODES: usize = 500;

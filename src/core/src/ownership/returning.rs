@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::nodes::name::NodeName;
-use crate::proto::time::Instant;
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
 
 /// Quorum that ends within this many leases did not last.
 const LASTS_FOR: u32 = 10;

@@ -9,22 +9,23 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::nodes::attributes;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema::{self, SERVICE, SERVICE_TIMEOUT};
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::machines::family;
-use crate::proto::document::internal_keys::SERVICES_STOPPED;
-use crate::proto::document::{Entity, Put};
-use crate::proto::election::FencingToken;
-use crate::proto::event::{Effect, JobId, Service, ServiceNews};
-use crate::proto::leases::Leases;
-use crate::proto::ownership::Ownership;
-use crate::proto::ownership::states::{Found, States};
-use crate::proto::request::SERVICE_STATE;
-use crate::proto::safeguards::SERVICES_STOP_FIRST;
-use crate::proto::time::Instant;
+use collective_api::SERVICE_STATE;
+use collective_db::internal_keys::SERVICES_STOPPED;
+use collective_db::{Entity, Put};
+use collective_nodes::attributes;
+use collective_nodes::schema::{self, SERVICE, SERVICE_TIMEOUT};
+use collective_types::manager_record::FencingToken;
+use collective_types::name::NodeName;
+use collective_types::safeguards::SERVICES_STOP_FIRST;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::machines::family;
+use crate::event::{Effect, JobId, Service, ServiceNews};
+use crate::leases::Leases;
+use crate::ownership::Ownership;
+use crate::ownership::states::{Found, States};
 
 /// For how many nodes a member runs services. All of them must stop within a moment when it is cut off.
 const NODES_MAX: usize = 64;

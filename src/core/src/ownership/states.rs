@@ -8,16 +8,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::nodes::attributes::Source;
-use crate::nodes::name::NodeName;
-use crate::proto::context::{About, Context};
-use crate::proto::data::Data;
-use crate::proto::data::machines::StateRecord;
-use crate::proto::data::writes::OnConfirmed;
-use crate::proto::document::Entity;
-use crate::proto::ownership::Ownership;
-use crate::proto::request::{ActionResult, ErrorCode, EventKind, STATE_UNKNOWN, StateChange, Wait};
-use crate::proto::time::Instant;
+use collective_api::{ActionResult, ErrorCode, EventKind, STATE_UNKNOWN, StateChange, Wait};
+use collective_db::Entity;
+use collective_nodes::attributes::Source;
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
+
+use crate::context::{About, Context};
+use crate::data::Data;
+use crate::data::machines::StateRecord;
+use crate::data::writes::OnConfirmed;
+use crate::ownership::Ownership;
 
 /// How long states gather for one write. Thousands of machines change together.
 const GATHER: Duration = Duration::from_millis(250);
@@ -180,8 +181,9 @@ fn stored(data: &Data, node: &NodeName, monitor: &str) -> Option<StateRecord> {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::Refusal;
+
     use super::*;
-    use crate::proto::request::Refusal;
 
     fn found(monitor: &str, status: i32, stdout: &[&str], stderr: &[&str]) -> Option<Found> {
         let output = stdout.iter().chain(stderr).map(|&line| line.to_owned()).collect();

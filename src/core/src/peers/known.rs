@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use crate::nodes::name::MemberName;
-use crate::proto::context::Context;
-use crate::proto::event::{Effect, Peer};
-use crate::proto::facts::{self, PeerRecord};
-use crate::proto::identity::MemberId;
-use crate::proto::liveness::Liveness;
-use crate::proto::peers::Peers;
-use crate::proto::protocols::lease::Stamp;
-use crate::proto::record::Record;
-use crate::proto::request::{Done, ErrorCode, Refusal, Response};
+use collective_api::{Done, ErrorCode, Refusal, Response};
+use collective_protocols::facts::{self, PeerRecord};
+use collective_protocols::lease::Stamp;
+use collective_protocols::liveness::Liveness;
+use collective_protocols::record::Record;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+
+use crate::context::Context;
+use crate::event::{Effect, Peer};
+use crate::peers::Peers;
 
 impl Peers {
     /// Requests the links to keep. Called whenever the roster or addresses change.

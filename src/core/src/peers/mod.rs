@@ -7,19 +7,20 @@ pub(crate) mod publish;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::proto::context::{About, AfterSave, Context};
-use crate::proto::event::Effect;
-use crate::proto::facts::{Facts, PeerRecord};
-use crate::proto::identity::{Fingerprint, MemberId};
-use crate::proto::liveness::Liveness;
-use crate::proto::message::{Delivery, Message};
-use crate::proto::peers::networks::Networks;
-use crate::proto::peers::publish::Published;
-use crate::proto::protocols::lease::Stamp;
-use crate::proto::protocols::swim::{Swim, SwimOut};
-use crate::proto::record::Record;
-use crate::proto::request::EventKind;
-use crate::proto::time::Instant;
+use collective_api::EventKind;
+use collective_protocols::facts::{Facts, PeerRecord};
+use collective_protocols::lease::Stamp;
+use collective_protocols::liveness::Liveness;
+use collective_protocols::message::{Delivery, Message};
+use collective_protocols::record::Record;
+use collective_protocols::swim::{Swim, SwimOut};
+use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::time::Instant;
+
+use crate::context::{About, AfterSave, Context};
+use crate::event::Effect;
+use crate::peers::networks::Networks;
+use crate::peers::publish::Published;
 
 /// What this member knows of others, and what it publishes about itself.
 #[derive(Debug)]

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use crate::proto::context::{About, Context};
-use crate::proto::event::{HeardAt, OwnNetworks, RouteReport, Routes};
-use crate::proto::identity::MemberId;
-use crate::proto::peers::Peers;
-use crate::proto::request::EventKind;
-use crate::proto::subnet::Subnet;
-use crate::proto::time::Instant;
+use collective_api::EventKind;
+use collective_types::identity::MemberId;
+use collective_types::subnet::Subnet;
+use collective_types::time::Instant;
+
+use crate::context::{About, Context};
+use crate::event::{HeardAt, OwnNetworks, RouteReport, Routes};
+use crate::peers::Peers;
 
 /// Within so many intervals between signs of life, a member counts as heard on a network.
 const HEARD_SIGNS: u32 = 2;

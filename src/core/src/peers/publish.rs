@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use crate::proto::context::Context;
-use crate::proto::event::Effect;
-use crate::proto::facts::{self, Facts};
-use crate::proto::liveness::Liveness;
-use crate::proto::message::{WIRE_MAX, WIRE_MIN};
-use crate::proto::peers::Peers;
-use crate::proto::protocols::swim::LARGE_CLUSTER;
-use crate::proto::request::Standing;
-use crate::proto::time::Instant;
+use collective_api::Standing;
+use collective_protocols::facts::{self, Facts};
+use collective_protocols::liveness::Liveness;
+use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
+use collective_protocols::swim::LARGE_CLUSTER;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::event::Effect;
+use crate::peers::Peers;
 
 /// The approximate maximum number of views that a member receives from others in one gossip interval.
 pub(crate) const VIEWS_AN_INTERVAL: usize = 8;

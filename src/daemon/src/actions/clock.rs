@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
+use collective_types::time::Instant;
 use rustix::time::{ClockId, clock_gettime};
-
-use crate::proto::time::Instant;
 
 const NANOS: u64 = 1_000_000_000;
 /// The longest step of a wait: how late a wait may end after the machine was suspended.

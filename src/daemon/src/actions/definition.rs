@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use collective_api::{CONSOLE_ACTION, only_read};
+use collective_nodes::schema;
+use collective_types::count::count;
+use collective_types::name::{AttributeName, NodeName};
 use serde::Deserialize;
 use serde_json::json;
 use toml::Spanned;
@@ -11,10 +15,6 @@ use toml::Spanned;
 use super::script;
 use super::template::{Template, Values};
 use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, shipped, trust};
-use crate::nodes::count::count;
-use crate::nodes::name::{AttributeName, NodeName};
-use crate::nodes::schema;
-use crate::proto::request::{CONSOLE_ACTION, only_read};
 
 /// The longest timeout that a definition may set.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
@@ -564,9 +564,10 @@ fn correction(message: &str, found: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use collective_types::name::MemberName;
+    use collective_types::time::Instant;
+
     use super::*;
-    use crate::nodes::name::MemberName;
-    use crate::proto::time::Instant;
 
     fn power() -> Actions {
         let text = r#"

@@ -18,6 +18,7 @@ use std::process::Stdio;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use collective_types::time::Instant;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::AsyncWriteExt;
@@ -25,7 +26,6 @@ use tokio::process::{ChildStdin, Command};
 use tokio::sync::{mpsc, oneshot};
 
 use super::{clock, stops, sweep};
-use crate::proto::time::Instant;
 
 /// The flag that runs the daemon's program as a guard.
 pub const GUARD_FLAG: &str = "--guard";

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_api::LoggedEvent;
+use collective_core::hooks::{End, HookQueue, Source, Start, StartId, Summary};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 
@@ -12,10 +16,6 @@ use super::process::supervise;
 use super::runner::extend;
 use super::watchdog::{Control, GRACE};
 use super::{Hooks, Outcome, Runner, Status, Stop, clock};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::hooks::{End, HookQueue, Source, Start, StartId, Summary};
-use crate::proto::request::LoggedEvent;
-use crate::proto::time::Instant;
 
 /// How long the directory of hooks is not read again. Many events may happen within that time.
 const READ_PAUSE: Duration = Duration::from_millis(50);

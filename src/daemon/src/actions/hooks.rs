@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use collective_core::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
+
 use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, script, trust};
-use crate::proto::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 
 /// The hooks of one directory, and those that all members share. Clones have the same.
 #[derive(Clone, Debug)]

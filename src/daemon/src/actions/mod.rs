@@ -31,8 +31,8 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::time::Instant;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
 
 pub use clock::now;
 pub use definition::{Action, ActionError, Actions, Definitions, Problem, of_text};

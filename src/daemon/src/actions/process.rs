@@ -6,6 +6,7 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use collective_types::time::Instant;
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitId, WaitIdOptions, getpriority_process, kill_process_group, setpriority_pgrp, waitid,
@@ -21,7 +22,6 @@ use super::output::{Lines, Output};
 use super::sweep;
 use super::watchdog::{Control, Watchdog};
 use super::{Job, Outcome, Status, Stop, Stream};
-use crate::proto::time::Instant;
 
 /// How often a start is retried while the executable is still open for writing, and the pause before each retry.
 const BUSY_TRIES: u32 = 50;

@@ -8,6 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 
 use super::clock;
@@ -15,8 +17,6 @@ use super::guard::Guard;
 use super::process::{supervise, too_late};
 use super::watchdog::{Control, GRACE};
 use super::{Device, Job, Outcome, Stop, Stream};
-use crate::nodes::name::NodeName;
-use crate::proto::time::Instant;
 
 /// How many calls of management controllers run in place of one other job. They wait for answers most of the time.
 const CALLS_A_JOB: u32 = 4;

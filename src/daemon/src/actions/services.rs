@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_core::event::{JobId, Service, ServiceNews};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
@@ -14,9 +17,6 @@ use super::runner::extend;
 use super::stops::{self, StopCommand};
 use super::watchdog::{Control, GRACE};
 use super::{Authority, Hooks, Job, OUTPUT_BYTES_MAX, Runner, Stop, Stops, TIMEOUT, clock, environment};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::event::{JobId, Service, ServiceNews};
-use crate::proto::time::Instant;
 
 /// The services of a member, each from before its start until after its stop. Clones have the same.
 #[derive(Clone, Debug)]

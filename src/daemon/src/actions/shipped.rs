@@ -39,7 +39,7 @@ mod tests {
 
     #[test]
     fn who_may_look_changes_no_machine_and_who_may_switch_needs_no_more() {
-        use crate::proto::request::Right;
+        use collective_api::Right;
 
         for action in all().filter(|action| action.name != "shell" && !action.terminal) {
             let lists = action.reads.iter().map(|word| vec![word.clone()]);

@@ -3,12 +3,12 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use collective_api::{OwnFile, Sources};
+use collective_core::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
 use data_encoding::HEXLOWER;
 use ring::digest::{Context, SHA256};
 
 use super::{shipped, trust};
-use crate::proto::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
-use crate::proto::request::{OwnFile, Sources};
 
 /// The content of longer files is not read: the leases wait meanwhile.
 const READ_BYTES_MAX: u64 = 64 << 10;

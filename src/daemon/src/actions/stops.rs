@@ -12,13 +12,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use collective_types::name::NodeName;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
 use super::{TIMEOUT, clock, trust};
-use crate::nodes::name::NodeName;
 
 /// The flag with which the daemon's program only stops the services that are left in a runtime directory.
 pub const STOP_FLAG: &str = "--stop-services";

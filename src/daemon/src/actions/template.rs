@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use collective_inventory::is_unusable;
+use collective_nodes::schema::{self, CONTROLLER};
+use collective_types::name::{AttributeName, NodeName};
+
 use super::ActionError;
-use crate::nodes::inventory::is_unusable;
-use crate::nodes::name::{AttributeName, NodeName};
-use crate::nodes::schema;
-use crate::nodes::schema::CONTROLLER;
 
 /// The attributes from which `{address}` is taken: the first one that has a value.
 const ADDRESSES: [&str; 2] = ["net.ipv4_address", "net.ipv6_address"];

@@ -4,11 +4,11 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
+use collective_api::{EventKind, LoggedEvent};
+use collective_core::hooks::{Hook, HookQueue, Start};
 use tokio::sync::mpsc;
 
 use super::*;
-use crate::proto::hooks::{Hook, HookQueue, Start};
-use crate::proto::request::{EventKind, LoggedEvent};
 
 /// Longer than any test takes.
 const LONG: Duration = Duration::from_secs(60);

@@ -2,7 +2,7 @@
 //!
 //! A controller has few sessions, so it gets one call at a time in each of three queues. With a console, that makes four.
 
-use crate::nodes::schema::address::without_url;
+use collective_nodes::schema::address::without_url;
 
 /// The queues of a controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use collective_types::time::Instant;
 use rustix::process::Signal;
 
 use super::Stop;
-use crate::proto::time::Instant;
 
 /// How long before the deadline a job receives SIGTERM. Well below the time that a renewal adds to the shortest lease.
 pub const TERM_BEFORE: Duration = Duration::from_millis(400);

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use collective_api::{ErrorCode, MachineSummary, Refusal, Request, Response, Right};
+use collective_core::core::Answer;
 use tokio::sync::Semaphore;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
 use super::Counts;
 use super::caller::{Caller, RequestOrigin};
-use crate::proto::core::Answer;
-use crate::proto::request::{ErrorCode, MachineSummary, Refusal, Request, Response, Right};
 
 /// How many event streams one socket serves at once: fewer than clients, so that streams never block requests.
 pub(super) const STREAMS_MAX: usize = 32;

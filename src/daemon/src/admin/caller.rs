@@ -5,14 +5,13 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use collective_api::{ErrorCode, Needs, Person, Refusal, Request};
+use collective_client::people::Account;
+use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, USER_HEADER};
+use collective_db::Requester;
 use nix::unistd::{Uid, User};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
-
-use super::people::Account;
-use super::{COMMAND_HEADER, DEADLINE_HEADER, USER_HEADER};
-use crate::proto::document::Requester;
-use crate::proto::request::{ErrorCode, Needs, Person, Refusal, Request};
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);

@@ -8,13 +8,13 @@ mod counts;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
+use collective_api::{STATE_UNKNOWN, Standing, Status};
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 
 pub use self::counts::Counts;
-use crate::proto::request::{STATE_UNKNOWN, Standing, Status};
 
 /// The content type of the text.
 pub(super) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -120,8 +120,9 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::{Health, Votes};
+
     use super::*;
-    use crate::proto::request::{Health, Votes};
 
     #[test]
     fn findings_and_votes_are_metrics() {

@@ -2,40 +2,33 @@
 //!
 //! `admin.sock` (0660) accepts every request, `users.sock` (0666) what the rights of the client's user allow, and
 //! `status.sock` (0666) only read-only requests, so that it can be forwarded to a browser. `POST /v1/requests` takes a
-//! [`Request`](crate::proto::request::Request) and returns a [`Response`]. A few GET routes offer the same to curl.
+//! [`Request`](collective_api::Request) and returns a [`Response`]. A few GET routes offer the same to curl.
 
 mod api;
 mod caller;
-pub mod client;
 mod metrics;
 mod page;
-pub mod people;
 mod pieces;
 mod plain;
 pub mod server;
 mod sockets;
 mod thread;
-pub mod transport;
 
 #[cfg(test)]
 mod tests;
 
+use std::time::Duration;
+
+use axum::http::StatusCode;
+use collective_api::Response;
+pub use collective_api::http_status;
+
 pub use api::{Access, Handler};
 pub use caller::{PeerCredentials, RequestOrigin};
-pub use client::{Client, ClientError};
 pub use metrics::Counts;
 pub use server::{router, serve};
 pub use sockets::{AdminSockets, BindError};
 pub use thread::ServerThread;
-pub use transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
-use transport::{COMMAND_HEADER, DEADLINE_HEADER, SOCKET_PATH_BYTES_MAX, USER_HEADER};
-
-use std::time::Duration;
-
-use axum::http::StatusCode;
-
-use crate::proto::request::Response;
-pub use crate::proto::request::http_status;
 
 /// The `server` header.
 const SERVER: &str = concat!("collective/", env!("CARGO_PKG_VERSION"));

@@ -15,6 +15,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::response::{Html, IntoResponse, Response as HttpResponse};
+use collective_api::{EventKind, LoggedEvent, Managers, Request, Response, Status, View};
+use collective_types::name::MemberName;
 use futures_util::future::join_all;
 use serde::Deserialize;
 
@@ -22,8 +24,6 @@ use self::search::Found;
 use super::api::Api;
 use super::caller::Caller;
 use super::server::answer;
-use crate::nodes::name::MemberName;
-use crate::proto::request::{EventKind, LoggedEvent, Managers, Request, Response, Status, View};
 
 /// How long the page waits for the events of other members. One that is about to fail would hold it up.
 const EVENTS_WITHIN: Duration = Duration::from_millis(60);

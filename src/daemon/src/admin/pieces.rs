@@ -1,8 +1,7 @@
 //! Writes a long answer as JSON in pieces. Together, they have exactly the bytes of the whole document.
 
 use bytes::Bytes;
-
-use crate::proto::request::Response;
+use collective_api::Response;
 
 /// The JSON text of an answer in parts. Each part is a response, and only the list at its end differs from the others.
 #[derive(Debug)]
@@ -75,8 +74,9 @@ pub(super) fn json(response: &Response) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::{Conflict, Conflicts};
+
     use super::*;
-    use crate::proto::request::{Conflict, Conflicts};
 
     fn conflicts(nodes: &[&str]) -> Response {
         let of = |node: &&str| Conflict { node: (*node).to_owned(), attribute: "custom.a".to_owned(), values: vec![] };

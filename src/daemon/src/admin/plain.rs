@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::{Buf, BytesMut};
+use collective_api::{Request, Response, Target};
+use collective_core::core::Answer;
+use collective_types::name::NodeName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
@@ -19,9 +22,6 @@ use super::caller::{Caller, Process};
 use super::pieces::json;
 use super::server::Stream;
 use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, status_of};
-use crate::nodes::name::NodeName;
-use crate::proto::core::Answer;
-use crate::proto::request::{Request, Response, Target};
 
 /// Bytes in the largest plain request, with its head.
 const REQUEST_BYTES_MAX: usize = 8 << 10;

@@ -12,6 +12,8 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::{get, post};
 use bytes::Bytes;
+use collective_api::{ErrorCode, EventKind, Refusal, Refused, Request, Response, Standing, Status};
+use collective_core::core::Answer;
 use futures_util::stream;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -30,8 +32,6 @@ use super::caller::{Caller, PeerCredentials, Process};
 use super::pieces::{Pieces, json};
 use super::sockets::AdminSockets;
 use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, metrics, page, plain, status_of};
-use crate::proto::core::Answer;
-use crate::proto::request::{ErrorCode, EventKind, Refusal, Refused, Request, Response, Standing, Status};
 
 /// How many clients one socket serves at once. The next one waits in the kernel's queue.
 const CLIENTS_MAX: usize = 64;

@@ -7,9 +7,11 @@ use std::os::unix::net::{UnixListener as StdListener, UnixStream as StdStream};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
 use tokio::runtime::Handle;
 
-use super::{ADMIN_SOCKET, Counts, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USERS_SOCKET};
+use super::Counts;
+use collective_client::transport::SOCKET_PATH_BYTES_MAX;
 
 /// The group whose members may use the admin socket, if the system has it.
 const ADMIN_GROUP: &str = "collective";

@@ -10,14 +10,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use axum::Router;
 use axum::routing::get;
+use collective_api::*;
+use collective_core::core::Answer;
 use tempfile::TempDir;
 use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
 use super::*;
-use crate::proto::core::Answer;
-use crate::proto::request::*;
+use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
+use collective_client::{Client, ClientError};
 
 /// Answers each kind of request with a fixed response.
 struct Fake;

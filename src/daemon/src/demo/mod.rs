@@ -8,6 +8,15 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use collective_api::{
+    ErrorCode, Import, ImportFormat, Refusal, Request, Response, Show, Status, Target, TokenText, Wait,
+};
+use collective_client::Client;
+use collective_client::transport::ADMIN_SOCKET;
+use collective_config::{Config, Layer};
+use collective_net::Switch;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::Role;
 use tempfile::TempDir;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::oneshot;
@@ -15,14 +24,6 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::{Options, run};
-use crate::admin::{ADMIN_SOCKET, Client};
-use crate::config::{Config, Layer};
-use crate::net::Switch;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::request::{
-    ErrorCode, Import, ImportFormat, Refusal, Request, Response, Show, Status, Target, TokenText, Wait,
-};
-use crate::proto::roster::Role;
 
 const INVENTORY: &str = include_str!("inventory.json");
 const NAMES: [&str; 3] = ["mgt1", "mgt2", "mgt3"];

@@ -16,15 +16,15 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use collective_config::Config;
+use collective_core::event::{Event, OwnNetworks};
+use collective_net::{Resolver, look_up};
+use collective_protocols::facts::{self, ADDRESSES_MAX};
+use collective_types::subnet::Subnet;
 use tokio::sync::mpsc;
 
 use super::LoopEvent;
-use crate::config::Config;
-use crate::daemon::machine::{Interface, Machine};
-use crate::net::{Resolver, look_up};
-use crate::proto::event::{Event, OwnNetworks};
-use crate::proto::facts::{self, ADDRESSES_MAX};
-use crate::proto::subnet::Subnet;
+use crate::machine::{Interface, Machine};
 
 /// How long to wait before checking addresses and names again: after a failure, and after a success.
 const AGAIN_SOON: Duration = Duration::from_secs(2);

@@ -1,10 +1,11 @@
 //! What hooks and actions need from the core: the shared ones, and whether this member runs the hooks for an event.
 
+use collective_api::LoggedEvent;
+use collective_core::hooks::Source;
+use collective_db::ShardId;
+use collective_types::time::Instant;
+
 use super::Driver;
-use crate::proto::document::ShardId;
-use crate::proto::hooks::Source;
-use crate::proto::request::LoggedEvent;
-use crate::proto::time::Instant;
 
 /// An event about another member, for whose hooks it is not known yet who runs them.
 #[derive(Debug)]

@@ -1,18 +1,18 @@
 //! Joins another collective, and replaces this member's key.
 
+use collective_api::{Done, ErrorCode, Refusal, Request, Response, Standing};
+use collective_core::core::Answer;
+use collective_core::event::Event;
+use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::name::MemberName;
+use collective_types::roster::Roster;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Driver, LoopEvent, internal};
-use crate::daemon::enrol::{self, ENROL_WITHIN, Enrolled};
-use crate::daemon::handler::Asked;
-use crate::daemon::state::{self, PendingJoin, State};
-use crate::nodes::name::MemberName;
-use crate::proto::core::Answer;
-use crate::proto::event::Event;
-use crate::proto::identity::{Fingerprint, MemberId};
-use crate::proto::request::{Done, ErrorCode, Refusal, Request, Response, Standing};
-use crate::proto::roster::Roster;
+use crate::enrol::{self, ENROL_WITHIN, Enrolled};
+use crate::handler::Asked;
+use crate::state::{self, PendingJoin, State};
 
 impl Driver {
     /// Handles a request. `gencert` without `--rotate` leaves the key as it is.

@@ -4,18 +4,18 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use collective_core::event::{Event, Peer};
+use collective_net::gossip::{Gossip, GossipEvent};
+use collective_net::limits::DATAGRAM_FRAME_BYTES_MAX;
+use collective_net::{CloseCode, NetEvent};
+use collective_protocols::lease;
+use collective_protocols::liveness::Liveness;
+use collective_protocols::message::{Channel, Hello, Message};
+use collective_types::identity::Fingerprint;
 use tokio::time::Instant;
 
 use super::{Driver, GossipKit, LoopEvent, publish};
-use crate::daemon::enrol;
-use crate::gossip::{Gossip, GossipEvent};
-use crate::net::limits::DATAGRAM_FRAME_BYTES_MAX;
-use crate::net::{CloseCode, NetEvent};
-use crate::proto::event::{Event, Peer};
-use crate::proto::identity::Fingerprint;
-use crate::proto::liveness::Liveness;
-use crate::proto::message::{Channel, Hello, Message};
-use crate::proto::protocols::lease;
+use crate::enrol;
 
 /// How long to wait before restarting gossip.
 const GOSSIP_AGAIN: Duration = Duration::from_secs(1);
@@ -54,7 +54,7 @@ impl Driver {
         self.gossip.set_members(peers.iter().flat_map(|peer| peer.fingerprints.iter().copied()));
         let peers = peers
             .into_iter()
-            .map(|peer| crate::net::Peer {
+            .map(|peer| collective_net::Peer {
                 fingerprints: peer.fingerprints,
                 addresses: peer.addresses,
                 names: peer.names,
@@ -186,14 +186,14 @@ impl Driver {
 
 #[cfg(test)]
 mod tests {
+    use collective_config::{Config, Layer, Profile};
     use tokio::sync::mpsc;
 
     use super::*;
-    use crate::config::{Config, Layer, Profile};
-    use crate::daemon::driver::Ended;
-    use crate::daemon::machine::{Host, Machine};
-    use crate::daemon::seeds::Joining;
-    use crate::daemon::state::State;
+    use crate::driver::Ended;
+    use crate::machine::{Host, Machine};
+    use crate::seeds::Joining;
+    use crate::state::State;
 
     #[tokio::test]
     async fn gossip_that_ended_starts_again_under_an_incarnation_that_nobody_was_told() {

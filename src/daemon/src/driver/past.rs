@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_api::{PastChanges, Request, Response};
+use collective_core::event::Event;
+use collective_db::{PastChange, ReadPast, ShardId, unpack};
+use collective_types::name::MemberName;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::{Driver, LoopEvent};
 use crate::admin::RequestOrigin;
-use crate::daemon::handler::Asked;
-use crate::nodes::name::MemberName;
-use crate::proto::document::{PastChange, ReadPast, ShardId, unpack};
-use crate::proto::event::Event;
-use crate::proto::request::{PastChanges, Request, Response};
+use crate::handler::Asked;
 
 /// How often a member looks whether it lacks something.
 const LOOK_EVERY: Duration = Duration::from_secs(5);

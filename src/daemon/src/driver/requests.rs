@@ -3,22 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use collective_api::{ActionResult, Done, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, Target};
+use collective_core::core::Answer;
+use collective_core::event::{Event, Job, JobId, MachineTrouble, RequestId, Work};
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{Driver, LoopEvent, internal};
 use crate::actions::check_script;
 use crate::admin::RequestOrigin;
-use crate::daemon::files::Found;
-use crate::daemon::handler::Asked;
-use crate::daemon::imports;
-use crate::daemon::machine::random;
-use crate::daemon::passwords;
-use crate::daemon::state::PendingJoin;
-use crate::nodes::name::NodeName;
-use crate::proto::core::Answer;
-use crate::proto::event::{Event, Job, JobId, MachineTrouble, RequestId, Work};
-use crate::proto::request::{ActionResult, Done, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, Target};
-use crate::proto::time::Instant;
+use crate::files::Found;
+use crate::handler::Asked;
+use crate::imports;
+use crate::machine::random;
+use crate::passwords;
+use crate::state::PendingJoin;
 
 /// The length of the pieces in which an answer goes to another member.
 const PIECE_CHARS: usize = 16 << 10;

@@ -1,11 +1,11 @@
 //! Keeps requests of users who are not administrators within their rights, before anything is done for them.
 
+use collective_api::{Request, Response, Right};
+use collective_core::core::Answer;
 use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::daemon::handler::Asked;
-use crate::proto::core::Answer;
-use crate::proto::request::{Request, Response, Right};
+use crate::handler::Asked;
 
 /// What stands for the text of an action or a hook, which may contain passwords.
 const HIDDEN: &str = "# Only who has the right `programs` may read this.\n";

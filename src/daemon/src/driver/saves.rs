@@ -1,12 +1,13 @@
 //! Saving: sends records to the store in order, and retries what a full disk refused.
 
+use collective_core::event::{Event, Ticket};
+use collective_store::{Report, StoredRecord};
+
 use super::{Driver, SAVE_AGAIN};
-use crate::daemon::persist;
-use crate::proto::event::{Event, Ticket};
-use crate::store::{Report, StoredRecord};
+use crate::persist;
 
 impl Driver {
-    pub(super) fn save(&mut self, ticket: Ticket, records: Vec<crate::proto::record::Record>) {
+    pub(super) fn save(&mut self, ticket: Ticket, records: Vec<collective_protocols::record::Record>) {
         let records: Vec<_> = records.into_iter().flat_map(persist::encode).collect();
         if self.held_back.is_empty() {
             self.unsaved.insert(ticket, records.clone());
@@ -69,12 +70,13 @@ impl Driver {
 mod tests {
     use std::sync::{Arc, Mutex};
 
+    use collective_config::{Config, Layer, Profile};
+    use collective_store::{Saver, Store, StoreError};
+
     use super::*;
-    use crate::config::{Config, Layer, Profile};
-    use crate::daemon::machine::{Host, Machine};
-    use crate::daemon::seeds::Joining;
-    use crate::daemon::state::State;
-    use crate::store::{Saver, Store, StoreError};
+    use crate::machine::{Host, Machine};
+    use crate::seeds::Joining;
+    use crate::state::State;
 
     /// A saver that only records what it is asked for.
     #[derive(Clone, Debug, Default)]

@@ -6,13 +6,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use collective_core::event::{Event, Ticket};
+use collective_types::time::Now;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::daemon::handler::Asked;
-use crate::proto::event::{Event, Ticket};
-use crate::proto::time::Now;
+use crate::handler::Asked;
 
 /// How long one turn may take before the log mentions it. The fastest profile renews leases every 167 ms.
 const BUSY: Duration = Duration::from_millis(150);

@@ -1,16 +1,17 @@
 //! Emergency repair of a single member: its disk is damaged, nobody else has its data, and there is no backup.
 
+use collective_api::{Done, ErrorCode, Refusal};
+use collective_core::core::members_of;
+use collective_protocols::record::Record;
+use collective_store::{DirError, OnDamage, Remains, StateDir, StoreError};
+use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::roster::{Change, Roster, RosterError};
+use collective_types::time::WallTime;
+
 use super::unusable;
-use crate::daemon::machine::{Home, Host, Key, Machine};
-use crate::daemon::persist::{self, Kept};
-use crate::daemon::state;
-use crate::proto::core::members_of;
-use crate::proto::identity::{Fingerprint, MemberId};
-use crate::proto::record::Record;
-use crate::proto::request::{Done, ErrorCode, Refusal};
-use crate::proto::roster::{Change, Roster, RosterError};
-use crate::proto::time::WallTime;
-use crate::store::{DirError, OnDamage, Remains, StateDir, StoreError};
+use crate::machine::{Home, Host, Key, Machine};
+use crate::persist::{self, Kept};
+use crate::state;
 
 /// The damage in a state directory.
 #[derive(Debug, Default)]

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use anyhow::anyhow;
+use collective_store::{DATABASE_FILE, Loaded, OnDamage, Store, StoreError, StoredRecord};
+use collective_types::roster::Roster;
 
-use crate::daemon::machine::{Home, OpenedStore};
-use crate::daemon::persist::{self, Kept};
-use crate::proto::roster::Roster;
-use crate::store::{DATABASE_FILE, Loaded, OnDamage, Store, StoreError, StoredRecord};
+use crate::machine::{Home, OpenedStore};
+use crate::persist::{self, Kept};
 
 /// The setting that marks records as about to be replaced by a new enrolment. Empty if they were kept after all.
 const LEAVING: &str = "leaving";
@@ -106,12 +106,13 @@ pub(super) fn stay(store: &mut dyn Store) -> Result<(), StoreError> {
 
 #[cfg(test)]
 mod tests {
+    use collective_config::{Config, Layer};
+    use collective_types::identity::ClusterId;
+    use collective_types::name::MemberName;
+
     use super::*;
-    use crate::config::{Config, Layer};
-    use crate::daemon::machine::Host;
-    use crate::daemon::state::State;
-    use crate::nodes::name::MemberName;
-    use crate::proto::identity::ClusterId;
+    use crate::machine::Host;
+    use crate::state::State;
 
     fn cluster(state: &State) -> Option<ClusterId> {
         state.kept.roster.as_ref().map(|roster| roster.cluster)

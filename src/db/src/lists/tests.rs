@@ -1,12 +1,12 @@
 //! Members that edit and merge one list.
 
+use collective_types::name::NodeName;
+use collective_types::time::WallTime;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::super::{Documents, NewChange, PRESENT};
 use super::*;
-use crate::nodes::name::NodeName;
-use crate::proto::time::WallTime;
 
 fn node() -> Entity {
     Entity::Node(NodeName::new("n1").expect("a name"))

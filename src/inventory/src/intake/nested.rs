@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use collective_nodes::attributes::Owner;
+use collective_nodes::schema::{self, CONTROLLER, Values};
+
 use super::Intake;
-use crate::nodes::attributes::Owner;
-use crate::nodes::inventory::secrets;
-use crate::nodes::inventory::tree::{Place, Tree, Value};
-use crate::nodes::schema::{self, CONTROLLER, Values};
+use crate::secrets;
+use crate::tree::{Place, Tree, Value};
 
 /// Why an encrypted value is left out.
 const VAULT: &str = "Ansible's vault encrypts it; decrypt the file first: ansible-vault decrypt FILE; or show one value: ansible HOST -m debug -a var=NAME";
@@ -16,7 +17,7 @@ const DEPTH_MAX: usize = 32;
 
 impl Intake {
     /// Stores all variables of a node or group.
-    pub(in crate::nodes::inventory) fn variables(&mut self, owner: &Owner, variables: &Tree<'_>, place: &Place<'_>) {
+    pub(crate) fn variables(&mut self, owner: &Owner, variables: &Tree<'_>, place: &Place<'_>) {
         match &*variables.open() {
             Value::Nothing => {}
             Value::Map(entries) => {
@@ -30,13 +31,7 @@ impl Intake {
     }
 
     /// Stores one variable with any kind of value.
-    pub(in crate::nodes::inventory) fn value(
-        &mut self,
-        owner: &Owner,
-        name: &str,
-        tree: &Tree<'_>,
-        place: &dyn Display,
-    ) {
+    pub(crate) fn value(&mut self, owner: &Owner, name: &str, tree: &Tree<'_>, place: &dyn Display) {
         let known = self.name(name);
         let to = known.told.as_deref().or(known.own.as_deref());
         let takes = to.and_then(schema::definition).map(|found| found.values);

@@ -3,13 +3,14 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use collective_nodes::attributes::{GROUPS, Owner};
+use collective_nodes::schema;
+use collective_nodes::secrets::HIDDEN;
+
 use super::{Intake, Weight, cut};
-use crate::nodes::attributes::{GROUPS, Owner};
-use crate::nodes::inventory::fields::{self, NODE};
-use crate::nodes::inventory::reading::is_called;
-use crate::nodes::inventory::{InventoryError, refuse, secrets};
-use crate::nodes::schema;
-use crate::nodes::secrets::HIDDEN;
+use crate::fields::{self, NODE};
+use crate::reading::is_called;
+use crate::{InventoryError, refuse, secrets};
 
 /// How a column, key or variable was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,15 +29,15 @@ pub struct ColumnReading {
 
 /// What the name of a column or variable stands for.
 #[derive(Debug, Default)]
-pub(in crate::nodes::inventory) struct Name {
+pub(crate) struct Name {
     /// Where the user said that it goes.
-    pub(in crate::nodes::inventory) told: Option<String>,
+    pub(crate) told: Option<String>,
     /// The attribute with this name.
-    pub(in crate::nodes::inventory) own: Option<String>,
+    pub(crate) own: Option<String>,
     /// What other programs mean by it.
-    pub(in crate::nodes::inventory) column: Option<&'static str>,
+    pub(crate) column: Option<&'static str>,
     /// Whether it suggests a secret.
-    pub(in crate::nodes::inventory) is_secret: bool,
+    pub(crate) is_secret: bool,
     /// The attribute under `custom`.
     pub(super) custom: Option<String>,
     /// Why it goes where it goes, and whether that is a guess.
@@ -47,7 +48,7 @@ pub(in crate::nodes::inventory) struct Name {
 
 impl Intake {
     /// Returns what a name stands for.
-    pub(in crate::nodes::inventory) fn name(&mut self, name: &str) -> Rc<Name> {
+    pub(crate) fn name(&mut self, name: &str) -> Rc<Name> {
         let name = name.trim();
         if let Some(known) = self.names.get(name) {
             return Rc::clone(known);
@@ -67,12 +68,12 @@ impl Intake {
     }
 
     /// Remembers why a column goes where it goes.
-    pub(in crate::nodes::inventory) fn explain(&mut self, name: &str, why: String, is_guess: bool) {
+    pub(crate) fn explain(&mut self, name: &str, why: String, is_guess: bool) {
         self.name(name).why.replace((why, is_guess));
     }
 
     /// Remembers where a column goes, with its first value that goes there.
-    pub(in crate::nodes::inventory) fn show(&mut self, name: &str, to: &str, value: &str) {
+    pub(crate) fn show(&mut self, name: &str, to: &str, value: &str) {
         let known = self.name(name);
         if value.is_empty() && !to.is_empty() || known.shown.borrow().iter().any(|shown| shown == to) {
             return;

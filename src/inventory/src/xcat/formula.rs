@@ -1,7 +1,7 @@
 //! Formulas: values that xCAT makes of a node's name, such as `|\D+(\d+)|10.0.0.($1+100)|`. Without the first part, `$1`
 //! is the first number in the name. Most of them have the same meaning as an expression: `10.0.0.{n1+100}`.
 
-use crate::nodes::expression::Expression;
+use collective_nodes::expression::Expression;
 
 /// A value that is made of a node's name.
 #[derive(Debug, PartialEq, Eq)]

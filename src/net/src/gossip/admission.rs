@@ -5,10 +5,9 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use collective_types::identity::Fingerprint;
 use data_encoding::HEXLOWER;
 use tokio::time::Instant;
-
-use crate::proto::identity::Fingerprint;
 
 /// How many records are kept of all members together. chitchat panics when a digest of them, at 61 bytes each, exceeds
 /// 65,407 bytes.

@@ -5,9 +5,9 @@ use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use chitchat::transport::Transport;
+use collective_types::identity::MemberId;
 
 use super::*;
-use crate::proto::identity::MemberId;
 
 const WAIT: Duration = Duration::from_secs(10);
 const INTERVAL: Duration = Duration::from_millis(50);

@@ -7,12 +7,12 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chitchat::ChitchatMessage;
 use chitchat::transport::{Socket, Transport};
+use collective_types::identity::Fingerprint;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc};
 
 use super::admission::{Admission, address_of};
 use super::updates::Updates;
 use super::wire::Codec;
-use crate::proto::identity::Fingerprint;
 
 /// Sends one message to a member. It must return at once, and drop the message if its queue is full, because chitchat
 /// does nothing else until it returns.

@@ -224,10 +224,11 @@ fn take<const N: usize>(rest: &mut &[u8]) -> Result<[u8; N], WireError> {
 mod tests {
     use std::io::Write;
 
+    use collective_types::identity::Fingerprint;
+
     use super::super::address_of;
     use super::super::admission::name_of;
     use super::*;
-    use crate::proto::identity::Fingerprint;
 
     const A: Fingerprint = Fingerprint([1; 32]);
     const B: Fingerprint = Fingerprint([2; 32]);

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use collective_types::name::{GroupName, NodeName};
+
 use super::{Owner, PRESENT, Row, Rows, Source};
-use crate::nodes::name::{GroupName, NodeName};
 
 /// New values by their attributes; none for one that is cleared.
 type Written<'a> = BTreeMap<&'a str, Option<&'a str>>;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 /// Returns the path from a name back to itself. `next` returns the names on which a name depends.
-pub(crate) fn circle(start: &str, next: &dyn Fn(&str) -> Vec<String>) -> Option<Vec<String>> {
+pub fn circle(start: &str, next: &dyn Fn(&str) -> Vec<String>) -> Option<Vec<String>> {
     let mut seen = BTreeSet::new();
     // All paths so far. The last one is extended next.
     let mut paths = vec![vec![start.to_owned()]];

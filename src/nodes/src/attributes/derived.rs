@@ -5,11 +5,12 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use collective_types::name::NodeName;
+
 use super::lineage::{Effective, Lineage, Origin, all_typed};
 use super::{GROUPS, NODERANGE, Owner, Source};
-use crate::nodes::expression::{Expression, Failure, has_braces};
-use crate::nodes::name::NodeName;
-use crate::nodes::schema::{self, Values};
+use crate::expression::{Expression, Failure, has_braces};
+use crate::schema::{self, Values};
 
 /// Maximum number of attributes that depend on each other.
 const DEPTH_MAX: usize = 16;

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use collective_types::name::{GroupName, NodeName};
+
 use super::{EVERYTHING, GROUPS, NODERANGE, Source, group_exists};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::schema;
+use crate::schema;
 
 /// A value that applies to a node, and its origin.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,7 +86,7 @@ impl<'a, S: Source> Lineage<'a, S> {
 
 /// Returns whether nodes inherit an attribute. They do not inherit the list of groups, because it determines the order
 /// of inheritance.
-pub(crate) fn is_inherited(attribute: &str) -> bool {
+pub fn is_inherited(attribute: &str) -> bool {
     attribute != GROUPS && attribute != NODERANGE && !schema::is_internal(attribute)
 }
 
@@ -118,7 +119,7 @@ pub fn groups_of(source: &impl Source, node: &NodeName) -> Vec<GroupName> {
 }
 
 /// Parses a stored list of groups: names in order, without duplicates and `everything`.
-pub(crate) fn listed(value: &str) -> Vec<GroupName> {
+pub fn listed(value: &str) -> Vec<GroupName> {
     let mut groups = Vec::new();
     for group in value.split(',').filter_map(|word| GroupName::new(word.trim()).ok()) {
         if group.as_str() != EVERYTHING && !groups.contains(&group) {
@@ -129,7 +130,7 @@ pub(crate) fn listed(value: &str) -> Vec<GroupName> {
 }
 
 /// Returns a list of groups as it is stored; none if it is empty.
-pub(crate) fn list_text<'g>(groups: impl IntoIterator<Item = &'g GroupName>) -> Option<String> {
+pub fn list_text<'g>(groups: impl IntoIterator<Item = &'g GroupName>) -> Option<String> {
     let names: Vec<&str> = groups.into_iter().map(GroupName::as_str).collect();
     Some(names.join(",")).filter(|list| !list.is_empty())
 }
@@ -141,7 +142,7 @@ mod tests {
     use super::super::testing::{Memory, group, node};
     use super::super::{Nodes, Owner, all_of, parse_assignment, parse_clear, plan, plan_define, plan_remove};
     use super::*;
-    use crate::nodes::noderange;
+    use crate::noderange;
 
     fn set(memory: &mut Memory, entity: Owner, assignments: &[&str]) {
         let assignments: Vec<_> =

@@ -6,13 +6,14 @@
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
 
+use collective_types::name::{GroupName, NodeName};
+
 use super::derived::{Derivation, Texts};
 use super::lineage::{is_inherited, listed};
 use super::{EVERYTHING, GROUPS, NODERANGE, Row, Source};
-use crate::nodes::expression::has_braces;
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::noderange::{self, Comparison, NoderangeError, NoderangeProblem, Universe};
-use crate::nodes::schema;
+use crate::expression::has_braces;
+use crate::noderange::{self, Comparison, NoderangeError, NoderangeProblem, Universe};
+use crate::schema;
 
 /// How many nodes' values are read from memory before they are used.
 const AT_ONCE: usize = 512;

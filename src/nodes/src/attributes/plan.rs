@@ -7,17 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use derived::Derived;
-use members::Membership;
+use collective_types::name::{AttributeName, GroupName, MemberName};
 
 use super::lineage::{list_text, listed};
 use super::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, NODES, Owner, PRESENT, Problem, Source, check_name, check_of_node,
 };
-use crate::nodes::expression::Expression;
-use crate::nodes::name::{AttributeName, GroupName, MemberName};
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::nodes::{noderange, schema};
+use crate::expression::Expression;
+use crate::schema::{CANDIDATES, MANAGER};
+use crate::{noderange, schema};
+use derived::Derived;
+use members::Membership;
 
 /// A change of one attribute: its owner, its name, and the new value, or none to clear it.
 pub type Change = (Owner, Arc<str>, Option<String>);
@@ -55,7 +55,7 @@ pub enum Assignment {
 
 impl Assignment {
     /// Returns whether it names an attribute.
-    pub(crate) fn is_about(&self, name: &str) -> bool {
+    pub fn is_about(&self, name: &str) -> bool {
         match self {
             Self::Set { attribute, .. } | Self::Add { attribute, .. } | Self::Remove { attribute, .. } => {
                 attribute.as_str() == name
@@ -247,7 +247,7 @@ pub fn check_managers(changes: &[Change], members: &BTreeSet<MemberName>) -> Res
 }
 
 /// Changes in preparation: the stored values, overlaid with the changes so far.
-pub(crate) struct Draft<'a, S> {
+pub struct Draft<'a, S> {
     source: &'a S,
     /// Groups that will be defined separately.
     known: Option<&'a BTreeSet<GroupName>>,
@@ -261,7 +261,8 @@ pub(crate) struct Draft<'a, S> {
 }
 
 impl<'a, S: Source> Draft<'a, S> {
-    pub(crate) fn new(source: &'a S) -> Self {
+    /// Starts a draft without changes on top of `source`.
+    pub fn new(source: &'a S) -> Self {
         Self {
             source,
             known: None,
@@ -273,12 +274,12 @@ impl<'a, S: Source> Draft<'a, S> {
     }
 
     /// Treats these groups as defined.
-    pub(crate) fn knowing(self, groups: &'a BTreeSet<GroupName>) -> Self {
+    pub fn knowing(self, groups: &'a BTreeSet<GroupName>) -> Self {
         Self { known: Some(groups), ..self }
     }
 
     /// Defines a node or group unless it exists.
-    pub(crate) fn define(&mut self, entity: &Owner) {
+    pub fn define(&mut self, entity: &Owner) {
         if !entity.exists(self.source) {
             self.put(entity, PRESENT, Some("1".to_owned()));
         }
@@ -295,7 +296,7 @@ impl<'a, S: Source> Draft<'a, S> {
     }
 
     /// Applies one assignment to one node or group.
-    pub(crate) fn assign(&mut self, entity: &Owner, assignment: &Assignment) -> Result<(), AttributeError> {
+    pub fn assign(&mut self, entity: &Owner, assignment: &Assignment) -> Result<(), AttributeError> {
         if let Some(change) = Membership::of(assignment) {
             return self.set_members(entity, &change);
         }
@@ -356,7 +357,7 @@ impl<'a, S: Source> Draft<'a, S> {
     }
 
     /// Returns the changes by entity and attribute, without values that are already stored.
-    pub(crate) fn changes(self) -> Vec<Change> {
+    pub fn changes(self) -> Vec<Change> {
         let mut changes = Vec::new();
         for (entity, attributes) in self.changed {
             for (attribute, value) in attributes {
@@ -369,7 +370,7 @@ impl<'a, S: Source> Draft<'a, S> {
     }
 
     /// Returns a value after the changes so far.
-    pub(crate) fn own(&self, entity: &Owner, attribute: &str) -> Option<&str> {
+    pub fn own(&self, entity: &Owner, attribute: &str) -> Option<&str> {
         match self.changed.get(entity).and_then(|attributes| attributes.get(attribute)) {
             Some(value) => value.as_deref(),
             None => entity.own(self.source, attribute),
@@ -413,7 +414,7 @@ impl<'a, S: Source> Draft<'a, S> {
     }
 
     /// Clears all attributes except the list of groups and those in `kept`.
-    pub(crate) fn clear_all_but(&mut self, entity: &Owner, kept: &[(AttributeName, String)]) {
+    pub fn clear_all_but(&mut self, entity: &Owner, kept: &[(AttributeName, String)]) {
         let is_kept = |name: &str| name == GROUPS || kept.iter().any(|(kept, _)| kept.as_str() == name);
         for (name, _) in entity.all_own(self.source).filter(|(name, _)| !schema::is_internal(name) && !is_kept(name)) {
             self.put(entity, name, None);

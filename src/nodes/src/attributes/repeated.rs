@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 
+use collective_types::name::{AttributeName, GroupName, NodeName};
+
 use super::derived::{Derivation, Texts, may_be_derived};
 use super::lineage::is_inherited;
 use super::{EVERYTHING, Source};
-use crate::nodes::expression::{Expression, has_braces};
-use crate::nodes::name::{AttributeName, GroupName, NodeName};
-use crate::nodes::schema;
+use crate::expression::{Expression, has_braces};
+use crate::schema;
 
 /// Takes out of what is said of a node the values that it has already: from its groups, or worked out from an expression.
 /// `open` returns a stored secret in clear, given its attribute.
 ///
 /// A copy would hide what the group says later, and end what follows from the expression.
-pub(crate) fn leave_repeated(
+pub fn leave_repeated(
     source: &impl Source,
     node: &NodeName,
     groups: &[GroupName],

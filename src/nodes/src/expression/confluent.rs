@@ -6,7 +6,7 @@
 use std::fmt;
 
 use super::{Expression, Function, Operator, Part, Term};
-use crate::nodes::schema;
+use crate::schema;
 
 /// Maximum length in bytes of a format in Confluent.
 const FORMAT_BYTES_MAX: usize = 8;

@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 use super::format::Format;
 use super::{Expression, Function, Operator, Part, Term};
-use crate::nodes::schema::VALUE_BYTES_MAX;
+use crate::schema::VALUE_BYTES_MAX;
 
 /// The reason why an expression has no value for a node.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

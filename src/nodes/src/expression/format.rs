@@ -7,7 +7,7 @@ use winnow::token::{any, one_of};
 
 use super::evaluate::Failure;
 use super::parse::{Read, refuse};
-use crate::nodes::parsing::Input;
+use crate::parsing::Input;
 
 /// Maximum width of a formatted value in characters.
 const WIDTH_MAX: usize = 1_024;

@@ -6,8 +6,8 @@ use winnow::token::{any, one_of, take, take_till, take_while};
 
 use super::format::format;
 use super::{DEPTH_MAX, Excerpt, ExpressionError, Function, Operator, Part, TERMS_MAX, Term};
-use crate::nodes::parsing::{Fault, Input};
-use crate::nodes::schema;
+use crate::parsing::{Fault, Input};
+use crate::schema;
 
 pub(super) type Read<T> = Result<T, Fault<String>>;
 

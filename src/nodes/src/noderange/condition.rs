@@ -3,8 +3,8 @@
 use regex::{Regex, RegexBuilder};
 
 use super::confluent::is_word;
-use crate::nodes::attributes::GROUPS;
-use crate::nodes::schema::{self, Values};
+use crate::attributes::GROUPS;
+use crate::schema::{self, Values};
 
 /// Maximum length of a pattern in bytes.
 const PATTERN_BYTES_MAX: usize = 1_024;

@@ -3,12 +3,13 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_types::name::natural_cmp;
+
 use super::foreign::meant_as_range;
 use super::spelling::{count, each, range};
 use super::{
     Atom, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, Page, Selection, Step, Universe, WORK_MAX,
 };
-use crate::nodes::name::natural_cmp;
 
 /// The word for all names, if nothing has this name. Users of Ansible and SLURM know it.
 pub(super) const ALL: &str = "all";

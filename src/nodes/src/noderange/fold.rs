@@ -1,7 +1,8 @@
 //! Folding returns the short noderange for a set of names, in Confluent's form.
 
+use collective_types::name::natural_cmp;
+
 use super::spelling::{DIGITS_MAX, split_numbers};
-use crate::nodes::name::natural_cmp;
 
 /// Returns the short noderange for these names: `n[1:3,5],r1u[01:10]`.
 ///
@@ -306,7 +307,7 @@ mod tests {
             ("r[1:2]n[01:09].dc2", "r1n[01:09].dc2,r2n[01:09].dc2", "r[1:2]n[01:09].dc2"),
             ("r[1:4]n7,r5n[1,3,5]", "r[1:4]n7,r5n[1,3,5]", "r[1:4]n7,r5n[1,3,5]"),
         ] {
-            let names = crate::nodes::noderange::parse(range).and_then(|it| crate::nodes::noderange::expand_names(&it));
+            let names = crate::noderange::parse(range).and_then(|it| crate::noderange::expand_names(&it));
             let names = names.expect("a noderange");
             assert_eq!(fold(names.iter().map(String::as_str)), folded);
             assert_eq!(fold_blocks(names.iter().map(String::as_str)), blocks);

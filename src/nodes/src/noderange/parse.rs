@@ -14,7 +14,7 @@ use super::{
     Atom, EXPRESSION_BYTES_MAX, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, PIECES_MAX, Page,
     Selection, Step, WORK_MAX, foreign,
 };
-use crate::nodes::parsing::{Fault, Input};
+use crate::parsing::{Fault, Input};
 
 use NoderangeProblem::TooMany;
 

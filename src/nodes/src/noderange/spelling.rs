@@ -2,8 +2,9 @@
 
 use std::fmt;
 
+use collective_types::name::NODE_NAME_BYTES_MAX;
+
 use super::{NAMES_MAX, NoderangeProblem};
-use crate::nodes::name::NODE_NAME_BYTES_MAX;
 use NoderangeProblem::TooMany;
 
 /// Maximum number of digits in a number.

@@ -1,14 +1,14 @@
 //! Tests noderanges against results recorded from Confluent and against their own grammar.
 
+use std::collections::BTreeMap;
+
+use collective_types::name::{GroupName, NodeName};
 use proptest::prelude::*;
 use serde_json::Value;
 
-use std::collections::BTreeMap;
-
 use super::*;
-use crate::nodes::attributes::testing::Memory;
-use crate::nodes::attributes::{GROUPS, Nodes};
-use crate::nodes::name::{GroupName, NodeName};
+use crate::attributes::testing::Memory;
+use crate::attributes::{GROUPS, Nodes};
 
 fn strings(value: &Value) -> Vec<String> {
     let texts = value.as_array().into_iter().flatten();

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 const SEPARATORS: [char; 6] = [',', ';', ' ', '\t', '\n', '\r'];
 
 /// Reads an IP address, perhaps with the length of its prefix or a netmask behind a slash.
-pub(crate) fn read(text: &str) -> Option<IpAddr> {
+pub fn read(text: &str) -> Option<IpAddr> {
     let (address, prefix) = text.split_once('/').map_or((text, None), |(address, prefix)| (address, Some(prefix)));
     let address: IpAddr = address.parse().ok()?;
     let longest = if address.is_ipv4() { 32 } else { 128 };
@@ -21,7 +21,7 @@ pub(crate) fn read(text: &str) -> Option<IpAddr> {
 }
 
 /// Returns the host of a URL, with its port if it has one. Any other value is returned unchanged.
-pub(crate) fn without_url(value: &str) -> &str {
+pub fn without_url(value: &str) -> &str {
     value.split_once("://").and_then(|(_, rest)| rest.split(['/', '?', '#']).next()).unwrap_or(value)
 }
 
@@ -44,7 +44,7 @@ pub(super) fn check(value: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// As [`check`].
-pub(crate) fn check_resembling(value: &str) -> Result<(), String> {
+pub fn check_resembling(value: &str) -> Result<(), String> {
     check_each(value)?;
     if words(value).filter(|word| read(word).is_some()).count() > 1 {
         return Err("are several addresses where one is expected".to_owned());

@@ -50,7 +50,7 @@ impl MemberKey {
 
     /// Opens a data key that was sealed for this member; none if it was sealed for another member or does not match
     /// `id`.
-    pub(crate) fn open(&self, id: &KeyId, sealed: &str) -> Option<DataKey> {
+    pub fn open(&self, id: &KeyId, sealed: &str) -> Option<DataKey> {
         let bytes = BASE64URL_NOPAD.decode(sealed.as_bytes()).ok()?;
         let (encapsulated, text) = bytes.split_at_checked(PUBLIC_BYTES)?;
         let encapsulated = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapsulated).ok()?;
@@ -70,7 +70,7 @@ impl MemberKey {
 
 impl PublicKey {
     /// Seals a data key for the member with this public key; none if the public key is invalid.
-    pub(crate) fn seal(&self, key: &DataKey, random: &mut ChaCha20Rng) -> Option<String> {
+    pub fn seal(&self, key: &DataKey, random: &mut ChaCha20Rng) -> Option<String> {
         let public = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&self.0).ok()?;
         let sealed = hpke::single_shot_seal_with_rng::<ChaCha20Poly1305, HkdfSha256, X25519HkdfSha256>(
             &OpModeS::Base,
@@ -85,23 +85,23 @@ impl PublicKey {
     }
 
     /// Returns a short text that distinguishes this key from others.
-    pub(crate) fn mark(&self) -> String {
+    pub fn mark(&self) -> String {
         HEXLOWER.encode(&self.0[..4])
     }
 
     /// Returns a number that does the same.
-    pub(crate) fn number(&self) -> u64 {
+    pub fn number(&self) -> u64 {
         self.0.first_chunk().copied().map_or(0, u64::from_le_bytes)
     }
 }
 
 /// The id of a data key: a hash of the key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct KeyId(String);
+pub struct KeyId(String);
 
 impl KeyId {
     /// Parses an id; none if the text is not one.
-    pub(crate) fn new(text: &str) -> Option<Self> {
+    pub fn new(text: &str) -> Option<Self> {
         let is_one = text.len() == 16 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         is_one.then(|| Self(text.to_owned()))
     }
@@ -115,8 +115,9 @@ impl fmt::Display for KeyId {
 
 /// A key that seals values. Every member has it.
 #[derive(Clone)]
-pub(crate) struct DataKey {
-    pub(crate) id: KeyId,
+pub struct DataKey {
+    /// The ID that encrypted values refer to.
+    pub id: KeyId,
     secret: Zeroizing<[u8; 32]>,
     cipher: LessSafeKey,
     nonces: hmac::Key,
@@ -129,7 +130,8 @@ impl fmt::Debug for DataKey {
 }
 
 impl DataKey {
-    pub(crate) fn new(secret: Zeroizing<[u8; 32]>) -> Self {
+    /// Creates a key from its secret bytes.
+    pub fn new(secret: Zeroizing<[u8; 32]>) -> Self {
         let root = hmac::Key::new(HMAC_SHA256, &secret[..]);
         let derive = |purpose: &str| hmac::sign(&root, purpose.as_bytes());
         let cipher = UnboundKey::new(&CHACHA20_POLY1305, derive("cipher").as_ref()).expect("32 bytes");
@@ -143,7 +145,7 @@ impl DataKey {
 
     /// Seals the value of an attribute. A comparison of sealed texts shows whether one owner's value changed, but
     /// nothing about the values of different owners.
-    pub(crate) fn seal(&self, owner: &str, attribute: &str, value: &str) -> String {
+    pub fn seal(&self, owner: &str, attribute: &str, value: &str) -> String {
         // The nonce is derived from everything that is sealed, so two texts never share one and no randomness is
         // needed.
         let mut context = hmac::Context::with_key(&self.nonces);
@@ -171,7 +173,7 @@ impl DataKey {
 
 /// The data keys that a member can open.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Keyring(BTreeMap<KeyId, DataKey>);
+pub struct Keyring(BTreeMap<KeyId, DataKey>);
 
 impl FromIterator<DataKey> for Keyring {
     fn from_iter<I: IntoIterator<Item = DataKey>>(keys: I) -> Self {
@@ -180,17 +182,18 @@ impl FromIterator<DataKey> for Keyring {
 }
 
 impl Keyring {
-    pub(crate) fn get(&self, id: &KeyId) -> Option<&DataKey> {
+    /// Returns the key with this ID.
+    pub fn get(&self, id: &KeyId) -> Option<&DataKey> {
         self.0.get(id)
     }
 
     /// Returns all keys as texts, for a backup that can be restored elsewhere.
-    pub(crate) fn to_texts(&self) -> Vec<String> {
+    pub fn to_texts(&self) -> Vec<String> {
         self.0.values().map(|key| BASE64URL_NOPAD.encode(&key.secret[..])).collect()
     }
 
     /// Parses keys; none if a text is not a key.
-    pub(crate) fn of_texts<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<Self> {
+    pub fn of_texts<'a>(texts: impl IntoIterator<Item = &'a str>) -> Option<Self> {
         let key = |text: &str| {
             let secret = Zeroizing::new(BASE64URL_NOPAD.decode(text.as_bytes()).ok()?);
             Some(DataKey::new(Zeroizing::new(secret.as_slice().try_into().ok()?)))
@@ -200,18 +203,18 @@ impl Keyring {
 
     /// Returns a secret in clear text; none if its key is missing here. A release without secrets stored some values
     /// unsealed.
-    pub(crate) fn read(&self, attribute: &str, text: &str) -> Option<String> {
+    pub fn read(&self, attribute: &str, text: &str) -> Option<String> {
         if sealed_with(text).is_some() { self.open(attribute, text) } else { Some(text.to_owned()) }
     }
 
     /// Opens the sealed value of an attribute; none if it is not sealed or its key is missing here.
-    pub(crate) fn open(&self, attribute: &str, sealed: &str) -> Option<String> {
+    pub fn open(&self, attribute: &str, sealed: &str) -> Option<String> {
         self.get(&sealed_with(sealed)?)?.open(attribute, sealed.rsplit(':').next()?)
     }
 }
 
 /// Returns the id of the key with which a value is sealed; none if it is not sealed.
-pub(crate) fn sealed_with(text: &str) -> Option<KeyId> {
+pub fn sealed_with(text: &str) -> Option<KeyId> {
     let (id, _) = text.strip_prefix(SEALED)?.strip_prefix(':')?.split_once(':')?;
     KeyId::new(id)
 }

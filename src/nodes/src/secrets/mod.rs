@@ -12,7 +12,7 @@ mod keys;
 pub mod passwords;
 mod token;
 
-pub(crate) use keys::{DataKey, KeyId, Keyring, sealed_with};
+pub use keys::{DataKey, KeyId, Keyring, sealed_with};
 pub use keys::{MemberKey, PublicKey};
 pub use token::TokenText;
 

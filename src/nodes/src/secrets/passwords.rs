@@ -6,7 +6,7 @@ use data_encoding::{HEXUPPER, HEXUPPER_PERMISSIVE};
 use ring::pbkdf2::{self, PBKDF2_HMAC_SHA512};
 use sha_crypt::{PasswordHasher, PasswordVerifier, ShaCrypt};
 
-use crate::nodes::schema;
+use crate::schema;
 
 /// The prefix of these attributes.
 const HASHED: &str = "crypted.";

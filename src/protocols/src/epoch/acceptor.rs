@@ -1,10 +1,10 @@
 //! The acceptor records what a voter promised and accepted for the next epoch, and answers proposers.
 
+use collective_types::identity::MemberId;
+use collective_types::roster::{Roster, Version};
 use minicbor::{Decode, Encode};
 
 use super::{Accepted, Ballot, EpochMessage};
-use crate::proto::identity::MemberId;
-use crate::proto::roster::{Roster, Version};
 
 /// The state about the next epoch that a member must never lose. It is one record, and each save replaces it.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -142,11 +142,12 @@ impl Acceptor {
 
 #[cfg(test)]
 mod tests {
+    use collective_types::identity::RosterHash;
+    use collective_types::roster::testing::{add, member, voters};
+    use collective_types::roster::{Change, Role};
+    use collective_types::time::WallTime;
+
     use super::*;
-    use crate::proto::identity::RosterHash;
-    use crate::proto::roster::testing::{add, member, voters};
-    use crate::proto::roster::{Change, Role};
-    use crate::proto::time::WallTime;
 
     fn id(n: u8) -> MemberId {
         MemberId([n; 16])

@@ -26,13 +26,12 @@ mod proposer;
 
 use std::cmp::Ordering;
 
+use collective_types::identity::{MemberId, RosterHash};
+use collective_types::quorum::majority;
+use collective_types::roster::{Change, Roster, RosterError, Version};
+use collective_types::safeguards::{EPOCH_BY_MAJORITY, VOTES_MOVE_SLOWLY};
+use collective_types::time::{Instant, WallTime};
 use minicbor::{Decode, Encode};
-
-use crate::proto::identity::{MemberId, RosterHash};
-use crate::proto::quorum::majority;
-use crate::proto::roster::{Change, Roster, RosterError, Version};
-use crate::proto::safeguards::{EPOCH_BY_MAJORITY, VOTES_MOVE_SLOWLY};
-use crate::proto::time::{Instant, WallTime};
 
 pub use acceptor::{Acceptor, AcceptorAnswer, AcceptorState};
 pub use proposer::{ProposeError, Proposer, ProposerOut};
@@ -236,7 +235,7 @@ impl Tenure {
 /// Returns whether `me` may propose `change` now. R2.
 ///
 /// A change that moves no vote needs quorum now. A change that moves a vote also needs that this member first had
-/// quorum under the present voters at least T(1+2rho) ago ([`Timing::quiet`](crate::proto::roster::Timing::quiet)).
+/// quorum under the present voters at least T(1+2rho) ago ([`Timing::quiet`](collective_types::roster::Timing::quiet)).
 /// This implies R2 and is more exact than a wait counted from when the epoch was received:
 ///
 /// - Quorum means that a majority of the present voters answered in the present epoch. So the epoch was decided, and
@@ -281,10 +280,11 @@ fn is_majority(count: usize, voters: usize) -> bool {
 mod tests {
     use std::time::Duration;
 
+    use collective_types::identity::ClusterId;
+    use collective_types::roster::testing::{add, member, voters};
+    use collective_types::roster::{Role, Timing};
+
     use super::*;
-    use crate::proto::identity::ClusterId;
-    use crate::proto::roster::testing::{add, member, voters};
-    use crate::proto::roster::{Role, Timing};
 
     const NOW: Instant = Instant::from_nanos(1_000_000_000_000);
 

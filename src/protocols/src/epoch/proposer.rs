@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use collective_types::identity::{MemberId, RosterHash};
+use collective_types::roster::{Change, Roster, RosterError, Version};
+use collective_types::safeguards::ACCEPTED_FIRST;
+use collective_types::time::{Instant, WallTime};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::{Accepted, Adoption, Ballot, EpochMessage, adopts, is_majority};
-use crate::proto::identity::{MemberId, RosterHash};
-use crate::proto::roster::{Change, Roster, RosterError, Version};
-use crate::proto::safeguards::ACCEPTED_FIRST;
-use crate::proto::time::{Instant, WallTime};
 
 /// Time limit for an attempt, in multiples of T.
 const DEADLINE_LEASES: u32 = 5;
@@ -333,10 +333,11 @@ fn pause(random: &mut ChaCha8Rng, lease: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use collective_types::roster::Role;
+    use collective_types::roster::testing::{add, member, voters};
+
     use super::super::{Acceptor, AcceptorState};
     use super::*;
-    use crate::proto::roster::Role;
-    use crate::proto::roster::testing::{add, member, voters};
 
     const NOW: Instant = Instant::from_nanos(1_000_000_000_000);
 
@@ -591,7 +592,7 @@ mod tests {
         }
         let (mut proposer, _) = started(&roster);
         let foreign =
-            Roster::genesis(crate::proto::identity::ClusterId([1; 16]), roster.timing, member(3, Role::Voter));
+            Roster::genesis(collective_types::identity::ClusterId([1; 16]), roster.timing, member(3, Role::Voter));
         assert!(proposer.on_message(&roster, id(3), &EpochMessage::Decided { roster: foreign }, NOW).is_empty());
         assert!(proposer.is_busy());
     }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+use collective_nodes::secrets::PublicKey;
+use collective_types::identity::MemberId;
+use collective_types::quorum::Standing;
+use collective_types::roster::{MEMBERS_MAX, Version};
 use data_encoding::HEXLOWER;
 
-use crate::nodes::secrets::PublicKey;
-use crate::proto::facts::{Facts, kept_names};
-use crate::proto::identity::MemberId;
-use crate::proto::quorum::Standing;
-use crate::proto::roster::{MEMBERS_MAX, Version};
+use crate::facts::{Facts, kept_names};
 
 /// Bytes in the longest value. A value near 64 KiB would block all later keys of its member forever.
 pub const VALUE_BYTES_MAX: usize = 512;
@@ -195,8 +195,9 @@ fn read_wire(text: &str) -> Option<(u16, u16)> {
 mod tests {
     use std::collections::BTreeMap;
 
+    use collective_types::identity::SessionId;
+
     use super::*;
-    use crate::proto::identity::SessionId;
 
     fn sample() -> Facts {
         Facts {

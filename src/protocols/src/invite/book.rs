@@ -7,17 +7,16 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
+use collective_types::invite_token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX, voucher};
+use collective_types::name::MemberName;
+use collective_types::roster::{Change, Member, Role, Roster};
+use collective_types::time::WallTime;
 use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
 use zeroize::Zeroizing;
 
 use super::join::{JoinAnswer, JoinHello, JoinRefusal, Transcript, member_id, verify};
-use super::token::voucher;
-use super::token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX};
-use crate::nodes::name::MemberName;
-use crate::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId};
-use crate::proto::roster::{Change, Member, Role, Roster};
-use crate::proto::time::WallTime;
 
 /// How long an invitation is open by default.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(3_600);

@@ -5,15 +5,14 @@
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 
+use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId};
+use collective_types::invite_token::Seed;
+use collective_types::name::MemberName;
+use collective_types::roster::{MEMBERS_MAX, Role, Roster, RosterError};
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::{Decode, Encode};
 use ring::digest::{Context, SHA256};
 use ring::signature::{ED25519, UnparsedPublicKey};
-
-use super::token::Seed;
-use crate::nodes::name::MemberName;
-use crate::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId};
-use crate::proto::roster::{MEMBERS_MAX, Role, Roster, RosterError};
 
 /// Maximum size in bytes of a joiner's message, which limits what is read before the joiner has proven anything.
 pub const JOIN_BYTES_MAX: usize = 4_096;
@@ -257,7 +256,7 @@ impl JoinRefusal {
 }
 
 impl From<RosterError> for JoinRefusal {
-    /// Returns why a joiner's [`Change::Add`](crate::proto::roster::Change::Add) is impossible.
+    /// Returns why a joiner's [`Change::Add`](collective_types::roster::Change::Add) is impossible.
     fn from(error: RosterError) -> Self {
         match error {
             RosterError::Full => Self::Full,
@@ -305,11 +304,12 @@ fn at_most<T>(max: usize, items: impl Iterator<Item = Result<T, DecodeError>>) -
 
 #[cfg(test)]
 mod tests {
-    use super::*;
-    use crate::proto::roster::Change;
-    use crate::proto::roster::testing::{member, voters};
-    use crate::proto::time::WallTime;
+    use collective_types::roster::Change;
+    use collective_types::roster::testing::{member, voters};
+    use collective_types::time::WallTime;
     use proptest::prelude::*;
+
+    use super::*;
 
     const INVITE: InviteId = InviteId([5; 8]);
 
@@ -372,7 +372,7 @@ mod tests {
         let roster = voters(1);
         let joiner = Fingerprint([40; 32]);
         let id = member_id(roster.cluster, INVITE, joiner, 0);
-        let newcomer = crate::proto::roster::Member {
+        let newcomer = collective_types::roster::Member {
             id,
             name: MemberName::new("mgt2").expect("valid"),
             fingerprints: vec![joiner],

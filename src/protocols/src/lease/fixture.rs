@@ -1,10 +1,11 @@
 //! Shared test helpers: small rosters, short names for ids, and instants in milliseconds.
 
+use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId, SessionId};
+use collective_types::name::{MemberName, NodeName};
+use collective_types::roster::{Change, Member, Role, Roster, Timing};
+use collective_types::time::{Instant, WallTime};
+
 use super::Stamp;
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::identity::{ClusterId, Fingerprint, InviteId, MemberId, SessionId};
-use crate::proto::roster::{Change, Member, Role, Roster, Timing};
-use crate::proto::time::{Instant, WallTime};
 
 /// T is 2 s, a grant is usable for 1.9 s, the quiet start takes 2.1 s, and a round comes every third of a second.
 pub(super) const TIMING: Timing = Timing::LAN;

@@ -6,17 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use collective_types::identity::{MemberId, RosterHash, SessionId};
+use collective_types::name::NodeName;
+use collective_types::quorum::{Quorum, majority};
+use collective_types::roster::{Roster, Version};
+use collective_types::safeguards::{
+    CLOCK_MARGIN, CONFIRMED_CLAIMS, COUNT_FROM_ASKING, QUORUM_BY_MAJORITY, SILENT_VOTERS_COUNT,
+};
+use collective_types::time::Instant;
+
 use super::ledger::Ledger;
 use super::peer::Peer;
 use super::{LeaseAck, LeaseRequest, OldDisk, RefusalReason, Stamp, Stamps, Verdict};
-use crate::nodes::name::NodeName;
-use crate::proto::identity::{MemberId, RosterHash, SessionId};
-use crate::proto::quorum::{Quorum, majority};
-use crate::proto::roster::{Roster, Version};
-use crate::proto::safeguards::{
-    CLOCK_MARGIN, CONFIRMED_CLAIMS, COUNT_FROM_ASKING, QUORUM_BY_MAJORITY, SILENT_VOTERS_COUNT,
-};
-use crate::proto::time::Instant;
 
 /// For how many rounds a voter must have granted before another one may stop.
 const CARRIES_AFTER: u32 = 2;

@@ -21,13 +21,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use collective_types::identity::{MemberId, RosterMark, SessionId};
+use collective_types::name::NodeName;
+use collective_types::roster::{Roster, Version};
+use collective_types::safeguards::RISING_COUNTERS;
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::{Decode, Encode};
-
-use crate::nodes::name::NodeName;
-use crate::proto::identity::{MemberId, RosterMark, SessionId};
-use crate::proto::roster::{Roster, Version};
-use crate::proto::safeguards::RISING_COUNTERS;
 
 mod holder;
 mod ledger;

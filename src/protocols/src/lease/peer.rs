@@ -3,16 +3,17 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use collective_types::identity::{MemberId, RosterMark, SessionId};
+use collective_types::name::NodeName;
+use collective_types::roster::Version;
+use collective_types::time::Instant;
+
 use super::holder::ClaimEvent;
 use super::ledger::Ledger;
 use super::run::VoterRun;
 use super::{
     CLAIMS_BYTES_MAX, ClaimOp, ClaimSet, LeaseAck, LeaseRequest, OPS_MAX, RefusalReason, RefusedClaim, bytes_of_claim,
 };
-use crate::nodes::name::NodeName;
-use crate::proto::identity::{MemberId, RosterMark, SessionId};
-use crate::proto::roster::Version;
-use crate::proto::time::Instant;
 
 /// Number of requests per voter that may still be answered; older ones are forgotten. With all that changes may add, these
 /// cover a lease.

@@ -1,10 +1,11 @@
 //! What a holder knows of a voter's present run. A voter that has just started grants nothing yet (R6), so a majority
 //! must not depend on it.
 
+use collective_types::identity::SessionId;
+use collective_types::roster::Timing;
+use collective_types::time::Instant;
+
 use super::Verdict;
-use crate::proto::identity::SessionId;
-use crate::proto::roster::Timing;
-use crate::proto::time::Instant;
 
 /// A voter's present run, as one holder sees it.
 #[derive(Clone, Copy, Debug, Default)]

@@ -2,17 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_types::identity::{MemberId, SessionId};
+use collective_types::name::NodeName;
+use collective_types::roster::{Roster, Timing};
+use collective_types::safeguards::{
+    IN_ORDER, ONE_HOLDER, ONE_SESSION, QUIET_START, RISING_COUNTERS, RISING_TERMS, SAME_ROSTER, SETTLE_FIRST,
+};
+use collective_types::time::Instant;
+
 use super::{
     ClaimOp, ClaimSet, Holder, LeaseAck, LeaseRelease, LeaseRequest, OldDisk, RefusalReason, RefusedClaim, Stamp,
     Stamps, Verdict, millis,
 };
-use crate::nodes::name::NodeName;
-use crate::proto::identity::{MemberId, SessionId};
-use crate::proto::roster::{Roster, Timing};
-use crate::proto::safeguards::{
-    IN_ORDER, ONE_HOLDER, ONE_SESSION, QUIET_START, RISING_COUNTERS, RISING_TERMS, SAME_ROSTER, SETTLE_FIRST,
-};
-use crate::proto::time::Instant;
 
 /// The last manager of a node as recorded in the documents. It sets a minimum for the terms of new claims.
 ///

@@ -10,9 +10,8 @@
 //!    |<-------------------------- IndirectAck |      or Nack, when the helper got no answer either
 //! ```
 
+use collective_types::identity::MemberId;
 use minicbor::{Decode, Encode};
-
-use crate::proto::identity::MemberId;
 
 /// Size in bytes of the longest encoded frame.
 pub const FRAME_BYTES_MAX: usize = 100;

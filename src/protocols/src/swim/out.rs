@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use collective_types::identity::MemberId;
+
 use super::SwimFrame;
-use crate::proto::identity::MemberId;
-use crate::proto::liveness::Liveness;
+use crate::liveness::Liveness;
 
 /// An action that the prober requests from its caller.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,9 +4,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
+
 use super::{Probe, Relay, Suspicion};
-use crate::proto::identity::MemberId;
-use crate::proto::time::Instant;
 
 /// Probes under way, one at a time per member.
 #[derive(Clone, Debug, Default)]

@@ -1,10 +1,11 @@
 //! The prober's reactions to what it receives: answers, requests, leave frames and accusations.
 
+use collective_types::identity::MemberId;
+use collective_types::safeguards::RISING_COUNTERS;
+use collective_types::time::Instant;
+
 use super::{Cause, INCARNATION_MAX, LEAP_MAX, RELAYS_MAX, Relay, Swim, SwimFrame, SwimOut, duration_nanos};
-use crate::proto::identity::MemberId;
-use crate::proto::liveness::{Claim, Liveness};
-use crate::proto::safeguards::RISING_COUNTERS;
-use crate::proto::time::Instant;
+use crate::liveness::{Claim, Liveness};
 
 impl Swim {
     /// Processes an incarnation that the member itself announced, directly or by gossip.

@@ -1,12 +1,13 @@
 //! The prober's timed actions: asking helpers, ending probes, probing again, and verdicts.
 
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
+
 use super::{
     ASK_AGAIN_PERIODS, Cause, LARGE_CLUSTER, REPROBE_FIRST, REPROBE_MAX, Relay, SCANS_A_PERIOD, Swim, SwimFrame,
     SwimOut,
 };
-use crate::proto::identity::MemberId;
-use crate::proto::liveness::Liveness;
-use crate::proto::time::Instant;
+use crate::liveness::Liveness;
 
 impl Swim {
     pub(super) fn tick_probes(&mut self, now: Instant, out: &mut Vec<SwimOut>) {

@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_db::{ChangeId, Documents, Generation, SHARDS, ShardId, Vector};
+use collective_types::identity::{MemberId, SessionId};
+
 use super::{SyncError, split_digests};
-use crate::proto::document::{ChangeId, Documents, Generation, SHARDS, ShardId, Vector};
-use crate::proto::identity::{MemberId, SessionId};
 
 /// The changes that are known to be durable on other members.
 ///
@@ -119,8 +120,9 @@ fn take_higher(held: &mut Vector, reported: &Vector) {
 
 #[cfg(test)]
 mod tests {
+    use collective_db::Actor;
+
     use super::*;
-    use crate::proto::document::Actor;
 
     #[test]
     fn of_each_actor_the_higher_count_is_kept() {

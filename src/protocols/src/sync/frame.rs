@@ -2,12 +2,11 @@
 
 use std::io::{Read, Write};
 
+use collective_db::{CHANGE_BYTES_MAX, ChangeId, Generation, Missing, NewChange, ShardId, Vector};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use minicbor::{Decode, Encode};
-
-use crate::proto::document::{CHANGE_BYTES_MAX, ChangeId, Generation, Missing, NewChange, ShardId, Vector};
 
 /// Maximum size of a frame in bytes.
 pub const FRAME_BYTES_MAX: usize = 256 * 1024;

@@ -37,13 +37,13 @@ mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_db::{
+    Actor, ChangeId, Documents, Generation, Lacking, NewChange, NewSnapshot, Received, Rejected, SHARDS, ShardId,
+};
+
 pub use acks::Acks;
 pub use frame::{Changes, Encoding, FRAME_BYTES_MAX, SyncError, SyncMessage, push};
 pub use watch::Watch;
-
-use crate::proto::document::{
-    Actor, ChangeId, Documents, Generation, Lacking, NewChange, NewSnapshot, Received, Rejected, SHARDS, ShardId,
-};
 
 /// Maximum number of documents that are pulled at the same time.
 const IN_FLIGHT_MAX: usize = 4;

@@ -2,12 +2,13 @@
 
 use std::collections::VecDeque;
 
+use collective_db::{Entity, Missing, PRESENT, Put, Vector};
+use collective_types::identity::{MemberId, SessionId};
+use collective_types::name::NodeName;
+use collective_types::time::{Instant, WallTime};
+
 use super::*;
-use crate::nodes::name::NodeName;
-use crate::proto::document::{Entity, Missing, PRESENT, Put, Vector};
-use crate::proto::identity::{MemberId, SessionId};
-use crate::proto::message::{Channel, Message, MessageError};
-use crate::proto::time::{Instant, WallTime};
+use crate::message::{Channel, Message, MessageError};
 
 /// Decodes a frame in the same way as a member that receives it.
 fn read(frame: &[u8]) -> Result<SyncMessage, MessageError> {
@@ -439,7 +440,7 @@ fn garbage_is_an_error() {
         }
     }
     assert!(errors > 1_000, "{errors}");
-    assert!(matches!(read(&vec![0; crate::proto::message::FRAME_BYTES_MAX + 1]), Err(MessageError::TooLong(_))));
+    assert!(matches!(read(&vec![0; crate::message::FRAME_BYTES_MAX + 1]), Err(MessageError::TooLong(_))));
     assert!(matches!(read(&[]), Err(MessageError::Malformed(_))));
     assert!(matches!(read(&good[..good.len() - 1]), Err(MessageError::Malformed(_))));
 }

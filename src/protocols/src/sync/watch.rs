@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use crate::proto::identity::MemberId;
-use crate::proto::time::Instant;
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
 
 /// Number of rounds for which two databases may differ before a full comparison.
 const ROUNDS_MAX: u32 = 2;

@@ -1,10 +1,11 @@
 //! Acknowledged records survive a power cut, and so do the names of their files. A full disk still accepts what a
 //! member must promise.
 
+use collective_testing::runs_apart;
+
 use super::damage::{loaded, small};
 use super::*;
-use crate::apart::runs_apart;
-use crate::store::cuts::{cuts_during, fail_next_sync, put};
+use crate::cuts::{cuts_during, fail_next_sync, put};
 
 #[test]
 fn a_new_store_outlives_a_power_cut_with_all_that_was_acknowledged_and_its_copy() {
@@ -50,7 +51,7 @@ fn a_damaged_database_is_put_aside_for_good() {
 
 #[test]
 fn a_disk_that_is_full_of_documents_takes_promises_and_can_be_opened_again() {
-    const NAME: &str = "store::tests::durable::a_disk_that_is_full_of_documents_takes_promises_and_can_be_opened_again";
+    const NAME: &str = "tests::durable::a_disk_that_is_full_of_documents_takes_promises_and_can_be_opened_again";
     if !runs_apart(NAME, &["--mount"]) {
         return;
     }

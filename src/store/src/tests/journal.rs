@@ -6,8 +6,8 @@ use ::redb::StorageBackend;
 
 use super::damage::{loaded, small};
 use super::*;
-use crate::store::format::Operation;
-use crate::store::journal::{Journal, Place, lacking};
+use crate::format::Operation;
+use crate::journal::{Journal, Place, lacking};
 
 /// A small journal on a disk of its own, so that it is full soon.
 struct OnDisk(FaultyDisk);

@@ -3,9 +3,9 @@
 use minicbor::{Decode, Encode};
 
 use super::{CONSUMED_KEPT, Consumed, Derived, MEMBERS_MAX, Member, REMOVED_MAX, Removed, Role, Roster};
-use crate::nodes::name::MemberName;
-use crate::proto::identity::{Fingerprint, InviteId, MemberId};
-use crate::proto::time::WallTime;
+use crate::identity::{Fingerprint, InviteId, MemberId};
+use crate::name::MemberName;
+use crate::time::WallTime;
 
 /// One change of the roster. Each epoch makes exactly one.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]

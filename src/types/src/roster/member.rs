@@ -5,8 +5,8 @@ use std::fmt;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-use crate::nodes::name::MemberName;
-use crate::proto::identity::{Fingerprint, MemberId};
+use crate::identity::{Fingerprint, MemberId};
+use crate::name::MemberName;
 
 /// What a member may do in the collective.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode, Serialize, Deserialize)]

@@ -4,13 +4,12 @@
 use std::collections::BTreeSet;
 
 use super::{Derived, Role, Roster, Version};
-use crate::proto::identity::MemberId;
-use crate::proto::quorum::majority;
-use crate::proto::time::WallTime;
+use crate::identity::MemberId;
+use crate::quorum::majority;
+use crate::time::WallTime;
 
 /// Why a recovery was refused. Nothing was changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecoveryError {
     /// The member that makes the recovery is not among the kept ones.
     #[error("this member is not among those that are kept")]
@@ -63,7 +62,6 @@ impl Roster {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Change;
     use super::super::testing::{add, member, voters};
     use super::*;
 

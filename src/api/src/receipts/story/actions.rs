@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_types::name::{MemberName, NodeName};
+
 use super::{LineKind, LogLine, Outcome, ReceiptLine, fold};
-use crate::nodes::name::{MemberName, NodeName};
 
 /// How long after the last sign of a command another manager may still begin with it, in milliseconds.
 const LATE_MS: u64 = 2_000;

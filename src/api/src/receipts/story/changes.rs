@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_types::name::NodeName;
+use collective_types::time::{WallTime, time_text};
+
 use super::super::ChangeLine;
 use super::{LineKind, LogLine, Outcome, RENAME_NODE, ReceiptLine, fold};
-use crate::nodes::name::NodeName;
-use crate::proto::time::{WallTime, time_text};
 
 /// The longest pause between requests that are taken for those of a script, in milliseconds.
 const PAUSE_MS: u64 = 5_000;

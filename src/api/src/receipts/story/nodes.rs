@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_types::manager_record::FencingToken;
+use collective_types::name::{MemberName, NodeName};
+
 use super::{LineKind, LogLine, RENAME_NODE, ReceiptLine, fold};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::election::FencingToken;
 
 /// The longest pause within one takeover, in milliseconds.
 const TAKEOVER_MS: u64 = 10_000;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::super::{Gathered, Log, ReceiptQuery, ReceiptSearch};
 use super::*;
-use crate::proto::request::Response;
+use crate::Response;
 
 /// Returns the log that a member with these lines gives.
 fn log(receipts: &[Value], last: usize, filter: LogFilter) -> Log {

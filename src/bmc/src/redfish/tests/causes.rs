@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::fake::Fake;
 use super::machines::{link, put, put_all, set, status, verdict, well};
 use super::{PATIENCE, access, ask, ask_as, said, trouble};
-use crate::bmc::{Access, Patience};
+use crate::{Access, Patience};
 
 fn in_chassis(fake: &Fake, place: &str, value: Value) {
     fake.state().edit("/redfish/v1/Chassis/1U", place, value);

@@ -10,7 +10,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned, SupportedProtocolVersion};
 use serde_json::{Value, json};
 
-use crate::bmc::redfish::connection::fingerprint;
+use crate::redfish::connection::fingerprint;
 
 pub(super) const USER: &str = "admin";
 pub(super) const PASSWORD: &str = "pass $word# '\" \\ long enough for no IPMI";

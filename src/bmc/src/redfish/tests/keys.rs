@@ -10,7 +10,7 @@ use rustls::version::{TLS12, TLS13};
 
 use super::fake::Fake;
 use super::{ask, said, trouble};
-use crate::bmc::redfish::connection::fingerprint;
+use crate::redfish::connection::fingerprint;
 
 #[test]
 fn the_right_certificate_without_its_key_gets_no_request() {

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::fake::{Fake, SYSTEM};
 use super::{access, ask, ask_as, said};
-use crate::bmc::{Access, Answer, BmcError};
+use crate::{Access, Answer, BmcError};
 
 pub(super) const OWN: &str = "Systems/437XR1138R2";
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::bmc::{Access, Answer, BmcError, Patience, perform};
+use crate::{Access, Answer, BmcError, Patience, perform};
 use fake::{Fake, PASSWORD, RESET, Reply, Request, SYSTEM, USER, status};
 
 /// Long enough for loopback, and short enough to wait for.

@@ -5,10 +5,10 @@
 
 use std::borrow::Cow;
 
-use crate::nodes::expression::Expression;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema;
-use crate::proto::request::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Refusal};
+use collective_nodes::expression::Expression;
+use collective_nodes::schema;
+use collective_types::name::NodeName;
 
 /// Programs and keywords that read their arguments as a command once more, after the quotes are gone.
 const SHELLS: [&str; 24] = [
@@ -180,7 +180,7 @@ fn expression_at<'a>(before: &str, rest: &'a str, is_quoted: bool) -> Result<Opt
 }
 
 /// Returns a text in single quotes. A backslash stands outside of them, because fish gives it a meaning within.
-pub(in crate::cli) fn quoted(text: &str) -> String {
+pub(crate) fn quoted(text: &str) -> String {
     let inner = text.chars().map(|sign| if matches!(sign, '\'' | '\\') { format!("'\\{sign}'") } else { sign.into() });
     format!("'{}'", inner.collect::<String>())
 }

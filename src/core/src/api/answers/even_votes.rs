@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::{EVEN_VOTES, Health};
+use collective_types::identity::MemberId;
+use collective_types::roster::{Member, Role};
+
 use super::health::{INFO, finding};
 use super::tolerance::folded;
-use crate::proto::identity::MemberId;
-use crate::proto::membership::voters::VoterSettings;
-use crate::proto::ownership::cover::Allowed;
-use crate::proto::parts::Parts;
-use crate::proto::request::{EVEN_VOTES, Health};
-use crate::proto::roster::{Member, Role};
+use crate::membership::voters::VoterSettings;
+use crate::ownership::cover::Allowed;
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Returns the finding for the votes that there will be once these members are gone for good, and once those that

@@ -3,17 +3,18 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::nodes::name::MemberName;
-use crate::nodes::noderange;
-use crate::proto::facts;
-use crate::proto::identity::MemberId;
-use crate::proto::liveness::Liveness;
-use crate::proto::ownership::candidates::can_store;
-use crate::proto::parts::Parts;
-use crate::proto::peers::publish::state_of_letter;
-use crate::proto::request::{EventKind, Health, MemberStatus, Votes};
-use crate::proto::roster::Member;
-use crate::proto::time::{WallTime, millis, time_text};
+use collective_api::{EventKind, Health, MemberStatus, Votes};
+use collective_nodes::noderange;
+use collective_protocols::facts;
+use collective_protocols::liveness::Liveness;
+use collective_types::identity::MemberId;
+use collective_types::name::MemberName;
+use collective_types::roster::Member;
+use collective_types::time::{WallTime, millis, time_text};
+
+use crate::ownership::candidates::can_store;
+use crate::parts::Parts;
+use crate::peers::publish::state_of_letter;
 
 /// How long the documents of two members may differ before that is reported. A large import takes time.
 const DIFFERS_FOR: Duration = Duration::from_secs(15);

@@ -2,15 +2,16 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use collective_api::{Health, MemberAddress};
+use collective_nodes::attributes;
+use collective_nodes::schema::{CONTROLLER, address};
+use collective_types::identity::MemberId;
+use collective_types::roster::Member;
+use collective_types::time::millis;
+
 use super::health::{WARNING, finding};
-use crate::nodes::attributes;
-use crate::nodes::schema::{CONTROLLER, address};
-use crate::proto::identity::MemberId;
-use crate::proto::parts::Parts;
-use crate::proto::peers::networks::Outage;
-use crate::proto::request::{Health, MemberAddress};
-use crate::proto::roster::Member;
-use crate::proto::time::millis;
+use crate::parts::Parts;
+use crate::peers::networks::Outage;
 
 /// Maximum number of nodes whose controllers are looked at. The cost of a status request must not grow with the database.
 const CONTROLLERS_LOOKED_AT: usize = 500;

@@ -1,11 +1,12 @@
 //! The finding that some members manage far more nodes than others, although the candidates of the nodes would allow an
 //! even spread.
 
+use collective_api::{Health, Standing};
+use collective_types::count::count;
+
 use super::health::{INFO, finding};
-use crate::nodes::count::count;
-use crate::proto::ownership::failback::STABLE_FOR;
-use crate::proto::parts::Parts;
-use crate::proto::request::{Health, Standing};
+use crate::ownership::failback::STABLE_FOR;
+use crate::parts::Parts;
 
 /// A smaller difference is not worth a word: chance alone spreads a few nodes as unevenly.
 const DIFFERENCE_MIN: usize = 4;

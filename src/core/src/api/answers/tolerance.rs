@@ -5,16 +5,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_api::{Health, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_nodes::{attributes, noderange};
+use collective_types::identity::MemberId;
+use collective_types::name::{MemberName, NodeName};
+
 use super::health::{CRITICAL, WARNING, finding};
-use crate::nodes::name::{MemberName, NodeName};
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::nodes::{attributes, noderange};
-use crate::proto::election::Expressions;
-use crate::proto::identity::MemberId;
-use crate::proto::ownership::candidates::is_draining;
-use crate::proto::ownership::cover::Allowed;
-use crate::proto::parts::Parts;
-use crate::proto::request::{Health, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
+use crate::election::Expressions;
+use crate::ownership::candidates::is_draining;
+use crate::ownership::cover::Allowed;
+use crate::parts::Parts;
 
 /// How many sets of members are named whose loss hurts.
 const WEAK_NAMED: usize = 3;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use crate::proto::api::lookups::fold;
-use crate::proto::api::lookups::moment::Moment;
-use crate::proto::election::{Expressions, Home};
-use crate::proto::ownership::balance::{Place, Places};
-use crate::proto::request::{Balance, MemberLoad, NodeMoves, Refusal};
+use collective_api::{Balance, MemberLoad, NodeMoves, Refusal};
+
+use crate::api::lookups::fold;
+use crate::api::lookups::moment::Moment;
+use crate::election::{Expressions, Home};
+use crate::ownership::balance::{Place, Places};
 
 impl Moment {
     /// Returns the fewest moves that spread the selected nodes evenly, in view of all nodes.

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::name::{MemberName, NodeName};
-use crate::proto::api::lookups::fold;
-use crate::proto::api::lookups::moment::Moment;
-use crate::proto::election::{Exclusion, Expressions, Ranked};
-use crate::proto::request::{ErrorCode, Forecast, NodeMoves, Refusal, StrandedNodes};
+use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, StrandedNodes};
+use collective_types::name::{MemberName, NodeName};
+
+use crate::api::lookups::fold;
+use crate::api::lookups::moment::Moment;
+use crate::election::{Exclusion, Expressions, Ranked};
 
 /// How a node's candidates are shown if it has none.
 const NOBODY: &str = "no member";

@@ -5,14 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::attributes::{GROUPS, NODES, listed};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::proto::api::lookups::fold;
-use crate::proto::document::{
-    Actor, ChangeId, Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Summary, Values, Writing,
-};
-use crate::proto::request::{ErrorCode, ListEdit, Refusal, Target};
-use crate::proto::time::WallTime;
+use collective_api::{ErrorCode, ListEdit, Refusal, Target};
+use collective_db::{Actor, ChangeId, Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Summary, Values, Writing};
+use collective_nodes::attributes::{GROUPS, NODES, listed};
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::WallTime;
+
+use crate::api::lookups::fold;
 
 /// Everything that was written to one node or group. Entries come after those that their author had seen.
 pub(super) struct EntityHistory {

@@ -2,24 +2,25 @@
 
 use std::collections::BTreeMap;
 
-use super::fold;
-use super::moment::Moment;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema::{self, MONITOR, SERVICE};
-use crate::proto::data::machines::reservation_of;
-use crate::proto::data::machines::{StateRecord, family};
-use crate::proto::document::ReservationRecord;
-use crate::proto::request::{
+use collective_api::{
     KnownState, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation, ReservedNodes,
     SERVICE_STATE, STATE_AWAITED, Standing,
 };
-use crate::proto::time::{WallTime, millis, time_text};
+use collective_db::ReservationRecord;
+use collective_nodes::schema::{self, MONITOR, SERVICE};
+use collective_types::name::NodeName;
+use collective_types::time::{WallTime, millis, time_text};
+
+use super::fold;
+use super::moment::Moment;
+use crate::data::machines::reservation_of;
+use crate::data::machines::{StateRecord, family};
 
 /// For how many machines in one state the summary has the details.
 const DETAILS_MAX: usize = 3;
 
 impl Moment {
-    /// Answers [`Request::Machines`](crate::proto::request::Request::Machines).
+    /// Answers [`Request::Machines`](collective_api::Request::Machines).
     pub(super) fn machines(&self, nodes: Option<&str>, each: bool) -> Result<Machines, Refusal> {
         let nodes: Vec<_> = self.nodes_or_all(nodes)?.into_iter().filter_map(|node| self.machine(node)).collect();
         let machines = Machines { stale: self.standing != Standing::Seated, ..Machines::default() };

@@ -7,30 +7,31 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
-use crate::nodes::inventory::Inventory;
-use crate::nodes::name::{AttributeName, MemberName, NodeName};
-use crate::nodes::secrets::{self, Keyring};
-use crate::nodes::{noderange, schema};
-use crate::proto::api::lookups::history::{EntityHistory, Entry, label_of};
-use crate::proto::api::lookups::parts::{Answer, AnswerStream};
-use crate::proto::api::lookups::undo::Undo;
-use crate::proto::api::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
-use crate::proto::api::refusals::refuse_attribute;
-use crate::proto::api::rights;
-use crate::proto::context::unknown_member;
-use crate::proto::data::records::record_of;
-use crate::proto::document::{self, Actor, Entity, PRESENT, Past, ReadPast, Values, are_same_groups};
-use crate::proto::election::{ElectionResult, Expressions, Ranked, Reason};
-use crate::proto::identity::MemberId;
-use crate::proto::ownership::candidates::ElectionSnapshot;
-use crate::proto::ownership::managers::KnownManagers;
-use crate::proto::request::{
+use collective_api::{
     AttributeValue, Attributes, Conflict, Conflicts, EntityAttributes, ErrorCode, GroupSummary, Groups, History,
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, Response, Rights, RuledOut,
     SavedDocuments, Standing, Target, UndoPlan, Votes,
 };
-use crate::proto::time::{WallTime, millis, time_text};
+use collective_db::{Actor, Entity, PRESENT, Past, ReadPast, Values, are_same_groups};
+use collective_inventory::Inventory;
+use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
+use collective_nodes::secrets::{self, Keyring};
+use collective_nodes::{noderange, schema};
+use collective_types::identity::MemberId;
+use collective_types::name::{AttributeName, MemberName, NodeName};
+use collective_types::time::{WallTime, millis, time_text};
+
+use crate::api::lookups::history::{EntityHistory, Entry, label_of};
+use crate::api::lookups::parts::{Answer, AnswerStream};
+use crate::api::lookups::undo::Undo;
+use crate::api::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
+use crate::api::refusals::refuse_attribute;
+use crate::api::rights;
+use crate::context::unknown_member;
+use crate::data::records::record_of;
+use crate::election::{ElectionResult, Expressions, Ranked, Reason};
+use crate::ownership::candidates::ElectionSnapshot;
+use crate::ownership::managers::KnownManagers;
 
 /// Up to this many nodes, reading all attributes takes a negligible time.
 const FEW_NODES: usize = 200;
@@ -70,7 +71,7 @@ impl Moment {
         }
     }
 
-    /// Answers the request for which [`Parts::moment_for`](crate::proto::parts::Parts::moment_for) took this snapshot.
+    /// Answers the request for which [`Parts::moment_for`](crate::parts::Parts::moment_for) took this snapshot.
     pub fn answer(self, request: &Request) -> Response {
         self.answer_in_parts(request).whole()
     }
@@ -335,7 +336,7 @@ impl Moment {
                 if versions.windows(2).all(|two| is_same(&two[0].value, &two[1].value)) {
                     continue;
                 }
-                let value = |version: document::Version| AttributeValue {
+                let value = |version: collective_db::Version| AttributeValue {
                     value: Some(secrets::shown(attribute, &version.value).to_owned()),
                     written_by: Some(authors.name(version.actor)),
                     written_at: Some(time_text(version.time)),
@@ -419,7 +420,7 @@ fn past_changes(past: &Past, after: u64, if_whole: bool) -> Response {
     let Some((changes, next)) = past.part(after) else {
         return Refusal::new(ErrorCode::NotFound, "there is no such document", "they have the numbers 0 to 64").into();
     };
-    let changes = document::pack(&changes);
+    let changes = collective_db::pack(&changes);
     Response::PastChanges(PastChanges { changes, next, lacks_some, ..PastChanges::default() })
 }
 

@@ -1,12 +1,12 @@
 //! Long answers in parts. Each part is created when the caller takes it, so that an answer about a hundred thousand
 //! nodes is never in memory as a whole.
 
+use collective_api::{Refusal, Response, SavedDocument, SavedDocuments};
+use collective_db::Past;
+use collective_types::name::NodeName;
 use data_encoding::BASE64;
 
-use crate::nodes::name::NodeName;
-use crate::proto::api::lookups::moment::{Moment, Question};
-use crate::proto::document::Past;
-use crate::proto::request::{Refusal, Response, SavedDocument, SavedDocuments};
+use crate::api::lookups::moment::{Moment, Question};
 
 /// Maximum number of nodes that one part covers. Creating a part takes about a millisecond.
 const PART_NODES: usize = 100;

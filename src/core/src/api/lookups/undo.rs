@@ -5,17 +5,18 @@ mod whole;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
+use collective_db::{ChangeId, Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Values, Writing};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
+use collective_nodes::schema::{self, CANDIDATES, MANAGER};
+use collective_nodes::secrets::{self, sealed_with};
+use collective_types::name::{GroupName, NodeName};
+
 use self::undone::Told;
-use crate::nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::schema::{self, CANDIDATES, MANAGER};
-use crate::nodes::secrets::{self, sealed_with};
-use crate::proto::api::lookups::history::{EntityHistory, Entry, MovedNode, UNDO, full_label, label, label_of, lists};
-use crate::proto::api::lookups::moment::Chosen;
-use crate::proto::api::lookups::{fold, owner_of};
-use crate::proto::api::plans::names::spelt_names;
-use crate::proto::document::{ChangeId, Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Values, Writing};
-use crate::proto::request::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
+use crate::api::lookups::history::{EntityHistory, Entry, MovedNode, UNDO, full_label, label, label_of, lists};
+use crate::api::lookups::moment::Chosen;
+use crate::api::lookups::{fold, owner_of};
+use crate::api::plans::names::spelt_names;
 
 /// The command that renames a member.
 const RENAME_MEMBER: &str = "rename";

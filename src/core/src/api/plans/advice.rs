@@ -1,8 +1,8 @@
 //! Notes on changes that do something else than they may seem to.
 
-use crate::nodes::attributes::{Assignment, Origin, Owner, Source, effective};
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::proto::request::Target;
+use collective_api::Target;
+use collective_nodes::attributes::{Assignment, Origin, Owner, Source, effective};
+use collective_nodes::schema::{CANDIDATES, MANAGER};
 
 /// Maximum number of nodes that are checked for a note.
 const CHECKED_MAX: usize = 500;

@@ -1,12 +1,13 @@
 //! Plans a request again: what is not as requested, now that this member knows what others wrote (R14).
 
-use crate::nodes::attributes::{self, GROUPS, Owner};
-use crate::proto::api::lookups::{owner_of, place};
-use crate::proto::api::refusals::refuse_attribute;
-use crate::proto::data::asked::Wish;
-use crate::proto::document::{Put, RENAMED_FROM, RENAMED_TO, are_same_groups};
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal, Response};
+use collective_api::{ErrorCode, Refusal, Response};
+use collective_db::{Put, RENAMED_FROM, RENAMED_TO, are_same_groups};
+use collective_nodes::attributes::{self, GROUPS, Owner};
+
+use crate::api::lookups::{owner_of, place};
+use crate::api::refusals::refuse_attribute;
+use crate::data::asked::Wish;
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Sets values under the new names of nodes and groups that others renamed: what is written already goes there anyway

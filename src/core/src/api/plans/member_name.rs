@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::name::MemberName;
-use crate::nodes::noderange;
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::proto::data::records::record_ahead;
-use crate::proto::document::{Entity, Put};
-use crate::proto::election::ManagerRecord;
-use crate::proto::parts::Parts;
+use collective_db::{Entity, Put};
+use collective_nodes::noderange;
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_types::manager_record::ManagerRecord;
+use collective_types::name::MemberName;
+
+use crate::data::records::record_ahead;
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Returns the puts that replace a member's old name, and the nodes and groups whose ranges include the old name.

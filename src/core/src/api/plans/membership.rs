@@ -3,10 +3,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::attributes::{GROUPS, Source, list_text, listed};
-use crate::nodes::name::GroupName;
-use crate::proto::document::{Entity, MOVED, PRESENT, Put};
-use crate::proto::parts::Parts;
+use collective_db::{Entity, MOVED, PRESENT, Put};
+use collective_nodes::attributes::{GROUPS, Source, list_text, listed};
+use collective_types::name::GroupName;
+
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Marks the groups that existing nodes join or leave, and those that are removed. Only the marks tell when that

@@ -1,10 +1,11 @@
 //! Names of new nodes and groups. No node and group may share a name.
 
-use crate::nodes::attributes::{Owner, Source, group_exists};
-use crate::nodes::name::{GroupName, NameError, NodeName};
-use crate::nodes::noderange;
-use crate::proto::api::refusals::refuse_range;
-use crate::proto::request::{ErrorCode, Refusal};
+use collective_api::{ErrorCode, Refusal};
+use collective_nodes::attributes::{Owner, Source, group_exists};
+use collective_nodes::noderange;
+use collective_types::name::{GroupName, NameError, NodeName};
+
+use crate::api::refusals::refuse_range;
 
 /// Maximum number of names that one refusal lists.
 const LISTED_MAX: usize = 20;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::nodes::attributes::lineage::is_inherited;
-use crate::nodes::attributes::{
+use collective_nodes::attributes::lineage::is_inherited;
+use collective_nodes::attributes::{
     Assignment, Change, EVERYTHING, Effective, GROUPS, NODES, Origin, Owner, Row, Source, effective, listed,
 };
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::{noderange, schema};
+use collective_nodes::{noderange, schema};
+use collective_types::name::{GroupName, NodeName};
 
 /// Maximum number of nodes that are folded for a note, and of the letters that they may take there.
 const FOLDED_MAX: usize = 500;

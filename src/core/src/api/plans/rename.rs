@@ -2,21 +2,22 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::attributes::{
+use collective_api::{ErrorCode, Refusal, Target};
+use collective_db::{Ahead, EDITS, Entity, FORMERLY, Put, RENAMED_FROM, RENAMED_TO};
+use collective_nodes::attributes::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, Problem, Source, group_exists, list_text, listed,
 };
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::{noderange, schema};
-use crate::proto::api::lookups::owners;
-use crate::proto::api::plans::names::{note_on_case, refuse_shared_name};
-use crate::proto::api::plans::{ManagerRecord, PlannedWrite};
-use crate::proto::api::refusals::refuse_attribute;
-use crate::proto::data::asked::{Asked, Wish};
-use crate::proto::data::records::{put_record, record_ahead};
-use crate::proto::data::renamed::note_of_renaming;
-use crate::proto::document::{Ahead, EDITS, Entity, FORMERLY, Put, RENAMED_FROM, RENAMED_TO};
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal, Target};
+use collective_nodes::{noderange, schema};
+use collective_types::name::{GroupName, NodeName};
+
+use crate::api::lookups::owners;
+use crate::api::plans::names::{note_on_case, refuse_shared_name};
+use crate::api::plans::{ManagerRecord, PlannedWrite};
+use crate::api::refusals::refuse_attribute;
+use crate::data::asked::{Asked, Wish};
+use crate::data::records::{put_record, record_ahead};
+use crate::data::renamed::note_of_renaming;
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Plans the renaming of a node. What is stored under the old name is written under the new one, and both documents

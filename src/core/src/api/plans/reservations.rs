@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::count::count;
-use crate::nodes::name::NodeName;
-use crate::proto::api::lookups::some_of;
-use crate::proto::api::plans::PlannedWrite;
-use crate::proto::document::ReservationRecord;
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal, owner_of};
-use crate::proto::time::{WallTime, time_text};
+use collective_api::{ErrorCode, Refusal, owner_of};
+use collective_db::ReservationRecord;
+use collective_types::count::count;
+use collective_types::name::NodeName;
+use collective_types::time::{WallTime, time_text};
+
+use crate::api::lookups::some_of;
+use crate::api::plans::PlannedWrite;
+use crate::parts::Parts;
 
 /// How long a reservation may last, in milliseconds: a year.
 const FOR_MS_MAX: u64 = 366 * 86_400_000;

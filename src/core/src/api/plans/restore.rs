@@ -2,19 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::{ErrorCode, Refusal};
+use collective_db::restore::kind_of;
+use collective_db::{Entity, Put};
+use collective_types::count::count;
+
 use super::PlannedWrite;
-use crate::nodes::count::count;
-use crate::nodes::noderange;
-use crate::proto::api::{hooks, rights, shared_actions};
-use crate::proto::document::ReservationRecord;
-use crate::proto::document::internal_keys::{
-    ACTION_PREFIX, HOOK_PREFIX, IDEAL_VOTERS, REPLACE_VOTER_AFTER, RIGHT_PREFIX,
-};
-use crate::proto::document::restore::kind_of;
-use crate::proto::document::{Entity, Put, Values};
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal};
-use crate::proto::time::WallTime;
+use crate::parts::Parts;
 
 /// Returns what people call a setting of these kinds: `action fans`.
 pub(super) fn called(name: &str) -> Option<String> {

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::nodes::attributes::{self, Assignment, EVERYTHING, GROUPS, NODES, Owner, Source};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::noderange::{self, Meaning};
-use crate::proto::api::plans::count;
-use crate::proto::api::refusals::refuse_range;
-use crate::proto::document::{Entity, Put};
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, NODES_UNASKED_MAX, Refusal, Target};
+use collective_api::{ErrorCode, NODES_UNASKED_MAX, Refusal, Target};
+use collective_db::{Entity, Put};
+use collective_nodes::attributes::{self, Assignment, EVERYTHING, GROUPS, NODES, Owner, Source};
+use collective_nodes::noderange::{self, Meaning};
+use collective_types::name::{GroupName, NodeName};
+
+use crate::api::plans::count;
+use crate::api::refusals::refuse_range;
+use crate::parts::Parts;
 
 /// Maximum number of names that a request for confirmation lists.
 const LISTED_MAX: usize = 5;

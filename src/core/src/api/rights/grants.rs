@@ -2,17 +2,18 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::{ErrorCode, Grantee, Refusal, Right};
+use collective_db::{Entity, PRESENT, Put};
+use collective_inventory::UserRole;
+use collective_nodes::attributes::EVERYTHING;
+use collective_nodes::noderange;
+use collective_types::count::count;
+use collective_types::name::ATTRIBUTE_NAME_BYTES_MAX;
+
 use super::{Grant, all_grants, covered, setting, stored};
-use crate::nodes::attributes::EVERYTHING;
-use crate::nodes::count::count;
-use crate::nodes::inventory::UserRole;
-use crate::nodes::name::ATTRIBUTE_NAME_BYTES_MAX;
-use crate::nodes::noderange;
-use crate::proto::api::lookups::nodes_of;
-use crate::proto::api::plans::PlannedWrite;
-use crate::proto::document::{Entity, PRESENT, Put};
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Grantee, Refusal, Right};
+use crate::api::lookups::nodes_of;
+use crate::api::plans::PlannedWrite;
+use crate::parts::Parts;
 
 /// How many bytes the noderanges of one right may have together.
 const NODERANGES_BYTES_MAX: usize = 16 << 10;

@@ -1,11 +1,11 @@
 //! Which right each request needs. What its changes need besides is in `writes.rs`.
 
+use collective_api::{CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, Target};
+use collective_db::Values;
+use collective_nodes::{attributes, schema};
+
 use super::Held;
-use crate::nodes::attributes;
-use crate::nodes::schema;
-use crate::proto::document::Values;
-use crate::proto::parts::Parts;
-use crate::proto::request::{CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, Target};
+use crate::parts::Parts;
 
 impl Parts<'_> {
     /// Checks that a person who is no administrator may send a request.

@@ -4,18 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use collective_api::{ErrorCode, Person, Refusal, Right};
+use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, RIGHT_PREFIX};
+use collective_db::{Entity, PRESENT, Put, RENAMED_FROM, ReservationRecord, Values};
+use collective_nodes::attributes::{self, Changed, EVERYTHING, GROUPS, Lineage, NODERANGE, Origin, Owner, Source};
+use collective_nodes::expression::Expression;
+use collective_nodes::schema::{self, CONTROLLER, MONITOR, SERVICE};
+use collective_types::name::NodeName;
+
 use super::Held;
-use crate::nodes::attributes::{self, Changed, EVERYTHING, GROUPS, Lineage, NODERANGE, Origin, Owner, Source};
-use crate::nodes::expression::Expression;
-use crate::nodes::name::NodeName;
-use crate::nodes::schema::{self, CONTROLLER, MONITOR, SERVICE};
-use crate::proto::api::lookups::{nodes_of, owner_of, some_of};
-use crate::proto::api::{hooks, shared_actions};
-use crate::proto::document::ReservationRecord;
-use crate::proto::document::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, RIGHT_PREFIX};
-use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM, Values};
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Person, Refusal, Right};
+use crate::api::lookups::{nodes_of, owner_of, some_of};
+use crate::parts::Parts;
 
 /// The password of a node's controller.
 const PASSWORD: &str = "secret.hardwaremanagementpassword";

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::nodes::attributes::{Assignment, parse_assignment};
-use crate::nodes::name::MemberName;
-use crate::nodes::{schema, secrets};
-use crate::proto::request::{Request, Target};
+use collective_api::{Request, Target};
+use collective_nodes::attributes::{Assignment, parse_assignment};
+use collective_nodes::{schema, secrets};
+use collective_types::name::MemberName;
 
 /// How many characters of a text are kept.
 const TEXT_CHARS_MAX: usize = 200;

@@ -4,11 +4,12 @@
 //! Voters tell the author of a value what it did not know about that value. Nobody would tell it that `rack1` has other nodes
 //! by now, that a name is taken, or which change was the last. So it compares its documents with a majority first.
 
+use collective_api::{ErrorCode, Needs, Refusal, Request, Wait};
+use collective_types::time::Instant;
+
 use super::{Deferred, secrets};
-use crate::proto::core::Core;
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Needs, Refusal, Request, Wait};
-use crate::proto::time::Instant;
+use crate::core::Core;
+use crate::parts::Parts;
 
 /// An order that waits for comparisons of documents.
 #[derive(Debug)]

@@ -3,24 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::nodes::attributes::{EVERYTHING, Owner, Source, effective};
-use crate::nodes::count::{count, tally};
-use crate::nodes::inventory::{self, Replace};
-use crate::nodes::name::{AttributeName, GroupName, MemberName, NodeName};
-use crate::nodes::schema::{self, MANAGER};
-use crate::nodes::secrets;
-use crate::proto::api::plans::{PlannedWrite, describe};
-use crate::proto::api::refusals::refuse_attribute;
-use crate::proto::api::releases::is_long;
-use crate::proto::core::Core;
-use crate::proto::data::asked::{Asked, Wish};
-use crate::proto::data::records::{put_record, record_ahead};
-use crate::proto::document::{Entity, PRESENT, Put};
-use crate::proto::election::{FencingToken, ManagerRecord};
-use crate::proto::event::RequestId;
-use crate::proto::parts::Parts;
-use crate::proto::request::{Done, ErrorCode, Refusal, Response, Right, Wait};
-use crate::proto::time::Instant;
+use collective_api::{Done, ErrorCode, Refusal, Response, Right, Wait};
+use collective_db::{Entity, PRESENT, Put};
+use collective_inventory::Replace;
+use collective_nodes::attributes::{EVERYTHING, Owner, Source, effective};
+use collective_nodes::schema::{self, MANAGER};
+use collective_nodes::secrets;
+use collective_types::count::{count, tally};
+use collective_types::manager_record::{FencingToken, ManagerRecord};
+use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
+use collective_types::time::Instant;
+
+use crate::api::plans::{PlannedWrite, describe};
+use crate::api::refusals::refuse_attribute;
+use crate::api::releases::is_long;
+use crate::core::Core;
+use crate::data::asked::{Asked, Wish};
+use crate::data::records::{put_record, record_ahead};
+use crate::event::RequestId;
+use crate::parts::Parts;
 
 /// Maximum number of nodes that one turn processes. With twenty attributes each, that takes a few milliseconds.
 const TURN_NODES: usize = 200;
@@ -105,8 +106,8 @@ pub(crate) struct Import {
     /// The size of the inventory, as in `2 nodes and 1 group`.
     counts: String,
     /// The part that is not processed yet, and the other one.
-    left: inventory::Inventory,
-    done: inventory::Inventory,
+    left: collective_inventory::Inventory,
+    done: collective_inventory::Inventory,
     /// The answer to a request that was written already and is looked at again.
     answer: Option<Box<Response>>,
     /// All groups of the inventory.
@@ -130,14 +131,14 @@ pub(crate) struct Import {
 }
 
 impl Import {
-    fn new(id: RequestId, inventory: inventory::Inventory, until: Instant) -> Self {
+    fn new(id: RequestId, inventory: collective_inventory::Inventory, until: Instant) -> Self {
         Self {
             id,
             counts: String::new(),
             groups: inventory.groups.clone(),
             strict: inventory.strict,
             left: inventory,
-            done: inventory::Inventory::default(),
+            done: collective_inventory::Inventory::default(),
             answer: None,
             plan: PlannedWrite::default(),
             changes: Vec::new(),
@@ -159,7 +160,7 @@ impl Core {
     pub(crate) fn begin_import(
         &mut self,
         id: RequestId,
-        mut inventory: inventory::Inventory,
+        mut inventory: collective_inventory::Inventory,
         dry_run: bool,
         within: Duration,
     ) {
@@ -233,7 +234,7 @@ impl Core {
     pub(crate) fn import_again(
         &mut self,
         id: RequestId,
-        inventory: inventory::Inventory,
+        inventory: collective_inventory::Inventory,
         answer: Box<Response>,
         within: Duration,
     ) {
@@ -316,7 +317,7 @@ impl Core {
 }
 
 /// Computes what one part would write.
-fn plan_part(parts: Parts<'_>, import: &mut Import, mut part: inventory::Inventory) -> Result<(), Refusal> {
+fn plan_part(parts: Parts<'_>, import: &mut Import, mut part: collective_inventory::Inventory) -> Result<(), Refusal> {
     if !import.strict {
         let members: BTreeSet<MemberName> = parts.cx.roster.members().map(|member| member.name.clone()).collect();
         for (value, owners) in part.remove_unknown_managers(&members) {
@@ -328,7 +329,9 @@ fn plan_part(parts: Parts<'_>, import: &mut Import, mut part: inventory::Invento
     import.dynamic_groups.extend(part.leave_dynamic_groups(&stored));
     import.kept_groups.extend(part.leave_existing_groups(&stored));
     let keys = parts.data.keyring(parts.cx.me);
-    let changes = inventory::changes(&stored, &part, &import.groups, &|attribute, sealed| keys.read(attribute, sealed));
+    let changes = collective_inventory::changes(&stored, &part, &import.groups, &|attribute, sealed| {
+        keys.read(attribute, sealed)
+    });
     let (mut puts, notes) = parts.puts_of(changes.map_err(|error| refuse_attribute(&error))?)?;
     if part.replace != Replace::Nothing {
         puts.extend(records_of_restored(parts, &puts));
@@ -364,7 +367,7 @@ fn plan_part(parts: Parts<'_>, import: &mut Import, mut part: inventory::Invento
 }
 
 /// Leaves out nodes whose names a member of an older release could not read, so that the rest can be imported.
-fn leave_long_names_out(parts: Parts<'_>, inventory: &mut inventory::Inventory) {
+fn leave_long_names_out(parts: Parts<'_>, inventory: &mut collective_inventory::Inventory) {
     let long: Vec<_> = inventory.nodes.keys().filter(|node| is_long(node)).cloned().collect();
     if long.is_empty() {
         return;
@@ -393,7 +396,7 @@ fn records_of_restored(parts: Parts<'_>, puts: &[Put]) -> Vec<Put> {
 
 /// Adds a note for each name that both a node and a group have. Those within the inventory were reported when it
 /// was read.
-fn note_namesakes(parts: Parts<'_>, import: &mut Import, part: &inventory::Inventory) {
+fn note_namesakes(parts: Parts<'_>, import: &mut Import, part: &collective_inventory::Inventory) {
     let stored = parts.data.documents.ahead();
     let nodes = part.nodes.keys().filter(|node| {
         GroupName::new(node.as_str()).is_ok_and(|name| !import.groups.contains(&name) && stored.group_exists(&name))
@@ -403,7 +406,7 @@ fn note_namesakes(parts: Parts<'_>, import: &mut Import, part: &inventory::Inven
             .is_ok_and(|name| !import.left.nodes.contains_key(&name) && stored.node_exists(&name))
     });
     let names = nodes.map(NodeName::as_str).chain(groups.map(GroupName::as_str));
-    let notes = names.map(inventory::shared_name_note);
+    let notes = names.map(collective_inventory::shared_name_note);
     import.plan.notes.extend(notes);
 }
 

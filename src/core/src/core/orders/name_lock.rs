@@ -16,16 +16,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use collective_api::{ErrorCode, Refusal, Request, Wait};
+use collective_db::{Documents, Entity, NAME_FLAG, PRESENT, Put, ShardId};
+use collective_types::identity::MemberId;
+use collective_types::name::{GroupName, NodeName};
+use collective_types::time::Instant;
+
 use super::Deferred;
-use crate::nodes::name::{GroupName, NodeName};
-use crate::proto::core::Core;
-use crate::proto::data::writes::{NewWrite, OnConfirmed};
-use crate::proto::document::{Documents, Entity, NAME_FLAG, PRESENT, Put, ShardId};
-use crate::proto::event::RequestId;
-use crate::proto::identity::MemberId;
-use crate::proto::parts::Parts;
-use crate::proto::request::{ErrorCode, Refusal, Request, Wait};
-use crate::proto::time::Instant;
+use crate::core::Core;
+use crate::data::writes::{NewWrite, OnConfirmed};
+use crate::event::RequestId;
+use crate::parts::Parts;
 
 /// For how many leases others wait for a flag. Its member may be alive and yet unable to lower it.
 const AWAITED_FOR: u32 = 15;

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use crate::nodes::name::MemberName;
-use crate::proto::calls::words::Question;
-use crate::proto::core::Core;
-use crate::proto::event::RequestId;
-use crate::proto::request::{ErrorCode, LogFilter, Ran, ReceiptQuery, Refusal, Request, Response};
+use collective_api::{ErrorCode, LogFilter, Ran, ReceiptQuery, Refusal, Request, Response};
+use collective_types::name::MemberName;
+
+use crate::calls::words::Question;
+use crate::core::Core;
+use crate::event::RequestId;
 
 /// How many lines of receipts each member reads unless told otherwise.
 const LOG_LINES: usize = 10_000;

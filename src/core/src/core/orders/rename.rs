@@ -8,14 +8,15 @@
 //! | records of who manages a node | updated |
 //! | drains, votes, invitations | kept: they use the member's id, or do not matter to it |
 
-use crate::nodes::name::MemberName;
-use crate::nodes::schema::{CANDIDATES, MANAGER};
-use crate::proto::core::Core;
-use crate::proto::data::writes::OnConfirmed;
-use crate::proto::event::RequestId;
-use crate::proto::membership::changes::{Origin, Renaming, refuse_change};
-use crate::proto::request::{Done, ErrorCode, Refusal, Response, Wait};
-use crate::proto::roster::{Change, RosterError};
+use collective_api::{Done, ErrorCode, Refusal, Response, Wait};
+use collective_nodes::schema::{CANDIDATES, MANAGER};
+use collective_types::name::MemberName;
+use collective_types::roster::{Change, RosterError};
+
+use crate::core::Core;
+use crate::data::writes::OnConfirmed;
+use crate::event::RequestId;
+use crate::membership::changes::{Origin, Renaming, refuse_change};
 
 /// Maximum number of groups and nodes that a note lists.
 const LISTED_MAX: usize = 5;

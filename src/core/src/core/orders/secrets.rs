@@ -1,14 +1,15 @@
 //! Requests about secrets. Reading them is logged, and the first one that sets any creates a key before anything is sealed.
 
-use crate::nodes::attributes::sets_secret;
-use crate::nodes::schema;
-use crate::proto::context::About;
-use crate::proto::core::Core;
-use crate::proto::core::orders::Deferred;
-use crate::proto::data::writes::OnConfirmed;
-use crate::proto::event::Effect;
-use crate::proto::request::{EventKind, Refusal, Request, Target, Wait};
-use crate::proto::time::Now;
+use collective_api::{EventKind, Refusal, Request, Target, Wait};
+use collective_nodes::attributes::sets_secret;
+use collective_nodes::schema;
+use collective_types::time::Now;
+
+use crate::context::About;
+use crate::core::Core;
+use crate::core::orders::Deferred;
+use crate::data::writes::OnConfirmed;
+use crate::event::Effect;
 
 /// Returns whether a request writes secrets.
 pub(crate) fn are_set_by(request: &Request) -> bool {

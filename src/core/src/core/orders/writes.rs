@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::nodes::schema;
-use crate::proto::api::lookups::history::command_label;
-use crate::proto::api::lookups::undo::as_typed;
-use crate::proto::api::plans::{PlannedWrite, describe};
-use crate::proto::core::Core;
-use crate::proto::data::asked::{Asked, Wish};
-use crate::proto::data::writes::{NewWrite, OnConfirmed};
-use crate::proto::document::{Entity, PRESENT, Put, RENAMED_FROM};
-use crate::proto::event::RequestId;
-use crate::proto::request::{Done, Refusal, Response, Wait};
+use collective_api::{Done, Refusal, Response, Wait};
+use collective_db::{Entity, PRESENT, Put, RENAMED_FROM};
+use collective_nodes::schema;
+
+use crate::api::lookups::history::command_label;
+use crate::api::lookups::undo::as_typed;
+use crate::api::plans::{PlannedWrite, describe};
+use crate::core::Core;
+use crate::data::asked::{Asked, Wish};
+use crate::data::writes::{NewWrite, OnConfirmed};
+use crate::event::RequestId;
 
 impl Core {
     /// Begins the write of a plan. Returns the answer if there is nothing to wait for.

@@ -1,8 +1,9 @@
 //! Tests of what a member tells administrators about actions, addresses and missing quorum.
 
+use collective_api::EventKind;
+use collective_types::roster::testing::voters;
+
 use super::*;
-use crate::proto::request::EventKind;
-use crate::proto::roster::testing::voters;
 
 impl Lone {
     /// Gives a vote to a second member, which is not there, and waits until that costs quorum.

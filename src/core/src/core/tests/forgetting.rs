@@ -1,8 +1,9 @@
 //! When a member stores documents without their history, and forgets old changes.
 
+use collective_protocols::facts::Facts;
+use collective_types::roster::testing::{add, member};
+
 use super::*;
-use crate::proto::facts::Facts;
-use crate::proto::roster::testing::{add, member};
 
 /// Writes values one after the other. Returns how many documents were stored whole meanwhile.
 fn write(lone: &mut Lone, values: std::ops::Range<u32>) -> usize {

@@ -1,7 +1,8 @@
 //! Tests of orders to hand over nodes on which an action runs, or is about to.
 
+use collective_api::{Balance, MemberLoad, Ran};
+
 use super::*;
-use crate::proto::request::{Balance, MemberLoad, Ran};
 
 impl Lone {
     fn ask_for(&mut self, id: u64, request: Request) -> Option<Response> {

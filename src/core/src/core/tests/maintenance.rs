@@ -1,7 +1,8 @@
 //! Tests of what a member does before an administrator stops it.
 
+use collective_api::ActionResult;
+
 use super::*;
-use crate::proto::request::ActionResult;
 
 impl Lone {
     fn drain(&mut self, now: bool) {

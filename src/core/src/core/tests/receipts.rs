@@ -1,7 +1,8 @@
 //! Tests of receipts: what changes a machine is written down before it begins, and when it has ended.
 
+use collective_api::{ReceiptLine, ReceiptQuery};
+
 use super::*;
-use crate::proto::request::{ReceiptLine, ReceiptQuery};
 
 impl Lone {
     /// Returns the lines that the member has written down.

@@ -3,12 +3,13 @@
 mod broken_off;
 mod earlier;
 
+use collective_db::{EDITS, FORMERLY, Generation, MOVED, NewChange, RENAMED_FROM, RENAMED_TO, ShardId};
+use collective_types::manager_record::ManagerRecord;
+use collective_types::name::GroupName;
+
 use super::*;
-use crate::nodes::name::GroupName;
-use crate::proto::data::records::record_of;
-use crate::proto::data::renamed::note_of_renaming;
-use crate::proto::document::{EDITS, FORMERLY, Generation, MOVED, NewChange, RENAMED_FROM, RENAMED_TO, ShardId};
-use crate::proto::election::ManagerRecord;
+use crate::data::records::record_of;
+use crate::data::renamed::note_of_renaming;
 
 /// Another member, which has everything that this one has.
 struct Other {
@@ -24,7 +25,7 @@ impl Other {
             let missing = lone.core.data.documents.missing(shard, &BTreeMap::new(), usize::MAX).changes();
             for bytes in missing.changes {
                 let received = documents.receive(shard, Generation(0), &bytes, &|_| true, false).expect("valid");
-                let crate::proto::document::Received::New(change) = received else { continue };
+                let collective_db::Received::New(change) = received else { continue };
                 drop(documents.durable(&change.id));
             }
         }
@@ -541,7 +542,7 @@ fn two_nodes_get_one_name(has_stopped: bool) {
     assert_eq!(lone.value("n1", "!present").is_none(), has_stopped, "its own member does it at once");
     if has_stopped {
         lone.set("web", "groups,=a");
-        let is_refused = |refused: &crate::proto::request::Refused| refused.error.code == ErrorCode::TryAgain;
+        let is_refused = |refused: &collective_api::Refused| refused.error.code == ErrorCode::TryAgain;
         assert!(matches!(lone.replies.last(), Some(Response::Error(refused)) if is_refused(refused)));
     }
     assert_eq!(lone.nodes_in_the_end(), ["n1", "web"]);

@@ -1,10 +1,11 @@
 //! Secrets are sealed before they are stored, whichever way they are set, and who may read them can.
 
+use collective_db::ShardId;
+use collective_inventory::Replace;
+use collective_protocols::facts::Facts;
+use collective_types::name::GroupName;
+
 use super::*;
-use crate::nodes::inventory::Replace;
-use crate::nodes::name::GroupName;
-use crate::proto::document::ShardId;
-use crate::proto::facts::Facts;
 
 fn group(name: &str) -> GroupName {
     GroupName::new(name).expect("a valid name")
@@ -44,7 +45,7 @@ impl Lone {
 
     fn take_in(&mut self, line: &str, replace: Replace) -> bool {
         let table = format!("node,custom.a,bmcpass\n{line}\n");
-        let mut inventory = Box::new(inventory::parse(ImportFormat::Csv, &table).expect("an inventory"));
+        let mut inventory = Box::new(collective_inventory::parse(ImportFormat::Csv, &table).expect("an inventory"));
         inventory.replace = replace;
         self.does(Request::ImportParsed { inventory, dry_run: false })
     }

@@ -1,13 +1,13 @@
 //! Fencing tokens rise for every name and for every machine, whatever administrators do. A device that remembers the
 //! highest one would refuse the right manager otherwise.
 
+use collective_db::Requester;
+use collective_inventory::Replace;
+use collective_types::manager_record::{FencingToken, ManagerRecord};
 use rand_chacha::ChaCha8Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
 
 use super::*;
-use crate::nodes::inventory::Replace;
-use crate::proto::document::Requester;
-use crate::proto::election::{FencingToken, ManagerRecord};
 
 const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -47,9 +47,11 @@ impl Lone {
 
     /// Defines a node, in one of the ways to do so.
     fn define_somehow(&mut self, name: &str, way: usize) -> bool {
-        let mut inventory =
-            inventory::parse(ImportFormat::Csv, &format!("node,collective.managercandidates\n{name},mgt1\n"))
-                .expect("an inventory");
+        let mut inventory = collective_inventory::parse(
+            ImportFormat::Csv,
+            &format!("node,collective.managercandidates\n{name},mgt1\n"),
+        )
+        .expect("an inventory");
         match way {
             0 => {
                 let assignments = vec!["collective.managercandidates=mgt1".to_owned()];

@@ -1,7 +1,8 @@
 //! Several writes in one turn.
 
+use collective_api::EventKind;
+
 use super::*;
-use crate::proto::request::EventKind;
 
 fn set(number: u64, assignment: &str) -> Event {
     let request = Request::SetAttributes {

@@ -6,13 +6,14 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use collective_api::{ErrorCode, Refusal, Response, RunSoFar};
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
+
 use super::{Actions, Batch};
-use crate::proto::calls::{self, Asker};
-use crate::proto::context::Context;
-use crate::proto::event::RequestId;
-use crate::proto::identity::MemberId;
-use crate::proto::request::{ErrorCode, Refusal, Response, RunSoFar};
-use crate::proto::time::Instant;
+use crate::calls::{self, Asker};
+use crate::context::Context;
+use crate::event::RequestId;
 
 /// How often results are sent before all are there.
 const EVERY: Duration = Duration::from_millis(500);

@@ -1,15 +1,16 @@
 //! Orders to hand nodes over to another member. They take the way of actions, because only the manager of a node knows
 //! whether an action is under way on it.
 
+use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_types::name::NodeName;
+
 use super::Actions;
-use crate::nodes::name::NodeName;
-use crate::proto::calls::words::Task;
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::election::Expressions;
-use crate::proto::leases::Leases;
-use crate::proto::ownership::Ownership;
-use crate::proto::request::{ActionResult, ErrorCode, Refusal};
+use crate::calls::words::Task;
+use crate::context::Context;
+use crate::data::Data;
+use crate::election::Expressions;
+use crate::leases::Leases;
+use crate::ownership::Ownership;
 
 /// Why a node stays on which an action runs.
 pub(super) const BUSY: &str = "an action is under way";

@@ -7,17 +7,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use collective_api::{ActionResult, ErrorCode, ReceiptLine, Refusal, Reservation};
+use collective_protocols::message::RemoteResponse;
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+use collective_types::safeguards::RESERVATIONS_ARE_KNOWN;
+use collective_types::time::{Instant, time_text};
+
 use super::{ActionInputs, Actions, Batch, Lane, Weight};
-use crate::nodes::name::NodeName;
-use crate::proto::calls::words::{self, Task};
-use crate::proto::calls::{self, Arrived};
-use crate::proto::context::Context;
-use crate::proto::event::{JobId, Work};
-use crate::proto::identity::MemberId;
-use crate::proto::message::RemoteResponse;
-use crate::proto::request::{ActionResult, ErrorCode, ReceiptLine, Refusal, Reservation};
-use crate::proto::safeguards::RESERVATIONS_ARE_KNOWN;
-use crate::proto::time::{Instant, time_text};
+use crate::calls::words::{self, Task};
+use crate::calls::{self, Arrived};
+use crate::context::Context;
+use crate::event::{JobId, Work};
 
 /// How long a majority may take to write a receipt down.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);

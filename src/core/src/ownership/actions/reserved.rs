@@ -4,15 +4,16 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::{MachineSummary, Machines, Refusal, Reservation, ReservedNodes};
+use collective_db::ReservationRecord;
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
+use collective_types::safeguards::ONE_CHANGE;
+
 use super::{Actions, Batch, Receipt};
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::proto::context::Context;
-use crate::proto::data::Data;
-use crate::proto::data::machines::reservation_of;
-use crate::proto::document::ReservationRecord;
-use crate::proto::request::{MachineSummary, Machines, Refusal, Reservation, ReservedNodes};
-use crate::proto::safeguards::ONE_CHANGE;
+use crate::context::Context;
+use crate::data::Data;
+use crate::data::machines::reservation_of;
 
 impl Batch {
     /// Returns whether reservations apply to it. Consoles stay open while machines are switched.

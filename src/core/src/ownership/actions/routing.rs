@@ -6,15 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_protocols::message::RemoteResponse;
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+use collective_types::time::Instant;
+
 use super::{ActionInputs, Actions, Batch, Lane, Receipt, SEE_HOW_FAR};
-use crate::nodes::name::NodeName;
-use crate::proto::calls::words::{ActionOrder, Task};
-use crate::proto::calls::{self, Arrived, Asker, Call, pieces};
-use crate::proto::context::Context;
-use crate::proto::identity::MemberId;
-use crate::proto::message::RemoteResponse;
-use crate::proto::request::{ActionResult, ErrorCode, Refusal};
-use crate::proto::time::Instant;
+use crate::calls::words::{ActionOrder, Task};
+use crate::calls::{self, Arrived, Asker, Call, pieces};
+use crate::context::Context;
 
 /// For how many leases a node waits for its next manager. A takeover takes one.
 const PATIENCE: u32 = 4;

@@ -3,22 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_db::Values;
+use collective_nodes::secrets::Keyring;
+use collective_nodes::{attributes, schema};
+use collective_protocols::message::RemoteResponse;
+use collective_types::identity::MemberId;
+use collective_types::name::NodeName;
+use collective_types::safeguards::ASK_EACH_TIME;
+use collective_types::time::Instant;
+
 use super::{ActionInputs, Actions, Batch};
-use crate::nodes::name::NodeName;
-use crate::nodes::secrets::Keyring;
-use crate::nodes::{attributes, schema};
-use crate::proto::calls::words::{self, Task};
-use crate::proto::calls::{Arrived, Asker};
-use crate::proto::context::Context;
-use crate::proto::document::Values;
-use crate::proto::event::{Effect, Job, JobId, Work};
-use crate::proto::identity::MemberId;
-use crate::proto::leases::Leases;
-use crate::proto::message::RemoteResponse;
-use crate::proto::ownership::Ownership;
-use crate::proto::request::{ActionResult, ErrorCode, Refusal};
-use crate::proto::safeguards::ASK_EACH_TIME;
-use crate::proto::time::Instant;
+use crate::calls::words::{self, Task};
+use crate::calls::{Arrived, Asker};
+use crate::context::Context;
+use crate::event::{Effect, Job, JobId, Work};
+use crate::leases::Leases;
+use crate::ownership::Ownership;
 
 /// How many actions of a batch start in one turn. Leases wait for that.
 const STARTS_A_TURN: usize = 16;

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::proto::calls::words::Task;
-use crate::proto::context::Context;
-use crate::proto::ownership::actions::{Actions, Lane};
-use crate::proto::request::ActionResult;
+use collective_api::ActionResult;
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
+
+use crate::calls::words::Task;
+use crate::context::Context;
+use crate::ownership::actions::{Actions, Lane};
 
 impl Actions {
     /// Returns the nodes on which an action runs here that should end before another member takes them.

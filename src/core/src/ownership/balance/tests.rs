@@ -1,10 +1,10 @@
+use collective_types::identity::MemberId;
+use collective_types::roster::Role;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::*;
-use crate::proto::election::Candidate;
-use crate::proto::identity::MemberId;
-use crate::proto::roster::Role;
+use crate::election::Candidate;
 
 fn member(number: usize) -> MemberName {
     MemberName::new(&format!("mgt{number}")).expect("a name")

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
+use collective_api::{EventKind, LoggedEvent, MemberStatus, Status, View};
+use collective_nodes::noderange;
+use collective_types::count::count;
 use maud::{DOCTYPE, Markup, html};
 
 use super::search::{Found, FoundNode};
 use super::{Content, MOVES, machines, problems};
-use crate::nodes::count::count;
-use crate::nodes::noderange;
-use crate::proto::request::{EventKind, LoggedEvent, MemberStatus, Status, View};
 
 /// How many lines of events are shown.
 const EVENTS_SHOWN: usize = 10;
@@ -262,7 +262,7 @@ fn unseen_by<'a>(view: &'a View, member: &MemberStatus) -> Vec<&'a str> {
     if member.state != "alive" {
         return Vec::new();
     }
-    let is_blind = |seen: &&crate::proto::request::Sees| seen.member == member.name && seen.state != "alive";
+    let is_blind = |seen: &&collective_api::Sees| seen.member == member.name && seen.state != "alive";
     view.rows.iter().filter(|row| row.sees.iter().any(|seen| is_blind(&seen))).map(|row| row.member.as_str()).collect()
 }
 
@@ -307,9 +307,10 @@ pub(super) fn clock(time: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::{Health, ManagerStatus, Managers};
+    use collective_types::name::{MemberName, NodeName};
+
     use super::*;
-    use crate::nodes::name::{MemberName, NodeName};
-    use crate::proto::request::{Health, ManagerStatus, Managers};
 
     fn moved(second: u8, node: &str, message: &str) -> LoggedEvent {
         LoggedEvent {

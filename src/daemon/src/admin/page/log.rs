@@ -5,15 +5,15 @@
 
 use std::time::{Duration, SystemTime};
 
+use collective_api::{LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
+use collective_types::count::count;
+use collective_types::time::millis;
 use maud::{Markup, html};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::html::{clock, shortened};
 use crate::admin::api::Api;
-use crate::nodes::count::count;
-use crate::proto::request::{LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
-use crate::proto::time::millis;
 
 /// How far the page looks back.
 const SINCE: Duration = Duration::from_secs(24 * 3_600);

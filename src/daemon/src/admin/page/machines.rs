@@ -1,12 +1,12 @@
 //! The states and reservations of machines on the page. Who made a reservation is left out, as all names of users are.
 
+use collective_api::{MachineStatus, NodesInState, Reservation, SERVICE_STATE, severity_of_state};
+use collective_types::count::count;
+use collective_types::name::NodeName;
 use maud::{Markup, html};
 
 use super::Content;
 use super::html::{clock, shortened};
-use crate::nodes::count::count;
-use crate::nodes::name::NodeName;
-use crate::proto::request::{MachineStatus, NodesInState, Reservation, SERVICE_STATE, severity_of_state};
 
 /// How many states are shown. An own monitor may find another one on each machine.
 const STATES_SHOWN: usize = 30;

@@ -1,10 +1,10 @@
 //! What is wrong, of servers and machines together, the worst first; and the headline that names it.
 
+use collective_api::{Health, NodesInState, Status, Tolerance};
+use collective_types::count::count;
 use maud::{Markup, html};
 
 use super::html::shortened;
-use crate::nodes::count::count;
-use crate::proto::request::{Health, NodesInState, Status, Tolerance};
 
 /// How many states of machines are listed as problems. The table of machines has more.
 const TROUBLES_MAX: usize = 6;
@@ -139,8 +139,9 @@ fn hint(text: &str) -> Markup {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::{DataSummary, MachineSummary};
+
     use super::*;
-    use crate::proto::request::{DataSummary, MachineSummary};
 
     fn finding(code: &str, severity: &str, message: &str) -> Health {
         Health { code: code.into(), severity: severity.into(), message: message.into(), hint: String::new() }

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeSet;
 
+use collective_api::{EntityAttributes, MachineStatus, ManagerStatus, Managers, Request, Response, Target};
+use collective_nodes::noderange;
+use collective_nodes::schema::{self, CONTROLLER};
+use collective_nodes::sought::Sought;
+use collective_types::name::NodeName;
+
 use crate::admin::api::Api;
 use crate::admin::caller::Caller;
-use crate::nodes::name::NodeName;
-use crate::nodes::noderange;
-use crate::nodes::schema::{self, CONTROLLER};
-use crate::nodes::sought::Sought;
-use crate::proto::request::{EntityAttributes, MachineStatus, ManagerStatus, Managers, Request, Response, Target};
 
 /// The attributes that are searched, and what they are called.
 const SEARCHED: [(&str, &str); 8] = [

@@ -3,14 +3,15 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use collective_types::name::GroupName;
+
 use super::super::circle::circle;
 use super::super::derived::may_be_derived;
 use super::super::lineage::listed;
 use super::super::{AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, Problem, Source};
 use super::{Draft, excerpt};
-use crate::nodes::expression::{Expression, has_braces};
-use crate::nodes::name::GroupName;
-use crate::nodes::{noderange, schema, secrets};
+use crate::expression::{Expression, has_braces};
+use crate::{noderange, schema, secrets};
 
 /// A value that may depend on itself: its owner, its attribute, and the expression.
 pub(super) type Derived = (Owner, Arc<str>, Rc<Expression>);

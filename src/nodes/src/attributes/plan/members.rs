@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use collective_types::name::{GroupName, NodeName};
+
 use super::super::lineage::listed;
 use super::super::{AttributeError, EVERYTHING, GROUPS, NODES, Nodes, Owner, Problem, Source};
 use super::{Assignment, Draft, check_of_node};
-use crate::nodes::name::{GroupName, NodeName};
-use crate::nodes::noderange;
+use crate::noderange;
 
 /// A change of the nodes of a group. Each text is a noderange.
 pub(super) enum Membership {

@@ -1,8 +1,9 @@
 //! Tests of invitations: who gets in with which token, and what the others learn.
 
+use collective_types::roster::testing::voters;
+
 use super::*;
-use crate::proto::protocols::invite::prove;
-use crate::proto::roster::testing::voters;
+use crate::invite::prove;
 
 const NOW: WallTime = WallTime(1_800_000_000_000);
 const MAKER: MemberId = MemberId([2; 16]);

@@ -1,10 +1,11 @@
 //! Tests of a holder with its voters: what it may do, and until when, depending on their answers.
 
+use collective_types::roster::Change;
+
 use super::super::Voter;
 use super::super::fixture::{TIMING, add, at, changed, id, node, roster, session, stamp};
 use super::super::voter::Recorded;
 use super::*;
-use crate::proto::roster::Change;
 
 /// Member 1's holder and the voters it sends requests to. Some voters may be away.
 struct Bench {

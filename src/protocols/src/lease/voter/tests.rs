@@ -1,8 +1,9 @@
 //! Tests of a voter: what it grants, confirms and refuses.
 
+use collective_types::roster::Change;
+
 use super::super::fixture::{TIMING, add, at, changed, id, node, roster, session, stamp};
 use super::*;
-use crate::proto::roster::Change;
 
 /// A voter after its quiet start, and the requests to it.
 struct Bench {

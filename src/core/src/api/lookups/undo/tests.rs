@@ -1,9 +1,10 @@
 //! Tests of undo, with documents in memory.
 
+use collective_db::{Actor, Documents, NewChange, Put, Requester};
+use collective_nodes::secrets::DataKey;
+use collective_types::time::WallTime;
+
 use super::*;
-use crate::nodes::secrets::DataKey;
-use crate::proto::document::{Actor, Documents, NewChange, Put, Requester};
-use crate::proto::time::WallTime;
 
 /// The database of one member, and the number of the last request.
 #[derive(Default)]
@@ -64,7 +65,7 @@ impl Member {
     }
 
     fn plan(&self, name: &str, change: Option<&str>) -> Result<UndoPlan, Refusal> {
-        let past = self.documents.past(crate::proto::document::ShardId::all());
+        let past = self.documents.past(collective_db::ShardId::all());
         Undo { now: self.documents.values(), returning: BTreeSet::new() }.plan(past, &target(name), &[], change)
     }
 
@@ -76,7 +77,7 @@ impl Member {
 
     /// Returns the labels of the changes of a node or group, the oldest first.
     fn changes(&self, name: &str) -> Vec<String> {
-        let past = self.documents.past(crate::proto::document::ShardId::all());
+        let past = self.documents.past(collective_db::ShardId::all());
         let history = EntityHistory::find(past, &target(name), self.documents.values()).expect("a history");
         let mut labels: Vec<_> = history.entries.iter().map(|entry| label_of(&entry.writing)).collect();
         labels.dedup();
@@ -329,7 +330,7 @@ fn a_change_is_undone_on_all_that_it_touched() {
     let change = member.changes("n1").pop().expect("a change");
     member.ask(&["n2 custom.x later"]);
 
-    let past = member.documents.past(crate::proto::document::ShardId::all());
+    let past = member.documents.past(collective_db::ShardId::all());
     let undo = Undo { now: member.documents.values(), returning: BTreeSet::new() };
     let found = undo.takeback(&past, &change, None).expect("something to undo").inventory;
     let values: Vec<_> = found.assignments.values().flatten().map(|(name, value)| format!("{name}={value}")).collect();
@@ -357,7 +358,7 @@ fn bringing_back_what_was_undone_before_a_change_is_no_new_value() {
     write(Some(&second), "one");
     write(Some(&undo_of_first), "two");
 
-    let past = member.documents.past(crate::proto::document::ShardId::all());
+    let past = member.documents.past(collective_db::ShardId::all());
     let undo = Undo { now: member.documents.values(), returning: BTreeSet::new() };
     let found = undo.takeback(&past, &second, None).expect("something to undo").inventory;
     let values: Vec<_> = found.assignments.values().flatten().map(|(_, value)| value.as_str()).collect();

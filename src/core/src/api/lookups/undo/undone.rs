@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::nodes::count::count;
-use crate::nodes::secrets;
-use crate::proto::document::{Entity, PRESENT, Writing};
-use crate::proto::request::{ListEdit, Undone};
-use crate::proto::time::time_text;
+use collective_api::{ListEdit, Undone};
+use collective_db::{Entity, PRESENT, Writing};
+use collective_nodes::secrets;
+use collective_types::count::count;
+use collective_types::time::time_text;
 
 /// How many attributes are named.
 const LISTED_MAX: usize = 5;

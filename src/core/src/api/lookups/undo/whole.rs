@@ -3,16 +3,17 @@
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use collective_api::{ErrorCode, Refusal, Request, UndoPlan};
+use collective_db::{Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Summary, Writing};
+use collective_inventory::Inventory;
+use collective_nodes::attributes::{self, Assignment, EVERYTHING, Owner};
+use collective_nodes::schema;
+use collective_types::count::count;
+use collective_types::name::{AttributeName, GroupName, NodeName};
+
 use super::{Restoration, Reverted, Told, Undo, check_kept, is_by_member};
-use crate::nodes::attributes::{self, Assignment, EVERYTHING, Owner};
-use crate::nodes::count::count;
-use crate::nodes::inventory::Inventory;
-use crate::nodes::name::{AttributeName, GroupName, NodeName};
-use crate::nodes::schema;
-use crate::proto::api::lookups::fold;
-use crate::proto::api::lookups::history::{CommandId, Entry, command_of, command_of_change, label_of_change, names_of};
-use crate::proto::document::{Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Summary, Writing};
-use crate::proto::request::{ErrorCode, Refusal, Request, UndoPlan};
+use crate::api::lookups::fold;
+use crate::api::lookups::history::{CommandId, Entry, command_of, command_of_change, label_of_change, names_of};
 
 /// What has to be written to undo a change.
 #[derive(Debug, Default)]

@@ -1,7 +1,8 @@
 //! Renamings whose member died before it had finished.
 
+use collective_db::NAME_FLAG;
+
 use super::*;
-use crate::proto::document::NAME_FLAG;
 
 fn rename_group(lone: &mut Lone, from: &str, to: &str) -> Option<Response> {
     let name = |name: &str| GroupName::new(name).expect("a name");

@@ -1,7 +1,8 @@
 //! Edits of a list beside a member that notes none.
 
+use collective_protocols::facts::Facts;
+
 use super::*;
-use crate::proto::facts::Facts;
 
 /// Returns a member on which a node joined `a`, while a member of that release replaced `old` by `b`.
 fn beside(software: &str, is_visible: bool) -> Lone {

@@ -1,0 +1,19 @@
+//! The basic types that all other crates share: names, IDs, time, the roster and invitation tokens.
+//!
+//! This crate is deterministic: it reads no clock, file, socket or random source.
+
+#![deny(clippy::disallowed_methods, clippy::disallowed_types)]
+
+pub mod count;
+pub mod identity;
+pub mod invite_token;
+pub mod manager_record;
+pub mod name;
+pub mod person;
+pub mod planted;
+pub mod quorum;
+pub mod release;
+pub mod roster;
+pub mod safeguards;
+pub mod subnet;
+pub mod time;
