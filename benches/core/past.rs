@@ -4,7 +4,9 @@ use std::hint::black_box;
 use std::path::Path;
 
 use collective::proto::core::Answer;
-use collective::proto::document::{Documents, Entity, PRESENT, PastChange, Put, ReadPast, Requester, SHARDS, ShardId};
+use collective::proto::document::{
+    Documents, Entity, PRESENT, PastChange, Put, ReadHistory, Requester, SHARDS, ShardId,
+};
 use collective::proto::request::{Request, Response, Target};
 use collective::proto::time::WallTime;
 use collective::store::{History, HistoryLimits};
@@ -126,9 +128,9 @@ fn resident(key: &str) -> u64 {
 }
 
 /// Reads the history as the daemon does.
-fn read_past(dir: &Path) -> ReadPast {
+fn read_past(dir: &Path) -> ReadHistory {
     let history = History::in_state_dir(dir, HistoryLimits::default());
-    ReadPast::new(move |shard: ShardId, after| {
+    ReadHistory::new(move |shard: ShardId, after| {
         let (blocks, next) = history.read(shard.number(), after).expect("readable");
         let decode = |block: &Vec<u8>| minicbor::decode::<Vec<PastChange>>(block).expect("written above");
         (blocks.iter().flat_map(decode).collect(), next)

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use collective_core::event::Ticket;
-use collective_daemon::persist::{self, Kept};
+use collective_daemon::persist::{self, Restored};
 use collective_store::{MemoryStore, Store};
 
 /// One disk, with records in the shipped format.
@@ -113,7 +113,7 @@ impl Disk {
     }
 
     /// Reads everything that is durable, with the daemon's own code.
-    pub(crate) fn load(&mut self) -> anyhow::Result<Kept> {
+    pub(crate) fn load(&mut self) -> anyhow::Result<Restored> {
         persist::decode(self.store.load()?)
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use collective_api::ErrorCode;
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event, InitialState};
-use collective_daemon::persist::Kept;
+use collective_daemon::persist::Restored;
 use collective_daemon::recover;
 use collective_db::{Actor, Documents, Entity};
 use collective_nodes::secrets::MemberKey;
@@ -49,7 +49,7 @@ pub(crate) struct Site {
     /// The core of the process, while it runs.
     pub(crate) core: Option<Core>,
     /// The contents of the disk, while the process does not run.
-    kept: Option<Kept>,
+    kept: Option<Restored>,
     /// Events that arrived while the process was paused or busy.
     pub(crate) inbox: VecDeque<Event>,
     /// Whether its core has taken in events whose effects are still to come.

@@ -32,7 +32,7 @@ use crate::runner::run::Run;
 use crate::scenario::Scenario;
 use crate::site::Site;
 use crate::world::notes::Trace;
-use answers::Asked;
+use answers::PendingRequest;
 use gossip::Received;
 use joins::Join;
 use links::LOOK_EVERY;
@@ -94,7 +94,7 @@ pub(crate) struct World {
     pub(crate) sites: Vec<Site>,
     pub(crate) network: Network,
     /// The requests without an answer, and the number of all requests.
-    asked: BTreeMap<RequestId, Asked>,
+    asked: BTreeMap<RequestId, PendingRequest>,
     requests: RequestId,
     /// The joins in progress, and the number of all joins.
     joins: BTreeMap<JoinId, Join>,

@@ -1,5 +1,5 @@
-//! Checks which modules import which, and whether the documentation matches the sources. Everything that clippy or the
-//! compiler can check is left to them (`.clippy.toml`, the lints in Cargo.toml).
+//! Checks the order of the core's parts, and the links between the pages of the manual. The compiler checks the layers
+//! between crates.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -7,90 +7,59 @@ use std::path::{Path, PathBuf};
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 
-/// The modules of `src`, and the other modules that each may import.
-const MODULES: &[(&str, &[&str])] = &[
-    ("nodes", &[]),
-    ("proto", &["nodes"]),
-    ("gossip", &["nodes", "proto"]),
-    ("net", &["nodes", "proto"]),
-    ("store", &["nodes", "proto"]),
-    ("actions", &["nodes", "proto"]),
-    ("bmc", &["proto"]),
-    ("admin", &["nodes", "proto"]),
-    ("config", &["nodes", "proto"]),
-    ("cli", &["admin", "config", "nodes", "proto"]),
-    ("daemon", &["actions", "admin", "config", "gossip", "net", "nodes", "proto", "store"]),
-];
-
-/// The parts of the core in `src/proto`, from the bottom up. Each may only name the ones before it.
-const PARTS: &[&str] = &[
-    "protocols",
-    "event",
-    "context",
-    "peers",
-    "calls",
-    "leases",
-    "data",
-    "membership",
-    "ownership",
-    "parts",
-    "api",
-    "core",
-];
-
-/// What programs still find in `proto`, although it lies in `nodes`.
-const FORMERLY_IN_PROTO: &[&str] =
-    &["attributes", "count", "expression", "inventory", "name", "noderange", "schema", "secrets"];
-
-/// Crates that only some modules may name, so that each crate can be replaced in one place.
-const CRATES: &[(&str, &[&str])] = &[
-    ("chitchat", &["src/gossip"]),
-    ("quinn", &["src/net", "sim/src/quic"]),
-    ("rustls", &["src/bmc", "src/net", "sim/src/quic"]),
-    ("redb", &["src/store", "sim/src/quic"]),
-    ("automerge", &["src/proto/document"]),
-    ("axum", &["src/admin"]),
-    ("hyper", &["src/admin"]),
-    ("maud", &["src/admin"]),
-    (
-        "tokio",
-        &["src/admin", "src/actions", "src/bin", "src/cli", "src/daemon", "src/gossip", "src/net", "src/store", "sim"],
-    ),
-    ("tracing", &["src/admin", "src/actions", "src/bin", "src/daemon", "src/gossip", "src/net", "src/store", "sim"]),
-];
+/// The parts of the core, from the bottom up. Each may only name the ones before it.
+const PARTS: &[&str] =
+    &["event", "context", "peers", "calls", "leases", "data", "membership", "ownership", "view", "queries", "core"];
+/// The sources of the core.
+const CORE: &str = "src/core/src/";
 
 /// The sources of the encodings that docs/protocol.md describes.
 const PROTOCOL: &[&str] = &[
-    "src/proto/message.rs",
-    "src/proto/protocols/swim/frame.rs",
-    "src/proto/protocols/lease/mod.rs",
-    "src/proto/protocols/epoch/mod.rs",
-    "src/proto/protocols/sync/frame.rs",
-    "src/proto/protocols/invite/join.rs",
-    "src/proto/roster.rs",
-    "src/proto/roster/change.rs",
-    "src/proto/roster/member.rs",
-    "src/proto/roster/timing.rs",
-    "src/proto/identity.rs",
-    "src/nodes/name.rs",
-    "src/proto/document/key.rs",
-    "src/gossip/wire.rs",
-    "src/gossip/facts.rs",
-    "src/net/link.rs",
-    "src/net/frames.rs",
-    "src/net/paths.rs",
-    "src/net/tls.rs",
-    "src/net/mod.rs",
+    "src/protocols/src/message.rs",
+    "src/protocols/src/swim/frame.rs",
+    "src/protocols/src/lease/mod.rs",
+    "src/protocols/src/epoch/mod.rs",
+    "src/protocols/src/sync/frame.rs",
+    "src/protocols/src/invite/join.rs",
+    "src/types/src/roster.rs",
+    "src/types/src/roster/change.rs",
+    "src/types/src/roster/member.rs",
+    "src/types/src/roster/timing.rs",
+    "src/types/src/identity.rs",
+    "src/types/src/name.rs",
+    "src/db/src/key.rs",
+    "src/net/src/gossip/wire.rs",
+    "src/protocols/src/facts/keys.rs",
+    "src/net/src/link.rs",
+    "src/net/src/frames.rs",
+    "src/net/src/paths.rs",
+    "src/net/src/tls.rs",
+    "src/net/src/lib.rs",
 ];
 
 #[test]
-fn each_module_imports_only_what_it_may() {
+fn each_part_of_the_core_imports_only_the_parts_below_it() {
     let mut wrong = Vec::new();
     for (path, text) in sources() {
+        let Some(file) = path.strip_prefix(CORE) else { continue };
         let code: String = code_lines(&text).map(|(_, line)| format!("{line}\n")).collect();
-        wrong.extend(wrong_imports(&path, &code).into_iter().map(|what| format!("{path}: {what}")));
+        wrong.extend(upward_imports(file, &code).into_iter().map(|part| format!("{path} may not name {part}")));
     }
     assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
+}
+
+#[test]
+fn an_upward_import_is_found() {
+    for (file, code, expected) in [
+        ("leases/mod.rs", "use crate::ownership::Ownership;", &["ownership"][..]),
+        ("leases/mod.rs", "use crate::{\n    event::Event,\n    ownership::{self, claims},\n};", &["ownership"; 2]),
+        ("leases/quorum.rs", "fn f(of: &super::super::core::Core) {}", &["core"]),
+        ("leases/mod.rs", "use super::{core as all, event};", &["core"]),
+        ("ownership/claims.rs", "use crate::leases::Leases;", &[]),
+        ("ownership/claims.rs", "use super::{Ownership, failback::FailBacks};", &[]),
+    ] {
+        assert_eq!(upward_imports(file, code), expected, "{file}: {code}");
+    }
 }
 
 #[test]
@@ -103,42 +72,7 @@ fn the_core_has_only_methods_that_change_it() {
         let reading = signatures.filter(|signature| !signature.contains("&mut self"));
         readers.extend(reading.filter_map(|signature| signature.split(['(', '<']).next()).map(str::to_owned));
     }
-    assert_eq!(readers, ["start", "parts"], "what only reads is a method of Parts");
-}
-
-#[test]
-fn a_wrong_import_is_found() {
-    for (path, code) in [
-        ("src/proto/roster.rs", "use crate::net::Net;"),
-        ("src/cli/mod.rs", "    crate::daemon::run();"),
-        ("src/gossip.rs", "use quinn::Endpoint;"),
-        ("src/proto/protocols/swim.rs", "    tokio::time::sleep(pause).await;"),
-        ("src/proto/leases/mod.rs", "use crate::proto::ownership::Ownership;"),
-        ("src/proto/protocols/sync/mod.rs", "use crate::proto::data::Data;"),
-        ("src/proto/leases/mod.rs", "use crate::proto::{\n    roster::Roster,\n    ownership::{self, Ownership},\n};"),
-        ("src/proto/leases/voting.rs", "use super::super::ownership::Ownership;"),
-        ("src/proto/leases/voting.rs", "fn f(of: &super::super::core::Core) {}"),
-        ("src/proto/leases/mod.rs", "use super::core;"),
-        ("src/proto/leases.rs", "use super::{core, quorum};"),
-        ("src/proto/leases.rs", "use super::super::{net as network, store};"),
-        ("src/proto/api/answers.rs", "use crate::proto::core::Core;"),
-        ("src/nodes/name.rs", "use crate::proto::roster::Roster;"),
-        ("src/nodes/inventory/csv.rs", "pub use super::super::super::proto::{time, roster};"),
-        ("src/cli/nodes.rs", "use crate::proto::name::NodeName;"),
-    ] {
-        assert!(!wrong_imports(path, code).is_empty(), "{path}: {code}");
-    }
-    for (path, code) in [
-        ("src/daemon/driver.rs", "use crate::net::Net;"),
-        ("src/gossip/wire.rs", "use chitchat::ChitchatMessage;"),
-        ("src/proto/roster.rs", "use crate::nodes::name::NodeName;"),
-        ("src/proto/ownership/claims.rs", "use crate::proto::leases::Leases;"),
-        ("src/proto/ownership/claims.rs", "use super::{Ownership, failback::FailBacks};"),
-        ("src/proto/api/answers.rs", "use crate::proto::parts::Parts;"),
-        ("src/nodes/schema.rs", "use super::expression::Expression;"),
-    ] {
-        assert_eq!(wrong_imports(path, code), Vec::<String>::new(), "{path}: {code}");
-    }
+    assert_eq!(readers, ["start", "parts"], "what only reads is a method of CoreView");
 }
 
 #[test]
@@ -191,41 +125,17 @@ fn encoding(text: &str) -> String {
     encodings.map(|(_, line)| format!("{line}\n")).collect()
 }
 
-/// Returns what is wrong with the imports of a source.
-fn wrong_imports(path: &str, code: &str) -> Vec<String> {
-    let named = named_in(path, code);
-    let mut wrong: Vec<_> = named.iter().filter_map(|item| wrong_item(path, item)).collect();
-    let names = |name: &str| {
-        let is_longer_word = |before: &str| before.ends_with(|c: char| c.is_alphanumeric() || c == '_' || c == ':');
-        code.match_indices(&format!("{name}::")).any(|(at, _)| !is_longer_word(&code[..at]))
-    };
-    let foreign =
-        CRATES.iter().filter(|(name, owners)| !owners.iter().any(|owner| path.starts_with(owner)) && names(name));
-    wrong.extend(foreign.map(|(name, owners)| format!("{name} may be named in {} only", owners.join(", "))));
-    wrong
-}
-
-/// Returns why a source may not name an item of this crate, if so.
-fn wrong_item(path: &str, item: &[String]) -> Option<String> {
-    let module = path.strip_prefix("src/")?.split(['/', '.']).next()?;
-    let other = item.first()?;
-    let (_, allowed) = MODULES.iter().find(|(name, _)| *name == module)?;
-    if other != module && MODULES.iter().any(|(name, _)| name == other) && !allowed.contains(&other.as_str()) {
-        return Some(format!("{module} may not import {other}"));
-    }
-    let inner = item.get(1).filter(|_| other == "proto")?;
-    if FORMERLY_IN_PROTO.contains(&inner.as_str()) {
-        return Some(format!("{inner} lies in nodes"));
-    }
-    let place = |part: &str| PARTS.iter().position(|known| *known == part);
-    let part = place(path.strip_prefix("src/proto/")?.split(['/', '.']).next()?)?;
-    let is_above = place(inner).is_some_and(|inner| inner > part);
-    is_above.then(|| format!("{} may not name {inner}", PARTS[part]))
+/// Returns the parts above its own that a file of the core names.
+fn upward_imports(file: &str, code: &str) -> Vec<String> {
+    let level = |part: &str| PARTS.iter().position(|known| *known == part);
+    let Some(own) = file.split(['/', '.']).next().and_then(level) else { return Vec::new() };
+    let parts = named_in(file, code).into_iter().filter_map(|item| item.into_iter().next());
+    parts.filter(|part| level(part).is_some_and(|other| other > own)).collect()
 }
 
 /// Returns the items of this crate that a source names, each as its path from the root.
 fn named_in(path: &str, code: &str) -> Vec<Vec<String>> {
-    let file = path.trim_start_matches("src/").trim_end_matches(".rs").trim_end_matches("/mod");
+    let file = path.trim_end_matches(".rs").trim_end_matches("/mod");
     let here: Vec<String> = file.split('/').map(str::to_owned).collect();
     let mut found = Vec::new();
     for start in ["crate::", "super::"] {

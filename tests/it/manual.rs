@@ -61,7 +61,7 @@ fn the_keys_of_the_configuration_stand_on_their_page_with_their_defaults() {
 #[test]
 fn what_the_sockets_take_stands_on_their_page() {
     let page = read("docs/reference/http.md");
-    let source = read("src/admin/server.rs");
+    let source = read("src/daemon/src/admin/server.rs");
     let quoted = source.split('"').skip(1).step_by(2);
     let is_route = |text: &&str| ["/v1/", "/livez", "/readyz"].iter().any(|start| text.starts_with(start));
     let routes: BTreeSet<_> = quoted.filter(is_route).filter_map(|route| route.split('?').next()).collect();
@@ -87,7 +87,7 @@ fn findings_and_events_stand_on_the_page_about_monitoring() {
     for kind in EventKind::ALL {
         assert!(page.contains(&format!("`{}`", kind.word())), "the event {} is missing", kind.word());
     }
-    let source = read("src/proto/api/answers/health.rs") + &read("src/proto/api/answers/networks.rs");
+    let source = read("src/core/src/queries/status/health.rs") + &read("src/core/src/queries/status/networks.rs");
     let code = source.split_whitespace().collect::<String>();
     let first_words = code.split("(\"").skip(1).filter_map(|rest| rest.split_once("\",")).map(|(word, _)| word);
     let is_code = |word: &&str| word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'-');

@@ -6,13 +6,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use collective_core::event::RequestId;
-use collective_daemon::Asked;
+use collective_daemon::PendingRequest;
 use collective_db::ChangeId;
 use collective_types::identity::MemberId;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::disk::{Disk, Past};
+use super::disk::{ChangeHistory, Disk};
 use super::home::Writer;
 use super::ledger::Durable;
 use super::process::Process;
@@ -77,7 +77,7 @@ pub(super) struct State {
     pub(super) wanted: BTreeSet<usize>,
     pub(super) found: BTreeMap<usize, Vec<Option<String>>>,
     /// Copies of disks, by the fault that restores them and the member.
-    pub(super) past: BTreeMap<(usize, usize), Past>,
+    pub(super) past: BTreeMap<(usize, usize), ChangeHistory>,
 }
 
 impl Deref for State {
@@ -145,7 +145,7 @@ pub(super) struct Site {
 #[derive(Debug)]
 pub(super) struct Running {
     pub(super) process: Process,
-    pub(super) requests: mpsc::Sender<Asked>,
+    pub(super) requests: mpsc::Sender<PendingRequest>,
     pub(super) stop: Option<oneshot::Sender<()>>,
 }
 
@@ -160,12 +160,12 @@ impl Site {
     }
 
     /// Copies the durable contents of the disk, as a snapshot of the machine would.
-    pub(super) fn copied(&self) -> Past {
-        Past { disk: self.disk.copied(), durable: self.durable.clone() }
+    pub(super) fn copied(&self) -> ChangeHistory {
+        ChangeHistory { disk: self.disk.copied(), durable: self.durable.clone() }
     }
 
     /// Replaces the disk with a copy. The process must have ended.
-    pub(super) fn put_back(&mut self, past: &Past) {
+    pub(super) fn put_back(&mut self, past: &ChangeHistory) {
         self.forget();
         self.disk.become_copy_of(&past.disk);
         self.durable = past.durable.clone();

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_daemon::machine::{Home, Key, OpenedStore, Reporter};
+use collective_daemon::machine::{Key, OpenedStore, Reporter, Storage};
 use collective_net::Identity;
 use collective_store::{Loaded, OnDamage, RedbStore, Report, Saver, Store, StoreError, StoredRecord};
 use tokio::sync::Notify;
@@ -32,7 +32,7 @@ const fn slot(key: Key) -> usize {
     }
 }
 
-impl Home for SimHome {
+impl Storage for SimHome {
     fn load_identity(&self, key: Key) -> anyhow::Result<Option<Identity>> {
         Ok(self.disk.identity(slot(key)))
     }

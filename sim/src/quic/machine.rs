@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use collective_config::{Config, QUIC_PORT};
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event};
-use collective_daemon::machine::{Home, Interface, Jobs, Machine, MakeHello};
+use collective_daemon::machine::{Interface, Jobs, Machine, MakeHello, Storage};
 use collective_net::{Channel, EndpointSeeds, Identity, NetConfig, Resolver, Stall};
 use collective_types::time::{Instant, Now};
 use quinn::TimeSource;
@@ -116,7 +116,7 @@ impl Machine for SimMachine {
         ips.map(|ip| Interface { ip, prefix_bits: wire::PREFIX_BITS, is_inner: false }).collect()
     }
 
-    fn home(&self, _: &Config) -> anyhow::Result<Box<dyn Home>> {
+    fn home(&self, _: &Config) -> anyhow::Result<Box<dyn Storage>> {
         let disk = self.cluster.lock().sites[self.member].disk.clone();
         let (cluster, process) = (self.cluster.clone(), self.process.clone());
         Ok(Box::new(SimHome { cluster, member: self.member, process, disk }))

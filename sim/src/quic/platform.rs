@@ -8,7 +8,7 @@ use collective_api::{ErrorCode, Request, Response};
 use collective_config::{Config, Layer, Profile};
 use collective_core::core::Answer;
 use collective_daemon::admin::RequestOrigin;
-use collective_daemon::{Asked, recover};
+use collective_daemon::{PendingRequest, recover};
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::time::Instant;
@@ -58,7 +58,7 @@ impl Platform for Simulated {
     }
 
     fn boot(&self, member: usize) {
-        let (requests, asked) = mpsc::channel::<Asked>(256);
+        let (requests, asked) = mpsc::channel::<PendingRequest>(256);
         let (stop, stopped) = oneshot::channel::<()>();
         let process = Process::default();
         {
@@ -191,7 +191,7 @@ impl Platform for Simulated {
         let (answer, answered) = oneshot::channel();
         let requests = self.cluster.lock().sites[member].running.as_ref()?.requests.clone();
         let by = RequestOrigin { requester: crate::step::requester_of(&request), ..RequestOrigin::default() };
-        requests.try_send(Asked { request, by, within, answer }).ok()?;
+        requests.try_send(PendingRequest { request, by, within, answer }).ok()?;
         timeout(within + longer, answered).await.ok()?.ok().map(Answer::whole)
     }
 

@@ -30,7 +30,7 @@ use crate::workload::{Write, changes_roster};
 const GRACE: u64 = SECOND;
 
 /// A request without an answer so far.
-pub(super) struct Asked {
+pub(super) struct PendingRequest {
     at: usize,
     request: Request,
     since: u64,
@@ -62,7 +62,7 @@ impl World {
         // Changes of the roster may take longer than the requester waits.
         let patience = if changes_roster(&request) { super::Cores::DECIDED_WITHIN } else { within };
         let due = self.time + patience.as_nanos() as u64;
-        self.asked.insert(id, Asked { at, request: request.clone(), since: self.time, due, answer });
+        self.asked.insert(id, PendingRequest { at, request: request.clone(), since: self.time, due, answer });
         if let Request::Reserve { nodes, .. } | Request::Release { nodes, .. } = &request {
             // From now on they may end earlier.
             names_in(nodes).for_each(|node| self.run.reserved.retain(|reserved, _| *reserved != node));
@@ -98,7 +98,7 @@ impl World {
     }
 
     pub(super) fn on_reply(&mut self, at: usize, id: RequestId, response: Response) {
-        let Some(Asked { request, since, due, answer, .. }) = self.asked.remove(&id) else { return };
+        let Some(PendingRequest { request, since, due, answer, .. }) = self.asked.remove(&id) else { return };
         let (kind, outcome) = (request.kind(), Outcome::of(&response));
         self.tell(|| format!("m{at} answers {kind}: {outcome:?}"));
         if self.time > due + GRACE + standstill(&self.run.faults, at) {
@@ -142,7 +142,7 @@ impl World {
 
     /// Checks at the end of a run that these members have answered every request.
     pub(super) fn check_answers(&mut self, members: &[usize]) {
-        let late = |asked: &&Asked| self.time > asked.due + GRACE + standstill(&self.run.faults, asked.at);
+        let late = |asked: &&PendingRequest| self.time > asked.due + GRACE + standstill(&self.run.faults, asked.at);
         let open = self.asked.values().filter(late).filter(|asked| members.contains(&asked.at));
         let open: Vec<_> = open.map(|asked| format!("m{} never answered {}", asked.at, asked.request.kind())).collect();
         open.into_iter().for_each(|what| self.violate(Rule::Answered, what));

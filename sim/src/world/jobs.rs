@@ -67,7 +67,7 @@ impl World {
 
     /// Does what concerns the member itself. All actions here change machines, so each needs a receipt.
     pub(super) fn do_duty(&mut self, at: usize, id: JobId, job: Job) {
-        let status = Some(i32::from(matches!(job.work, Work::Weigh { .. })));
+        let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
         let (manager, life) = (Some(self.sites[at].name.clone()), self.sites[at].life);
         let (node, output, stderr) = (job.node, Vec::new(), Vec::new());
         let result = ActionResult { node, manager, token: None, status, output, stderr, error: None };

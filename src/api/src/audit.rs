@@ -1,9 +1,9 @@
 //! Receipts: what members did and changed on request. The lines in which members keep them, and what users are told.
 
 mod changes;
-mod gathered;
+mod merge;
 mod search;
-mod story;
+mod summary;
 
 use std::collections::BTreeMap;
 
@@ -11,11 +11,11 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, time_text};
 use serde::{Deserialize, Serialize};
 
-use super::shapes::LogSchema;
+use super::responses::LogSchema;
 pub use changes::{ChangeLine, Outcome};
-pub use gathered::Gathered;
+pub use merge::Gathered;
 pub use search::{LogFilter, ReceiptQuery, ReceiptSearch};
-pub use story::{LineKind, LogLine};
+pub use summary::{LineKind, LogLine};
 
 /// One line of a receipt, as members keep it: JSON. Lines with the same `id` belong together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

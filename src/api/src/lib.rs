@@ -13,31 +13,31 @@ use collective_types::roster::Role;
 use serde::{Deserialize, Serialize};
 
 mod attributes;
+mod audit;
 mod balance;
 mod consoles;
 mod events;
-mod machines;
-mod receipts;
+mod node_states;
 mod refusal;
 mod response;
+mod responses;
 mod rights;
-mod shapes;
 mod sources;
 mod table;
 
 pub use attributes::*;
+pub use audit::*;
 pub use balance::{
     Balance, BalanceSchema, Forecast, ForecastSchema, MemberLoad, NodeMoves, StayingNodes, StrandedNodes,
 };
 pub use consoles::whole_characters;
 pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText};
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
-pub use machines::*;
-pub use receipts::*;
+pub use node_states::*;
 pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused, http_status};
 pub use response::Response;
+pub use responses::*;
 pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
-pub use shapes::*;
 pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
 pub use table::Needs;
 pub use table::ServedBy;

@@ -8,7 +8,7 @@ pub use collective_types::person::owner_of;
 use serde::{Deserialize, Serialize};
 
 use super::refusal::{ErrorCode, Refusal};
-use super::shapes::MachinesSchema;
+use super::responses::MachinesSchema;
 
 /// The state of a machine that does not answer, or whose monitor fails.
 pub const STATE_UNKNOWN: &str = "unknown";

@@ -23,20 +23,20 @@ impl Needs {
 /// What serves a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServedBy {
-    /// The daemon, which has the files, the network and the processes: `daemon/driver/requests.rs`.
+    /// The daemon, which has the files, the network and the processes: `src/daemon/src/driver/requests.rs`.
     Daemon,
-    /// A copy of the data, so that no lease waits for an answer about thousands of nodes: `api/lookups/moment.rs`.
+    /// A copy of the data, so that no lease waits for an answer about thousands of nodes: `src/core/src/queries/lookups/snapshot.rs`.
     Copy,
-    /// The parts of the core, which are only read: `api/lookups.rs`.
+    /// The parts of the core, which are only read: `src/core/src/queries/lookups.rs`.
     Parts,
-    /// The core, because it is an order that changes something or waits for something: `core/orders.rs`.
+    /// The core, because it is an order that changes something or waits for something: `src/core/src/core/commands.rs`.
     Order,
 }
 
 /// Who may send a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asker {
-    /// Administrators, and who has the right that `api/rights/needs.rs` names.
+    /// Administrators, and who has the right that `src/core/src/queries/rights/needs.rs` names.
     Admin,
     /// Every user of the server, through the status socket.
     Anyone,

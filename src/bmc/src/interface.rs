@@ -1,7 +1,7 @@
 //! What every protocol can do for the commands, and the words for it.
 
 use super::BmcError;
-use super::model::{Inventory, Log, Picture};
+use super::model::{Inventory, Log, SensorReport};
 
 /// What to do with the power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,9 +82,9 @@ pub(super) trait Controller {
     }
     fn identify(&mut self, light: Light) -> Result<(), BmcError>;
     /// Returns the sensors, fans and power supplies.
-    fn sensors(&mut self) -> Result<Picture, BmcError>;
+    fn sensors(&mut self) -> Result<SensorReport, BmcError>;
     /// Returns everything that has a state.
-    fn health(&mut self) -> Result<Picture, BmcError> {
+    fn health(&mut self) -> Result<SensorReport, BmcError> {
         self.sensors()
     }
     fn events(&mut self) -> Result<Log, BmcError>;

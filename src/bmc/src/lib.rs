@@ -19,13 +19,13 @@
 //! error says why. `console` connects standard input and output with the serial console until the input ends.
 
 mod address;
-mod choice;
-mod controller;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
+mod interface;
 mod ipmi;
 mod model;
 mod redfish;
+mod selection;
 mod task;
 
 use std::fmt::Write as _;
@@ -110,7 +110,7 @@ enum Method {
 
 /// How long to wait for a controller and its machine.
 #[derive(Clone, Copy, Debug)]
-struct Patience {
+struct Timeouts {
     /// For one answer. Some controllers think for ten seconds.
     answer: Duration,
     /// For a controller that is busy or starts.
@@ -126,7 +126,7 @@ struct Patience {
 }
 
 /// The actions that start this program have a little more time.
-const PATIENCE: Patience = Patience {
+const TIMEOUTS: Timeouts = Timeouts {
     answer: Duration::from_secs(15),
     recovery: Duration::from_secs(10),
     machine: Duration::from_secs(60),
@@ -149,7 +149,7 @@ struct Access {
     pin: Option<String>,
     system: Option<String>,
     console: Option<String>,
-    patience: Patience,
+    timeouts: Timeouts,
 }
 
 impl Access {
@@ -181,7 +181,7 @@ impl Access {
             pin: text("BMC_PIN"),
             system: text("BMC_SYSTEM").or(address.system.map(str::to_owned)),
             console: text("BMC_CONSOLE"),
-            patience: PATIENCE,
+            timeouts: TIMEOUTS,
         })
     }
 }
@@ -222,8 +222,8 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
     }
     let task = Task::parse(words)?;
     match access.method {
-        Method::Redfish => task.perform(&mut redfish::Machine::open(access)?, access.patience),
-        Method::Ipmi => task.perform(&mut ipmi::Session::open(access, access.port)?, access.patience),
+        Method::Redfish => task.perform(&mut redfish::Machine::open(access)?, access.timeouts),
+        Method::Ipmi => task.perform(&mut ipmi::Session::open(access, access.port)?, access.timeouts),
     }
 }
 

@@ -1,7 +1,7 @@
 //! The sensors and facts that somebody has asked for by name.
 
 use super::BmcError;
-use super::model::{Inventory, Part, Picture, Quantity, not_read};
+use super::model::{Inventory, Part, Quantity, SensorReport, not_read};
 
 const KINDS: [(&[&str], Quantity); 6] = [
     (&["temperature", "temperatures", "temp"], Quantity::Temperature),
@@ -30,9 +30,9 @@ const FACTS: [(&[&str], &[&str]); 12] = [
 
 /// Names of what is wanted; everything if there are none.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Choice(Vec<String>);
+pub(super) struct Selection(Vec<String>);
 
-impl Choice {
+impl Selection {
     /// Reads names or kinds of sensors, in words of their own or with commas between.
     pub(super) fn of_sensors(words: &[&str]) -> Self {
         let names = words.iter().flat_map(|word| word.split(',')).map(plain).filter(|name| !name.is_empty());
@@ -54,18 +54,18 @@ impl Choice {
     }
 
     /// Returns the lines of the chosen sensors, and whether each name has one. A machine may lack a whole kind.
-    pub(super) fn sensors(&self, picture: &Picture) -> (Vec<String>, bool) {
-        if self.0.is_empty() && !picture.shown().is_empty() {
-            return (picture.lines(), true);
+    pub(super) fn sensors(&self, report: &SensorReport) -> (Vec<String>, bool) {
+        if self.0.is_empty() && !report.shown().is_empty() {
+            return (report.lines(), true);
         }
-        let parts = picture.shown();
+        let parts = report.shown();
         let chosen = parts.iter().filter(|part| self.0.iter().any(|name| means(name, part)));
         let mut lines: Vec<_> = chosen.map(Part::line).collect();
         let unknown = self.0.iter().filter(|name| kind(name).is_none() && !parts.iter().any(|part| means(name, part)));
         let unknown: Vec<_> =
             unknown.map(|name| format!("not read: no sensor that was read is called {name}")).collect();
         let is_complete = unknown.is_empty();
-        lines.extend(unknown.into_iter().chain(not_read(&picture.unread)));
+        lines.extend(unknown.into_iter().chain(not_read(&report.unread)));
         if lines.is_empty() {
             lines.push("no sensors".to_owned());
         }
@@ -123,7 +123,7 @@ mod tests {
             (Kind::Sensor, "CPU Temp", "degrees C"),
             (Kind::Fan, "Rear", "%"),
         ];
-        let picture = Picture { parts: parts.map(part).to_vec(), ..Picture::default() };
+        let report = SensorReport { parts: parts.map(part).to_vec(), ..SensorReport::default() };
         for (words, expected, is_complete) in [
             ("fans", "Rear: 7 %", true),
             ("cpu_temp", "CPU Temp: 7 degrees C; CPU Temp (2): 7 degrees C", true),
@@ -131,7 +131,7 @@ mod tests {
             ("power", "no sensors", true),
             ("rear,cpu", "Rear: 7 %; not read: no sensor that was read is called cpu", false),
         ] {
-            let found = Choice::of_sensors(&[words]).sensors(&picture);
+            let found = Selection::of_sensors(&[words]).sensors(&report);
             assert_eq!((found.0.join("; ").as_str(), found.1), (expected, is_complete));
         }
     }
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn facts_are_chosen_by_name_and_missing_ones_are_named() {
         let inventory = Inventory { model: Fact::new("X1"), serial: Fact::new("S7"), ..Inventory::default() };
-        let lines = |words| Choice::of_facts(words).map(|choice| choice.facts(&inventory).join("; "));
+        let lines = |words| Selection::of_facts(words).map(|choice| choice.facts(&inventory).join("; "));
         assert_eq!(lines(&["model"]).as_deref(), Ok("model: X1"));
         assert_eq!(lines(&["serial,uuid"]).as_deref(), Ok("serial: S7; not read: the controller gives no uuid"));
         assert!(lines(&["colour"]).is_err());

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use super::choice::Choice;
-use super::controller::{Boot, Controller, Device, Light, Mode, Power};
+use super::interface::{Boot, Controller, Device, Light, Mode, Power};
 use super::model;
-use super::{Answer, BmcError, Patience, lines, usage};
+use super::selection::Selection;
+use super::{Answer, BmcError, Timeouts, lines, usage};
 
 /// The words for devices. The first one of each is printed; the others are those of Confluent and ipmitool.
 const DEVICES: [(&str, Device); 14] = [
@@ -37,12 +37,12 @@ pub(super) enum Task {
     ShowDevice,
     SetDevice(Boot),
     Identify(Light),
-    Sensors(Choice),
+    Sensors(Selection),
     Health,
     Events,
     ClearEvents,
     Restart,
-    Inventory(Choice),
+    Inventory(Selection),
 }
 
 impl Task {
@@ -63,27 +63,27 @@ impl Task {
             ["identify", "on"] => Self::Identify(Light::On),
             ["identify", "blink"] => Self::Identify(Light::Blink),
             ["identify", "off"] => Self::Identify(Light::Off),
-            ["sensors", names @ ..] => Self::Sensors(Choice::of_sensors(names)),
+            ["sensors", names @ ..] => Self::Sensors(Selection::of_sensors(names)),
             ["health"] => Self::Health,
             ["events"] => Self::Events,
             ["events", "clear"] => Self::ClearEvents,
             ["restart"] => Self::Restart,
-            ["inventory", names @ ..] => Self::Inventory(Choice::of_facts(names)?),
+            ["inventory", names @ ..] => Self::Inventory(Selection::of_facts(names)?),
             _ => return Err(unknown()),
         })
     }
 
-    pub(super) fn perform(self, controller: &mut dyn Controller, patience: Patience) -> Result<Answer, BmcError> {
+    pub(super) fn perform(self, controller: &mut dyn Controller, timeouts: Timeouts) -> Result<Answer, BmcError> {
         let done = |text: &str| Ok((format!("{text}\n"), 0));
         match self {
             Self::Status => done(on_or_off(controller.is_on()?)),
-            Self::Switch(power) => switch(controller, power, patience),
-            Self::Boot if controller.is_on()? => switch(controller, Power::Reset, patience),
-            Self::Boot => switch(controller, Power::On, patience),
+            Self::Switch(power) => switch(controller, power, timeouts),
+            Self::Boot if controller.is_on()? => switch(controller, Power::Reset, timeouts),
+            Self::Boot => switch(controller, Power::On, timeouts),
             Self::Cycle if controller.is_on()? => {
-                cycle(controller, Instant::now() + patience.machine, patience).and_then(|()| done("on->cycle"))
+                cycle(controller, Instant::now() + timeouts.machine, timeouts).and_then(|()| done("on->cycle"))
             }
-            Self::Cycle => switch(controller, Power::On, patience),
+            Self::Cycle => switch(controller, Power::On, timeouts),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),
             Self::SetDevice(boot) => {
                 let is_doubtful = boot.mode != Mode::AsShown && !controller.has_modes()?;
@@ -99,7 +99,7 @@ impl Task {
             }
             Self::Health => match controller.health() {
                 Err(BmcError::Refused(why)) => Ok(model::unknown(&why)),
-                picture => Ok(picture?.health()),
+                report => Ok(report?.health()),
             },
             Self::Events => Ok((lines(controller.events()?.lines()), 0)),
             Self::ClearEvents => controller.clear_events().and_then(|()| done("cleared")),
@@ -151,19 +151,19 @@ fn name_of(device: Device) -> &'static str {
 }
 
 /// Switches the power and waits until the machine has followed.
-fn switch(controller: &mut dyn Controller, power: Power, patience: Patience) -> Result<Answer, BmcError> {
+fn switch(controller: &mut dyn Controller, power: Power, timeouts: Timeouts) -> Result<Answer, BmcError> {
     let was_on = controller.is_on()?;
-    let until = Instant::now() + patience.machine;
+    let until = Instant::now() + timeouts.machine;
     let answer = match power.wanted() {
         Some(wanted) => {
             if was_on != wanted {
-                reach(controller, power, wanted, until, patience)?;
+                reach(controller, power, wanted, until, timeouts)?;
             }
             on_or_off(wanted)
         }
         None if !was_on => return Err(BmcError::Refused("the machine is off".to_owned())),
         None if power == Power::Reset && !controller.can_reset()? => {
-            cycle(controller, until, patience)?;
+            cycle(controller, until, timeouts)?;
             "on->reset"
         }
         None => {
@@ -175,11 +175,11 @@ fn switch(controller: &mut dyn Controller, power: Power, patience: Patience) -> 
 }
 
 /// Switches a machine off and on again.
-fn cycle(controller: &mut dyn Controller, until: Instant, patience: Patience) -> Result<(), BmcError> {
-    reach(controller, Power::Off, false, until, patience)?;
+fn cycle(controller: &mut dyn Controller, until: Instant, timeouts: Timeouts) -> Result<(), BmcError> {
+    reach(controller, Power::Off, false, until, timeouts)?;
     // IPMI asks for a second without power.
-    std::thread::sleep(patience.pause * 2);
-    reach(controller, Power::On, true, until, patience)
+    std::thread::sleep(timeouts.pause * 2);
+    reach(controller, Power::On, true, until, timeouts)
 }
 
 fn reach(
@@ -187,14 +187,14 @@ fn reach(
     power: Power,
     wanted: bool,
     until: Instant,
-    patience: Patience,
+    timeouts: Timeouts,
 ) -> Result<(), BmcError> {
     controller.switch(power)?;
     while controller.is_on()? != wanted {
         if Instant::now() > until {
             return Err(BmcError::Refused(format!("still {} after a minute", on_or_off(!wanted))));
         }
-        std::thread::sleep(patience.pause);
+        std::thread::sleep(timeouts.pause);
     }
     Ok(())
 }
@@ -242,7 +242,7 @@ mod tests {
         fn identify(&mut self, _: Light) -> Result<(), BmcError> {
             Err(BmcError::silent())
         }
-        fn sensors(&mut self) -> Result<model::Picture, BmcError> {
+        fn sensors(&mut self) -> Result<model::SensorReport, BmcError> {
             Err(BmcError::silent())
         }
         fn events(&mut self) -> Result<model::Log, BmcError> {
@@ -262,10 +262,10 @@ mod tests {
     #[test]
     fn a_cycle_takes_the_power_away_and_ends_with_a_machine_that_is_on() {
         let mut machine = Switch(Vec::new());
-        let patience = Patience { pause: std::time::Duration::ZERO, ..crate::PATIENCE };
+        let timeouts = Timeouts { pause: std::time::Duration::ZERO, ..crate::TIMEOUTS };
         for answer in ["on\n", "on->cycle\n"] {
             let task = parsed("power cycle").expect("a task");
-            assert_eq!(task.perform(&mut machine, patience), Ok((answer.to_owned(), 0)));
+            assert_eq!(task.perform(&mut machine, timeouts), Ok((answer.to_owned(), 0)));
         }
         assert_eq!(machine.0, [Power::On, Power::Off, Power::On]);
     }

@@ -6,28 +6,28 @@ use std::time::Duration;
 use clap::{Parser, Subcommand, ValueEnum};
 use collective_types::roster::Role;
 
-use super::actions::ActionAction;
-use super::attributes::args::AttribArgs;
-use super::backup::{BackupArgs, RestoreArgs};
-use super::console::ConsoleArgs;
-use super::data::RangeAction;
-use super::export::ExportArgs;
-use super::hooks::HooksAction;
-use super::import::ImportArgs;
-use super::log::LogArgs;
-use super::machines::{
+use super::commands::action::ActionAction;
+use super::commands::attrib::args::AttribArgs;
+use super::commands::backup::{BackupArgs, RestoreArgs};
+use super::commands::console::ConsoleArgs;
+use super::commands::data::RangeAction;
+use super::commands::export::ExportArgs;
+use super::commands::hardware::{
     AliveArgs, EventlogArgs, InventoryArgs, MachineArgs, PowerArgs, SensorsArgs, SetbootArgs, ShellArgs,
 };
-use super::members::{InviteArgs, JoinArgs};
-use super::monitor::{MonitorArgs, StateArgs};
+use super::commands::hooks::HooksAction;
+use super::commands::import::ImportArgs;
+use super::commands::log::LogArgs;
+use super::commands::members::{InviteArgs, JoinArgs};
+use super::commands::monitor::{MonitorArgs, StateArgs};
+use super::commands::rebalance::RebalanceArgs;
+use super::commands::reserve::ReserveArgs;
+use super::commands::rights::RightsArgs;
+use super::commands::run::RunArgs;
+use super::commands::watch::{EventsArgs, WaitArgs};
+use super::commands::what_if::WhatIfArgs;
 use super::offline::{DemoArgs, InitArgs, RecoverArgs};
 use super::options::{Global, duration};
-use super::rebalance::RebalanceArgs;
-use super::reserve::ReserveArgs;
-use super::rights::RightsArgs;
-use super::run::RunArgs;
-use super::watch::{EventsArgs, WaitArgs};
-use super::what_if::WhatIfArgs;
 
 /// Several management servers that act as one
 #[derive(Debug, Parser)]

@@ -8,7 +8,7 @@ use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{Environment, RUNTIME_DIR};
 use collective_inventory::hardware_address;
 
-use super::machines::quoted;
+use super::commands::hardware::quoted;
 use super::overview::is_command;
 
 const PROGRAM: &str = "collective ";

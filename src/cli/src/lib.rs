@@ -2,43 +2,20 @@
 //!
 //! [`run`] receives its arguments, environment and streams from the caller, so that tests reach every exit code.
 
-mod actions;
 mod aliases;
 mod args;
-mod attributes;
-pub mod backup;
-mod claim;
+mod commands;
 mod completion;
-mod console;
 mod context;
-mod data;
-mod export;
-mod find;
 mod format;
 mod hints;
-mod history;
-mod hooks;
-mod import;
 mod input;
-mod local;
-mod log;
-mod machines;
-mod members;
-mod monitor;
 mod offline;
 mod options;
 mod overview;
-mod rebalance;
-mod renaming;
 mod render;
-mod reserve;
-mod rights;
-mod run;
 mod shared;
 mod text;
-mod topics;
-mod watch;
-mod what_if;
 
 #[cfg(test)]
 mod tests;
@@ -53,11 +30,16 @@ use collective_api::{ErrorCode, Refusal, Refused};
 use collective_config::Environment;
 
 use self::args::{Cli, Command, ConfigAction, GroupAction, InvitesAction, NodeAction};
-use self::attributes::args::AttribAction;
+use self::commands::attrib::args::AttribAction;
+use self::commands::hooks::HooksAction;
+use self::commands::{
+    action, attrib, claim, console, data, export, find, hardware, help, history, hooks, import, local, log, members,
+    monitor, rebalance, renaming, reserve, rights, run, watch, what_if,
+};
 use self::context::{Context, refuse};
-use self::hooks::HooksAction;
 use self::options::Format;
 use self::text::EscapingWriter;
+pub use commands::backup;
 pub use context::{Failure, Io};
 pub use offline::{DemoArgs, InitArgs, Offline, RecoverArgs};
 
@@ -227,10 +209,10 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Drain { member, now } => members::each(cx, &member, |cx, name| members::drain(cx, name, now)),
         Command::Undrain { member } => members::each(cx, &member, members::undrain),
         Command::Attrib(args) => match args.action {
-            Some(AttribAction::Conflicts { noderange, stale }) => attributes::conflicts(cx, noderange, stale),
+            Some(AttribAction::Conflicts { noderange, stale }) => attrib::conflicts(cx, noderange, stale),
             Some(AttribAction::History(args)) => history::show(cx, &args),
             Some(AttribAction::Undo(args)) => history::undo(cx, &args),
-            None => attributes::attrib(cx, args),
+            None => attrib::attrib(cx, args),
         },
         Command::Node { action } => match action {
             NodeAction::List { noderange, delimiter, stale, states } if states.are_wanted() => {
@@ -259,19 +241,19 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Rebalance(args) => rebalance::rebalance(cx, args),
         Command::Range { action } => data::range(cx, action),
         Command::Run(args) => run::run(cx, args),
-        Command::Power(args) => machines::power(cx, args),
-        Command::Setboot(args) => machines::set_boot(cx, args),
-        Command::Identify(args) => machines::act(cx, "identify", args),
-        Command::Sensors(args) => machines::sensors(cx, args),
-        Command::Health(args) => machines::act(cx, "health", args),
-        Command::Eventlog(args) => machines::eventlog(cx, args),
-        Command::Inventory(args) => machines::inventory(cx, args),
-        Command::Alive(args) => machines::alive(cx, args),
-        Command::Shell(args) => machines::shell(cx, args),
-        Command::Bmcreset(args) => machines::act(cx, "bmcreset", args),
+        Command::Power(args) => hardware::power(cx, args),
+        Command::Setboot(args) => hardware::set_boot(cx, args),
+        Command::Identify(args) => hardware::act(cx, "identify", args),
+        Command::Sensors(args) => hardware::sensors(cx, args),
+        Command::Health(args) => hardware::act(cx, "health", args),
+        Command::Eventlog(args) => hardware::eventlog(cx, args),
+        Command::Inventory(args) => hardware::inventory(cx, args),
+        Command::Alive(args) => hardware::alive(cx, args),
+        Command::Shell(args) => hardware::shell(cx, args),
+        Command::Bmcreset(args) => hardware::act(cx, "bmcreset", args),
         Command::Console(args) => console::console(cx, args),
         Command::Events(args) => watch::events(cx, &args),
-        Command::Action { action } => actions::run(cx, action),
+        Command::Action { action } => action::run(cx, action),
         Command::WhatIf(args) => what_if::what_if(cx, &args),
         Command::Claim { node, assignments } => claim::claim(cx, &node, assignments),
         Command::MayDeploy { node } => claim::may_deploy(cx, &node),
@@ -285,7 +267,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Config { action } => local::config(cx, action),
         Command::Gen { action } => local::generate(cx, action),
         Command::Demo(args) => Ok((cx.offline.demo)(args)),
-        Command::Help { words } => topics::help(cx, &words),
+        Command::Help { words } => help::help(cx, &words),
     }
 }
 

@@ -21,7 +21,7 @@ use collective_types::roster::Roster;
 use collective_types::time::{Instant, Now, time_text};
 
 use crate::event::{Effect, RequestId, Ticket};
-use crate::past_events::PastEvents;
+use crate::event_log::EventLog;
 
 /// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment only.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
@@ -113,7 +113,7 @@ pub(crate) struct Outbox {
     refused: BTreeSet<Ticket>,
     refuses_since: Option<Instant>,
     /// Recent events, for `collective events`.
-    pub(crate) log: PastEvents,
+    pub(crate) log: EventLog,
     last_entry: u64,
     last_number: u64,
 }

@@ -18,8 +18,8 @@
 //! | `membership` | the next roster: admissions and votes |
 //! | `ownership` | which nodes this member manages, and actions on them |
 //!
-//! Answers read, orders act: `api` answers questions and plans writes from [`Parts`], through which nothing can be changed.
-//! What a request changes is done in `core/orders.rs`.
+//! Answers read, orders act: `api` answers questions and plans writes from [`CoreView`], through which nothing can be changed.
+//! What a request changes is done in `src/core/src/core/commands.rs`.
 //!
 //! The daemon performs the effects in the order given. Anything that must be durable before others see it is saved
 //! first and sent when the save's `Saved` event arrives.
@@ -28,14 +28,14 @@
 #![cfg_attr(not(test), warn(clippy::needless_pass_by_ref_mut))]
 
 mod adopt;
-mod again;
-mod log;
-mod orders;
+mod audit;
+mod batch;
+mod commands;
+mod planted_bugs;
 mod receive;
-mod spoil;
+mod replan;
 #[cfg(test)]
 mod tests;
-mod turn;
 mod update;
 mod wake;
 
@@ -51,17 +51,14 @@ use collective_types::time::{Instant, Now};
 use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng, SeedableRng};
 
-pub use crate::api::looks::OwnCopy;
-pub use crate::api::lookups::{Answer, AnswerStream, members_of};
-pub use crate::api::stored::Stored;
 use crate::calls::questions::Questions;
 use crate::context::{Changed, Context, Outbox};
-use crate::core::log::ChangeLog;
-use crate::core::orders::Deferred;
-use crate::core::orders::catching_up::CatchingUp;
-use crate::core::orders::imports::Imports;
-use crate::core::orders::name_lock::NameLock;
-use crate::core::turn::{Stirred, Turn};
+use crate::core::audit::ChangeLog;
+use crate::core::batch::{Dirty, EventBatch};
+use crate::core::commands::Deferred;
+use crate::core::commands::imports::Imports;
+use crate::core::commands::name_lock::NameLock;
+use crate::core::commands::read_barrier::ReadBarrier;
 use crate::core::wake::Derived;
 use crate::data::Data;
 use crate::data::data_keys::Keys;
@@ -72,8 +69,11 @@ use crate::membership::joining::JoinConnection;
 use crate::ownership::Ownership;
 use crate::ownership::actions::Actions;
 use crate::ownership::states::States;
-use crate::parts::Parts;
 use crate::peers::Peers;
+pub use crate::queries::lookups::{Answer, AnswerStream, members_of};
+pub use crate::queries::read_only_actions::OwnCopy;
+pub use crate::queries::stored_values::Stored;
+use crate::view::CoreView;
 
 /// One member as a state machine. See the module's documentation.
 #[derive(Debug)]
@@ -90,7 +90,7 @@ pub struct Core {
     /// Requests that arrived while this member waits for its first grants under a new roster.
     pub(super) deferred: Vec<Deferred>,
     /// Orders that wait until this member has what a majority has.
-    pub(super) catching_up: Vec<CatchingUp>,
+    pub(super) catching_up: Vec<ReadBarrier>,
     /// Orders that wait until no other member renames or removes anything.
     pub(super) name_lock: NameLock,
     /// Requests that set the first secrets and wait for a key to seal them with.
@@ -102,7 +102,7 @@ pub struct Core {
     pub(super) machine: MachineTrouble,
     /// Whether this member has stopped.
     halted: bool,
-    turn: Turn,
+    turn: EventBatch,
     derived: Derived,
     wake: Option<Instant>,
 }
@@ -143,7 +143,7 @@ impl Core {
             log: ChangeLog::default(),
             machine: MachineTrouble::default(),
             halted: false,
-            turn: Turn::default(),
+            turn: EventBatch::default(),
             derived: Derived::default(),
             wake: None,
             cx: Context {
@@ -175,7 +175,7 @@ impl Core {
         let ids: Vec<_> = core.cx.roster.ids().collect();
         core.peers.swim.set_members(ids.into_iter(), now.boot);
         core.peers.update_links(&mut core.cx);
-        let effects = core.finish(Stirred::All);
+        let effects = core.finish(Dirty::All);
         (core, effects)
     }
 
@@ -185,9 +185,9 @@ impl Core {
     }
 
     /// Returns the parts, to look at. Every other method changes the member.
-    pub fn parts(&self) -> Parts<'_> {
+    pub fn parts(&self) -> CoreView<'_> {
         let Self { cx, peers, leases, data, membership, ownership, machine, .. } = self;
-        Parts { cx, peers, leases, data, membership, ownership, machine }
+        CoreView { cx, peers, leases, data, membership, ownership, machine }
     }
 
     /// Handles an event and returns whether the derived state may have changed.

@@ -51,7 +51,7 @@ ids! {
 pub type Ticket = u64;
 
 /// The job id with which [`Effect::Extend`] addresses all hooks that act for nodes. Each goes on as long as
-/// [`Parts::acts_until`](super::parts::Parts::acts_until) says for its node.
+/// [`CoreView::acts_until`](super::view::CoreView::acts_until) says for its node.
 pub(crate) const EVERY_HOOK: JobId = JobId(0);
 
 /// The voter settings of a member's own configuration.
@@ -392,7 +392,7 @@ pub enum Work {
     ListActions,
     /// Tell whether an action may change machines: the status is 1 if so, and otherwise 0. The output has the lines
     /// [`Work::URGENT`] and [`Work::LIGHT`] if they apply.
-    Weigh {
+    Classify {
         /// The name of the action.
         action: String,
         /// Its arguments.
@@ -413,9 +413,9 @@ pub enum Work {
 }
 
 impl Work {
-    /// The answer to [`Work::Weigh`] for an action that must not wait behind long ones.
+    /// The answer to [`Work::Classify`] for an action that must not wait behind long ones.
     pub const URGENT: &str = "urgent";
-    /// The answer to [`Work::Weigh`] for a call of a management controller, which mostly waits.
+    /// The answer to [`Work::Classify`] for a call of a management controller, which mostly waits.
     pub const LIGHT: &str = "light";
 
     /// Returns whether it is done for a node. Otherwise the job names the member itself.

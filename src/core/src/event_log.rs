@@ -9,7 +9,7 @@ const EVENTS_MAX: usize = 2_000;
 
 /// The latest events.
 #[derive(Debug, Default)]
-pub(crate) struct PastEvents {
+pub(crate) struct EventLog {
     /// About single nodes: a takeover has one for each.
     of_nodes: VecDeque<LoggedEvent>,
     /// About the states of machines: a power cut has one for each.
@@ -17,7 +17,7 @@ pub(crate) struct PastEvents {
     others: VecDeque<LoggedEvent>,
 }
 
-impl PastEvents {
+impl EventLog {
     pub(crate) fn push(&mut self, event: LoggedEvent) {
         let events = match event.kind {
             EventKind::ManagerChanged | EventKind::AttributeChanged => &mut self.of_nodes,
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn a_takeover_of_thousands_of_nodes_hides_no_other_event() {
-        let mut events = PastEvents::default();
+        let mut events = EventLog::default();
         for seq in 0..5_000 {
             events.push(LoggedEvent {
                 change: None,

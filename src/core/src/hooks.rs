@@ -67,7 +67,7 @@ pub struct Hook {
 
 /// An event as hooks are told of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ToldEvent {
+pub struct HookEvent {
     /// The member that runs the hooks.
     pub member: MemberName,
     /// The event.
@@ -77,7 +77,7 @@ pub struct ToldEvent {
     only: Option<Source>,
 }
 
-impl ToldEvent {
+impl HookEvent {
     fn is_for(&self, hook: &Hook) -> bool {
         self.only.is_none_or(|only| (only == Source::Shared) == hook.script.is_some())
     }
@@ -99,7 +99,7 @@ pub struct Start {
     /// The hook.
     pub hook: Hook,
     /// The events to pass to it, all of one kind. A hook that takes no batches gets one.
-    pub events: Vec<Arc<ToldEvent>>,
+    pub events: Vec<Arc<HookEvent>>,
     /// When the right to act ends, unless it is renewed.
     pub deadline: Instant,
     /// How long it may run.
@@ -194,20 +194,20 @@ struct Right {
 #[derive(Debug)]
 struct Waiting {
     hook: Hook,
-    event: Arc<ToldEvent>,
+    event: Arc<HookEvent>,
 }
 
 /// The events that wait for one batch hook.
 #[derive(Debug)]
 struct Gathering {
-    events: VecDeque<Arc<ToldEvent>>,
+    events: VecDeque<Arc<HookEvent>>,
     due: Instant,
 }
 
 #[derive(Debug)]
 struct Running {
     hook: Hook,
-    events: Vec<Arc<ToldEvent>>,
+    events: Vec<Arc<HookEvent>>,
     /// The nodes that it acts for.
     nodes: BTreeSet<NodeName>,
 }
@@ -229,7 +229,7 @@ enum Verdict {
 #[derive(Debug, Default)]
 pub struct HookQueue {
     /// The events that came after the directory was last read.
-    arrived: Vec<Arc<ToldEvent>>,
+    arrived: Vec<Arc<HookEvent>>,
     /// Whether the directory is being read for earlier ones.
     is_reading: bool,
     waiting: VecDeque<Waiting>,
@@ -249,16 +249,16 @@ impl HookQueue {
             let (Some(node), Some(until)) = (event.node.clone(), until) else { return };
             self.rights.insert(node, Right { token: event.token.clone(), since: now, until });
         }
-        self.arrived.push(Arc::new(ToldEvent { member, event, since: now, only: None }));
+        self.arrived.push(Arc::new(HookEvent { member, event, since: now, only: None }));
     }
 
     /// Takes in an event about another member, for those hooks that this member runs for all.
     pub fn happened_for(&mut self, source: Source, member: MemberName, event: LoggedEvent, now: Instant) {
-        self.arrived.push(Arc::new(ToldEvent { member, event, since: now, only: Some(source) }));
+        self.arrived.push(Arc::new(HookEvent { member, event, since: now, only: Some(source) }));
     }
 
     /// Returns the events for which the directory must be read, once for all of them. [`Self::place`] takes them back.
-    pub fn take_arrived(&mut self) -> Vec<Arc<ToldEvent>> {
+    pub fn take_arrived(&mut self) -> Vec<Arc<HookEvent>> {
         self.is_reading = true;
         std::mem::take(&mut self.arrived)
     }
@@ -269,7 +269,7 @@ impl HookQueue {
     }
 
     /// Lets events wait for each of the hooks.
-    pub fn place(&mut self, events: &[Arc<ToldEvent>], hooks: &[Hook], now: Instant) {
+    pub fn place(&mut self, events: &[Arc<HookEvent>], hooks: &[Hook], now: Instant) {
         let pairs = events.iter().flat_map(|event| hooks.iter().map(move |hook| (event, hook)));
         for (event, hook) in pairs.filter(|(event, hook)| event.is_for(hook)) {
             if self.waiting_count() >= WAITING_MAX {
@@ -304,7 +304,7 @@ impl HookQueue {
         Some(Start { id, hook, events, deadline, timeout })
     }
 
-    fn next_batch(&mut self, now: Instant) -> Option<(Hook, Vec<Arc<ToldEvent>>, Instant)> {
+    fn next_batch(&mut self, now: Instant) -> Option<(Hook, Vec<Arc<HookEvent>>, Instant)> {
         let is_running = |hook: &Hook| self.running.values().any(|running| running.hook == *hook);
         let is_due = |(hook, gathering): &(&Hook, &Gathering)| gathering.due <= now && !is_running(hook);
         let due: Vec<Hook> = self.gathering.iter().filter(is_due).map(|(hook, _)| hook.clone()).collect();
@@ -312,7 +312,7 @@ impl HookQueue {
             let Some(Gathering { events, .. }) = self.gathering.remove(&hook) else { continue };
             let (mut batch, mut deadline, mut later) = (Vec::new(), None, VecDeque::new());
             for event in events {
-                let kind = batch.first().map_or(event.event.kind, |first: &Arc<ToldEvent>| first.event.kind);
+                let kind = batch.first().map_or(event.event.kind, |first: &Arc<HookEvent>| first.event.kind);
                 match self.verdict(&event, BATCH_TIMEOUT, now) {
                     Verdict::Now(until) if event.event.kind == kind && batch.len() < BATCH_MAX => {
                         batch.push(event);
@@ -334,7 +334,7 @@ impl HookQueue {
         None
     }
 
-    fn next_single(&mut self, now: Instant) -> Option<(Hook, Vec<Arc<ToldEvent>>, Instant)> {
+    fn next_single(&mut self, now: Instant) -> Option<(Hook, Vec<Arc<HookEvent>>, Instant)> {
         if self.running.values().filter(|running| !running.hook.takes_batches).count() >= RUNNING_MAX {
             return None;
         }
@@ -361,14 +361,14 @@ impl HookQueue {
     }
 
     /// Returns whether this member has managed the event's node ever since the event. Other events are always current.
-    fn is_current(&self, event: &ToldEvent) -> bool {
+    fn is_current(&self, event: &HookEvent) -> bool {
         let right = |node| {
             self.rights.get(node).is_some_and(|right| right.token == event.event.token && right.since <= event.since)
         };
         event.node().is_none_or(right)
     }
 
-    fn verdict(&self, event: &ToldEvent, timeout: Duration, now: Instant) -> Verdict {
+    fn verdict(&self, event: &HookEvent, timeout: Duration, now: Instant) -> Verdict {
         let right = event.node().and_then(|node| self.rights.get(node));
         let within = if event.node().is_some() { NODE_WITHIN } else { OTHER_WITHIN };
         if !self.is_current(event) {
@@ -443,13 +443,13 @@ impl HookQueue {
         is_told
     }
 
-    fn wait_again(&mut self, hook: Hook, events: Vec<Arc<ToldEvent>>, end: End, now: Instant) {
+    fn wait_again(&mut self, hook: Hook, events: Vec<Arc<HookEvent>>, end: End, now: Instant) {
         if !hook.takes_batches {
             events.into_iter().for_each(|event| self.waiting.push_front(Waiting { hook: hook.clone(), event }));
             return;
         }
         // The hook had its start for a node that has moved on meanwhile, so that one is not counted as missed.
-        let is_left = |event: &Arc<ToldEvent>| end == End::NotStarted || self.is_current(event);
+        let is_left = |event: &Arc<HookEvent>| end == End::NotStarted || self.is_current(event);
         let left: Vec<_> = events.into_iter().filter(is_left).collect();
         if left.is_empty() {
             return;

@@ -9,7 +9,6 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod api;
 mod calls;
 mod context;
 pub mod core;
@@ -17,12 +16,13 @@ mod data;
 pub mod elastic;
 pub mod election;
 pub mod event;
+mod event_log;
 pub mod hooks;
 mod leases;
 mod membership;
 mod ownership;
-pub mod parts;
-mod past_events;
 mod peers;
+mod queries;
 #[cfg(test)]
 mod restart_tests;
+pub mod view;

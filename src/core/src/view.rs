@@ -25,7 +25,7 @@ use crate::peers::publish::OwnFacts;
 
 /// The parts of a member, to look at. Nothing can be changed through them; the functions of `api` are their methods, too.
 #[derive(Clone, Copy, Debug)]
-pub struct Parts<'a> {
+pub struct CoreView<'a> {
     pub(super) cx: &'a Context,
     pub(super) peers: &'a Peers,
     pub(super) leases: &'a Leases,
@@ -35,7 +35,7 @@ pub struct Parts<'a> {
     pub(super) machine: &'a MachineTrouble,
 }
 
-impl<'a> Parts<'a> {
+impl<'a> CoreView<'a> {
     /// Returns whether this member acts for a node at this moment (R5). The result is never cached.
     pub fn acts(&self, node: &NodeName, now: Instant) -> bool {
         self.ownership.acts(self.cx, self.leases, node, now)

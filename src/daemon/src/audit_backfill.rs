@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::handler::{Asked, ask};
+use super::handler::{PendingRequest, ask};
 
 /// How often a member looks whether it has joined: while it is alone, and after it has tried to copy.
 const LOOK_EVERY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
@@ -20,7 +20,7 @@ const PAGE: (usize, usize) = (2_000, 100);
 const WITHIN: Duration = Duration::from_secs(30);
 
 /// Starts to look; ends with the daemon.
-pub(super) fn start(requests: mpsc::Sender<Asked>, state_dir: PathBuf) {
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) {
     tokio::spawn(async move {
         let mut pause = LOOK_EVERY.0;
         loop {
@@ -47,7 +47,7 @@ pub(super) fn start(requests: mpsc::Sender<Asked>, state_dir: PathBuf) {
 }
 
 /// Returns the lines that only others have, the oldest first; none unless most members answer.
-async fn lines_of_others(requests: &mpsc::Sender<Asked>) -> Option<Vec<String>> {
+async fn lines_of_others(requests: &mpsc::Sender<PendingRequest>) -> Option<Vec<String>> {
     let (mut lines, mut until_ms) = (BTreeSet::new(), None);
     for _ in 0..PAGE.1 {
         let filter = LogFilter { until_ms, to_copy: true, ..LogFilter::default() };

@@ -9,14 +9,14 @@ use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
-use super::handler::{Asked, ask};
+use super::handler::{PendingRequest, ask};
 use super::monitoring::ANSWER_WITHIN;
 
 /// How often to look for them.
 const EVERY: Duration = Duration::from_secs(3_600);
 
 /// Starts to look for them; ends with the daemon. They stay as long as this member lacks data.
-pub(super) fn start(requests: mpsc::Sender<Asked>, state_dir: PathBuf) {
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) {
     tokio::spawn(async move {
         loop {
             sleep(EVERY).await;

@@ -1,14 +1,14 @@
 //! One session of a daemon: the loop that passes events to the core and performs the core's effects in order.
 
 mod addresses;
+mod batching;
+mod history;
 mod hooks;
 mod joining;
 mod network;
-mod past;
 mod requests;
 mod rights;
 mod saves;
-mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ use collective_core::core::{Answer, Core};
 use collective_core::event::{
     Effect, Event, InitialState, Intent, Job, JobId, JoinId, MachineTrouble, RequestId, Ticket, Work,
 };
-use collective_db::{Actor, ReadPast};
+use collective_db::{Actor, ReadHistory};
 use collective_net::gossip::{Admission, Gossip, GossipConfig, GossipEvent, PeerTransport};
 use collective_net::{CloseCode, Identity, Net, NetEvent};
 use collective_nodes::secrets::MemberKey;
@@ -37,13 +37,13 @@ use collective_types::identity::{Fingerprint, InviteId, SessionId};
 use collective_types::name::MemberName;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::batching::Batching;
+use self::history::HistoryWatch;
 use self::hooks::Undecided;
 use self::network::RouteWatch;
-use self::past::PastWatch;
-use self::turns::Turns;
 use super::enrol::Enrolled;
-use super::handler::Asked;
-use super::machine::{Home, Jobs, Machine, random};
+use super::handler::PendingRequest;
+use super::machine::{Jobs, Machine, Storage, random};
 use super::seeds::Joining;
 use super::state::{self, PendingJoin, State};
 
@@ -81,7 +81,7 @@ pub(super) enum LoopEvent {
     /// An action has ended.
     JobDone(JobId, ActionResult),
     /// A request that a task has prepared, or that had to wait a moment.
-    Asked(Asked),
+    Asked(PendingRequest),
 }
 
 /// The event loop of one session, with everything that it owns.
@@ -90,7 +90,7 @@ pub(super) struct Driver {
     core: Core,
     machine: Arc<dyn Machine>,
     /// Handed over when the session ends.
-    storage: Option<(Box<dyn Home>, Box<dyn Saver>)>,
+    storage: Option<(Box<dyn Storage>, Box<dyn Saver>)>,
     net: Arc<Net>,
     net_events: mpsc::Receiver<NetEvent>,
     /// The first message on each new link.
@@ -115,7 +115,7 @@ pub(super) struct Driver {
     route_watch: RouteWatch,
     loop_events: mpsc::UnboundedReceiver<LoopEvent>,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
-    turns: Turns,
+    turns: Batching,
     replies: BTreeMap<RequestId, oneshot::Sender<Answer>>,
     join_replies: BTreeMap<JoinId, oneshot::Sender<JoinAnswer>>,
     /// Saves that a full disk refused, and all later ones, in order.
@@ -131,9 +131,9 @@ pub(super) struct Driver {
     /// This member's name according to its configuration or its host name.
     own_name: Option<MemberName>,
     /// Reads old changes of documents.
-    past: Option<ReadPast>,
+    past: Option<ReadHistory>,
     /// Copies old changes that this member lacks.
-    past_watch: PastWatch,
+    past_watch: HistoryWatch,
     /// The configuration in force, for those who ask.
     configuration: Vec<String>,
     /// Why this member has not joined the collective of its seeds.
@@ -262,7 +262,7 @@ impl Driver {
             route_watch: RouteWatch::new(),
             loop_events,
             to_loop,
-            turns: Turns::default(),
+            turns: Batching::default(),
             replies: BTreeMap::new(),
             join_replies: BTreeMap::new(),
             held_back: BTreeMap::new(),
@@ -273,7 +273,7 @@ impl Driver {
             join_key: None,
             own_name: config.member_name().ok(),
             past,
-            past_watch: PastWatch::new(),
+            past_watch: HistoryWatch::new(),
             configuration: config.lines(),
             joining,
             trouble: MachineTrouble::default(),
@@ -303,7 +303,7 @@ impl Driver {
     /// When the disk failed. After that, nothing in memory can be assumed to be on disk (fsyncgate).
     pub(super) async fn run(
         &mut self,
-        requests: &mut mpsc::Receiver<Asked>,
+        requests: &mut mpsc::Receiver<PendingRequest>,
         mut stop: Pin<&mut impl Future<Output = ()>>,
     ) -> anyhow::Result<Ended> {
         let mut stopping = false;
@@ -489,7 +489,7 @@ impl Driver {
     }
 
     /// Lets the last frames leave, closes the network, and returns what the next session needs.
-    async fn end(&mut self) -> anyhow::Result<(Box<dyn Home>, Box<dyn Store>)> {
+    async fn end(&mut self) -> anyhow::Result<(Box<dyn Storage>, Box<dyn Store>)> {
         self.jobs.stop().await;
         tokio::time::sleep(CLOSE_AFTER).await;
         self.publisher.abort();

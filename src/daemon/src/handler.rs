@@ -15,7 +15,7 @@ const WAITING_MAX: usize = 256;
 
 /// A request on its way to the loop.
 #[derive(Debug)]
-pub struct Asked {
+pub struct PendingRequest {
     /// The request.
     pub request: Request,
     /// Who sent it.
@@ -27,17 +27,21 @@ pub struct Asked {
 }
 
 /// Sends the loop a request of the daemon itself; returns `None` if the daemon ends.
-pub(super) async fn ask(requests: &mpsc::Sender<Asked>, request: Request, within: Duration) -> Option<Response> {
+pub(super) async fn ask(
+    requests: &mpsc::Sender<PendingRequest>,
+    request: Request,
+    within: Duration,
+) -> Option<Response> {
     let (answer, answered) = oneshot::channel();
-    requests.send(Asked { request, by: RequestOrigin::default(), within, answer }).await.ok()?;
+    requests.send(PendingRequest { request, by: RequestOrigin::default(), within, answer }).await.ok()?;
     answered.await.ok().map(Answer::whole)
 }
 
 /// The local API's end of the channel.
-struct ToLoop(mpsc::Sender<Asked>);
+struct ToLoop(mpsc::Sender<PendingRequest>);
 
 /// Creates both ends of the channel. The sender is for requests of the daemon itself.
-pub(super) fn channel() -> (Arc<dyn Handler>, mpsc::Sender<Asked>, mpsc::Receiver<Asked>) {
+pub(super) fn channel() -> (Arc<dyn Handler>, mpsc::Sender<PendingRequest>, mpsc::Receiver<PendingRequest>) {
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
     (Arc::new(ToLoop(sender.clone())), sender, receiver)
 }
@@ -47,7 +51,7 @@ impl Handler for ToLoop {
     async fn request(&self, request: Request, by: RequestOrigin, deadline: Duration) -> Answer {
         let (answer, answered) = oneshot::channel();
         let unanswered = if request.is_write() { ended_during_write } else { ending };
-        let asked = Asked { request, by, within: deadline, answer };
+        let asked = PendingRequest { request, by, within: deadline, answer };
         if self.0.send(asked).await.is_err() {
             return ending().into();
         }

@@ -19,11 +19,11 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
+use super::audit_events::Notes;
 use super::consoles::Consoles;
-use super::looks::Look;
 use super::machine::{Done, Jobs, TellService};
 use super::monitoring::Monitors;
-use super::notes::Notes;
+use super::read_only_actions::Look;
 use crate::actions::{
     self, ActionError, Actions, Authority, Definitions, HookRunner, Hooks, Outcome, Runner, ServiceRunner, Status,
     Stops, Stream,
@@ -136,7 +136,7 @@ impl Jobs for Commands {
             Work::Run { action, arguments } => (action.clone(), arguments.clone()),
             Work::Monitor { action } => (action.clone(), Vec::new()),
             Work::ListActions => return done(listed(job, member, &Actions::load(&self.actions_dir, &self.shared))),
-            Work::Weigh { action, arguments } => {
+            Work::Classify { action, arguments } => {
                 // An action that cannot run is refused when it is to begin.
                 let action = Actions::find(&self.actions_dir, &self.shared, action);
                 let changes = action.as_ref().is_ok_and(|action| action.changes_with(arguments));

@@ -7,31 +7,31 @@
 
 pub mod actions;
 pub mod admin;
+mod audit_backfill;
+mod audit_events;
+mod cleanup;
 pub mod clock;
 mod consoles;
 mod demo;
 mod driver;
-mod earlier_log;
 mod enrol;
 mod files;
-mod first_process;
 mod handler;
 mod imports;
+mod init_process;
 mod jobs;
-mod last_resort;
-mod looks;
 pub mod machine;
 mod monitoring;
-mod notes;
 mod passwords;
 pub mod persist;
 pub mod program;
+mod read_only_actions;
 mod recording;
 pub mod recover;
 mod seeds;
-mod service;
+mod shutdown_timer;
 mod state;
-mod tidying;
+mod systemd;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -52,15 +52,15 @@ use crate::actions::Stops;
 use crate::admin::{AdminSockets, Counts, ServerThread};
 pub use demo::demo;
 use driver::{Driver, Ended};
-pub use first_process::run_as_first_process;
-pub use handler::Asked;
-pub use last_resort::end_in_time;
+pub use handler::PendingRequest;
+pub use init_process::run_as_first_process;
 use machine::{Host, Machine};
 use monitoring::Monitors;
 use seeds::Joining;
-use service::Service;
+pub use shutdown_timer::end_in_time;
 use state::State;
 pub use state::initialise;
+use systemd::Service;
 
 /// Options that the configuration does not have, for running several daemons in one process.
 #[derive(Debug, Default)]
@@ -118,7 +118,7 @@ async fn serve(
     let joining = Joining::default();
     let (handler, inner, requests) = handler::channel();
     if let Some(service) = service {
-        tokio::spawn(service::tell_status(service.clone(), inner.clone()));
+        tokio::spawn(systemd::tell_status(service.clone(), inner.clone()));
     }
     let left = Stops::in_runtime_dir(&config.runtime_dir);
     tokio::task::spawn_blocking(move || {
@@ -126,8 +126,8 @@ async fn serve(
     });
     monitoring::start(inner.clone(), monitors);
     recording::start(inner.clone());
-    earlier_log::start(inner.clone(), config.state_dir.clone());
-    tidying::start(inner.clone(), config.state_dir.clone());
+    audit_backfill::start(inner.clone(), config.state_dir.clone());
+    cleanup::start(inner.clone(), config.state_dir.clone());
     seeds::start(config, &state, inner, joining.clone());
     let admin = ServerThread::start(sockets, handler)?;
     let stop = async {
@@ -160,7 +160,7 @@ fn tell_name(config: &Config, state: &State) {
 pub fn run_on<'a>(
     machine: Arc<dyn Machine>,
     config: &'a Config,
-    requests: mpsc::Receiver<Asked>,
+    requests: mpsc::Receiver<PendingRequest>,
     stop: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, anyhow::Result<()>> {
     Box::pin(async move {
@@ -174,7 +174,7 @@ async fn run_sessions(
     config: &Config,
     (machine, joining): (Arc<dyn Machine>, Joining),
     state: State,
-    mut requests: mpsc::Receiver<Asked>,
+    mut requests: mpsc::Receiver<PendingRequest>,
     stop: BoxFuture<'_, ()>,
     mut ready: Option<oneshot::Sender<SocketAddr>>,
 ) -> anyhow::Result<()> {

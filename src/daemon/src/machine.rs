@@ -20,7 +20,7 @@ use collective_config::Config;
 use collective_core::core::Core;
 use collective_core::event::{Effect, Event, Job, JobId, Service as NodeService, ServiceNews, Ticket};
 use collective_core::hooks::Source;
-use collective_db::{ReadPast, ShardId};
+use collective_db::{ReadHistory, ShardId};
 use collective_net::{Identity, NetConfig, Switch};
 use collective_store::{History, HistoryLimits, OnDamage, RedbStore, Report, Saver, StateDir, Store, StoreThread};
 use collective_types::name::{MemberName, NodeName};
@@ -35,7 +35,7 @@ use super::files::{self, Found};
 use super::jobs::Commands;
 use super::monitoring::Monitors;
 use super::persist;
-use super::service::Service;
+use super::systemd::Service;
 use crate::admin::Counts;
 
 /// Returns the first message on each new link.
@@ -87,10 +87,10 @@ pub trait Machine: fmt::Debug + Send + Sync {
     ///
     /// # Errors
     /// When it is in use or cannot be trusted.
-    fn home(&self, config: &Config) -> anyhow::Result<Box<dyn Home>>;
+    fn home(&self, config: &Config) -> anyhow::Result<Box<dyn Storage>>;
 
     /// Returns what reads old changes of documents; none if the machine keeps none.
-    fn past(&self, _config: &Config) -> Option<ReadPast> {
+    fn past(&self, _config: &Config) -> Option<ReadHistory> {
         None
     }
 
@@ -130,7 +130,7 @@ pub enum Key {
 }
 
 /// Where a member keeps its keys and its records.
-pub trait Home: fmt::Debug + Send {
+pub trait Storage: fmt::Debug + Send {
     /// Reads a key and its certificate; returns `None` if there is none.
     ///
     /// # Errors
@@ -204,7 +204,7 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     }
 
     /// Returns an action as a member without quorum runs it; none unless it only reads with these arguments.
-    fn look(&self, _action: &str, _arguments: &[String]) -> Option<super::looks::Look> {
+    fn look(&self, _action: &str, _arguments: &[String]) -> Option<super::read_only_actions::Look> {
         None
     }
 
@@ -360,13 +360,13 @@ impl Machine for Host {
         found.unwrap_or_default()
     }
 
-    fn home(&self, config: &Config) -> anyhow::Result<Box<dyn Home>> {
+    fn home(&self, config: &Config) -> anyhow::Result<Box<dyn Storage>> {
         Ok(Box::new(StateDir::open(&config.state_dir)?))
     }
 
-    fn past(&self, config: &Config) -> Option<ReadPast> {
+    fn past(&self, config: &Config) -> Option<ReadHistory> {
         let history = History::in_state_dir(&config.state_dir, HistoryLimits::default());
-        Some(ReadPast::new(move |shard: ShardId, after| {
+        Some(ReadHistory::new(move |shard: ShardId, after| {
             let (blocks, next) = history.read(shard.number(), after).unwrap_or_else(|error| {
                 tracing::warn!(%error, "the history cannot be read; answers lack what was written earlier");
                 Default::default()
@@ -420,7 +420,7 @@ fn folder(dir: &StateDir, key: Key) -> PathBuf {
     }
 }
 
-impl Home for StateDir {
+impl Storage for StateDir {
     fn load_identity(&self, key: Key) -> anyhow::Result<Option<Identity>> {
         let folder = folder(self, key);
         let Some(files) = collective_store::load_identity(&folder)? else { return Ok(None) };

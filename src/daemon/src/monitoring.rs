@@ -9,7 +9,7 @@ use collective_types::name::{MemberName, NodeName};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::handler::{Asked, ask};
+use super::handler::{PendingRequest, ask};
 
 /// How often to find out which monitors watch which nodes.
 const PLAN_EVERY: Duration = Duration::from_secs(10);
@@ -101,7 +101,7 @@ impl Monitors {
 }
 
 /// Starts to monitor; ends with the daemon.
-pub(super) fn start(requests: mpsc::Sender<Asked>, monitors: Arc<Monitors>) {
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>) {
     tokio::spawn(async move {
         while let Some(plan) = plan(&requests).await {
             let (next, is_idle) = (Instant::now() + PLAN_EVERY, plan.is_empty());
@@ -116,7 +116,7 @@ pub(super) fn start(requests: mpsc::Sender<Asked>, monitors: Arc<Monitors>) {
     });
 }
 
-async fn look(requests: mpsc::Sender<Asked>, monitors: Arc<Monitors>, action: String, nodes: Vec<NodeName>) {
+async fn look(requests: mpsc::Sender<PendingRequest>, monitors: Arc<Monitors>, action: String, nodes: Vec<NodeName>) {
     let began = Instant::now();
     ask(&requests, Request::Monitor { action: action.clone(), nodes: nodes.clone(), is_off: false }, LOOKS_WITHIN)
         .await;
@@ -133,7 +133,7 @@ async fn look(requests: mpsc::Sender<Asked>, monitors: Arc<Monitors>, action: St
 
 /// Finds out which monitors watch which nodes of this member, and lets the states of other monitors be forgotten. Returns `None`
 /// if the daemon ends.
-async fn plan(requests: &mpsc::Sender<Asked>) -> Option<Plan> {
+async fn plan(requests: &mpsc::Sender<PendingRequest>) -> Option<Plan> {
     let mut plan = Plan::new();
     let Response::Actions(found) = ask(requests, Request::Actions, ANSWER_WITHIN).await? else { return Some(plan) };
     let for_all = found.actions.into_iter().filter_map(|action| Some((action.action, action.monitor_ms?)));
@@ -177,7 +177,7 @@ fn watching<'a>(
 }
 
 /// Returns the nodes that this member manages, of all or of a noderange; returns `None` if the daemon ends.
-pub(super) async fn own_nodes(requests: &mpsc::Sender<Asked>, nodes: Option<&str>) -> Option<Vec<NodeName>> {
+pub(super) async fn own_nodes(requests: &mpsc::Sender<PendingRequest>, nodes: Option<&str>) -> Option<Vec<NodeName>> {
     let Response::Status(status) = ask(requests, Request::Status, ANSWER_WITHIN).await? else {
         return Some(Vec::new());
     };

@@ -21,7 +21,7 @@ const OLD_DISK: &str = "old-disk";
 
 /// The decoded content of a store.
 #[derive(Debug)]
-pub struct Kept {
+pub struct Restored {
     /// This member's ID; none in a store that was never used.
     pub me: Option<MemberId>,
     /// The last incarnation.
@@ -56,7 +56,7 @@ pub struct Kept {
 ///
 /// # Errors
 /// When something that safety depends on cannot be read. The daemon must not start as if it had never existed.
-pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Kept> {
+pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Restored> {
     if loaded.has_forgotten_promises() {
         let what: Vec<_> = loaded.damaged.iter().map(ToString::to_string).collect();
         return Err(anyhow!(
@@ -98,7 +98,7 @@ pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Kept> {
     let (documents, lost) = documents(loaded.snapshots, loaded.changes);
     let lacks_documents = lacks_records || !lost.is_empty();
     damage.extend(lost.into_iter().map(|damage| damage.to_string()));
-    Ok(Kept {
+    Ok(Restored {
         me,
         incarnation: loaded.incarnation.unwrap_or(0),
         sequence: loaded.sequence.unwrap_or(0),

@@ -25,6 +25,15 @@ use crate::actions;
 const ALLOCATOR_SETTINGS: [(&str, &str); 3] =
     [("MALLOC_ARENA_MAX", "1"), ("MALLOC_TRIM_THRESHOLD_", "131072"), ("MALLOC_MMAP_THRESHOLD_", "131072")];
 
+/// The parts of the program that the configuration key `log` names, and the module paths that `tracing` knows them by.
+/// The last row covers the parts that are crates.
+const LOG_TARGETS: [(&str, &str); 4] = [
+    ("collective::actions", "collective_daemon::actions"),
+    ("collective::admin", "collective_daemon::admin"),
+    ("collective::gossip", "collective_net::gossip"),
+    ("collective::", "collective_"),
+];
+
 /// The daemon of one member of a collective
 #[derive(Debug, Parser)]
 #[command(name = "collectived", version, about)]
@@ -107,8 +116,8 @@ fn run(config: Config, options: Options, signals: Signals) -> anyhow::Result<()>
 
 /// Returns the levels of the log that a configuration asks for.
 fn levels_of(config: &Config) -> Targets {
-    let levels: Targets =
-        config.log.as_str().parse().unwrap_or_else(|_| Targets::new().with_default(LevelFilter::INFO));
+    let filter = LOG_TARGETS.iter().fold(config.log.to_string(), |filter, (part, target)| filter.replace(part, target));
+    let levels: Targets = filter.parse().unwrap_or_else(|_| Targets::new().with_default(LevelFilter::INFO));
     // Every address of a family that this machine lacks would log a warning, and every change of a document would format
     // what the document library says about it.
     let quiet = ["quinn_udp", "automerge"].into_iter().filter(|target| !config.log.as_str().contains(target));

@@ -1,4 +1,4 @@
-//! Runs actions that only read, on a member without quorum. The core decides for which nodes: `proto/api/looks.rs`.
+//! Runs actions that only read, on a member without quorum. The core decides for which nodes: `src/core/src/queries/read_only_actions.rs`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
-use super::handler::{Asked, ask};
+use super::handler::{PendingRequest, ask};
 use super::monitoring::{ANSWER_WITHIN, own_nodes};
 
 /// How often to look for consoles to open.
@@ -20,7 +20,7 @@ const RECORDED: &str = "console.logging=full";
 const CONSOLE_WITHIN: Duration = Duration::from_secs(86_400);
 
 /// Starts to keep consoles open; ends with the daemon.
-pub(super) fn start(requests: mpsc::Sender<Asked>) {
+pub(super) fn start(requests: mpsc::Sender<PendingRequest>) {
     tokio::spawn(async move {
         let mut open = BTreeMap::new();
         while keep_consoles(&requests, &mut open).await.is_some() {
@@ -32,7 +32,7 @@ pub(super) fn start(requests: mpsc::Sender<Asked>) {
 /// Opens the consoles of this member's nodes that are to be recorded all the time; returns `None` if the daemon ends. Each is
 /// opened again after it has ended.
 async fn keep_consoles(
-    requests: &mpsc::Sender<Asked>,
+    requests: &mpsc::Sender<PendingRequest>,
     open: &mut BTreeMap<NodeName, JoinHandle<Option<Response>>>,
 ) -> Option<()> {
     let nodes = Request::ListNodes { nodes: Some(RECORDED.to_owned()), stale: false };

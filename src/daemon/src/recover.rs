@@ -15,8 +15,8 @@ use collective_types::name::MemberName;
 use collective_types::roster::{Member, RecoveryError, Roster};
 use collective_types::time::WallTime;
 
-use super::machine::{Home, Host, Machine};
-use super::persist::{self, Kept};
+use super::machine::{Host, Machine, Storage};
+use super::persist::{self, Restored};
 
 /// A planned recovery.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ pub fn recover_on(machine: &dyn Machine, config: &Config, keep: &str, is_agreed:
     recover_in(machine.home(config).map_err(unusable)?, machine.now().wall, keep, is_agreed)
 }
 
-fn recover_in(mut home: Box<dyn Home>, now: WallTime, keep: &str, is_agreed: bool) -> Result<Done, Refusal> {
+fn recover_in(mut home: Box<dyn Storage>, now: WallTime, keep: &str, is_agreed: bool) -> Result<Done, Refusal> {
     let mut store = home.open_store(OnDamage::Refuse).map_err(unusable)?.store;
     let loaded = store.load().map_err(|error| unusable(error.into()))?;
     let recovery = plan(&persist::decode(loaded).map_err(unusable)?, keep, now)?;
@@ -80,7 +80,7 @@ fn recover_in(mut home: Box<dyn Home>, now: WallTime, keep: &str, is_agreed: boo
 ///
 /// # Errors
 /// A refusal when the recovery is impossible or unnecessary.
-pub fn plan(kept: &Kept, keep: &str, now: WallTime) -> Result<Recovery, Refusal> {
+pub fn plan(kept: &Restored, keep: &str, now: WallTime) -> Result<Recovery, Refusal> {
     let missing = || Refusal::new(ErrorCode::NotFound, "there is no collective here", "collective init");
     let (Some(me), Some(roster)) = (kept.me, &kept.roster) else { return Err(missing()) };
     if let Some(notice) = &kept.removed {

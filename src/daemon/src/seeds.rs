@@ -8,7 +8,7 @@ use collective_config::Config;
 use fs_err as fs;
 use tokio::sync::mpsc;
 
-use super::handler::{Asked, ask};
+use super::handler::{PendingRequest, ask};
 use super::state::State;
 
 /// The first and the longest pause between two rounds over all seeds.
@@ -21,7 +21,7 @@ const WITHIN: Duration = Duration::from_secs(30);
 
 /// Joins the collective of the configured seeds in the background if this member is alone. In a collective, the network
 /// module looks for the other members at the seeds.
-pub(super) fn start(config: &Config, state: &State, requests: mpsc::Sender<Asked>, joining: Joining) {
+pub(super) fn start(config: &Config, state: &State, requests: mpsc::Sender<PendingRequest>, joining: Joining) {
     if !config.seeds.is_empty() && state.is_alone() {
         tokio::spawn(join(config.clone(), requests, joining));
     }
@@ -59,7 +59,7 @@ enum Round {
 }
 
 /// Joins the collective of the configured seeds; returns once this member is in it.
-async fn join(config: Config, requests: mpsc::Sender<Asked>, joining: Joining) {
+async fn join(config: Config, requests: mpsc::Sender<PendingRequest>, joining: Joining) {
     let Some(file) = &config.token_file else {
         joining.tell("seeds are configured without a token; give one with --token @FILE".to_owned());
         return;
@@ -85,7 +85,7 @@ async fn join(config: Config, requests: mpsc::Sender<Asked>, joining: Joining) {
     }
 }
 
-async fn try_all(seeds: &[String], token: &str, requests: &mpsc::Sender<Asked>, joining: &Joining) -> Round {
+async fn try_all(seeds: &[String], token: &str, requests: &mpsc::Sender<PendingRequest>, joining: &Joining) -> Round {
     let mut round = Round::Again;
     let mut problems = Vec::new();
     for seed in seeds {
@@ -115,7 +115,7 @@ async fn try_all(seeds: &[String], token: &str, requests: &mpsc::Sender<Asked>, 
     round
 }
 
-async fn is_in_a_collective(requests: &mpsc::Sender<Asked>) -> bool {
+async fn is_in_a_collective(requests: &mpsc::Sender<PendingRequest>) -> bool {
     let members = ask(requests, Request::Members { expression: None }, WITHIN).await;
     matches!(members, Some(Response::Members(members)) if members.members.len() > 1)
 }
@@ -134,7 +134,7 @@ mod tests {
             token_file: Some(dir.path().join("none")),
             ..Layer::default()
         });
-        let (requests, mut asked) = mpsc::channel::<Asked>(1);
+        let (requests, mut asked) = mpsc::channel::<PendingRequest>(1);
         let state = Joining::default();
         let joining = tokio::spawn(join(config, requests, state.clone()));
         // It is alone, as it says itself.

@@ -21,16 +21,16 @@ use collective_types::roster::{Member, Role, Roster};
 use ring::digest;
 use tokio::sync::oneshot;
 
-use super::machine::{Home, Host, Key, Machine, random};
+use super::machine::{Host, Key, Machine, Storage, random};
 use super::persist;
 
 /// An opened home, and what it holds.
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) home: Box<dyn Home>,
+    pub(super) home: Box<dyn Storage>,
     pub(super) store: Box<dyn Store>,
     /// The decoded records; the incarnation is that of the coming session.
-    pub(super) kept: persist::Kept,
+    pub(super) kept: persist::Restored,
     pub(super) identity: Identity,
     /// The join request that is answered once the data has arrived.
     pub(super) pending_join: Option<PendingJoin>,
@@ -68,7 +68,7 @@ impl State {
         Self::open_in(machine.home(config)?, config, machine)
     }
 
-    fn open_in(mut home: Box<dyn Home>, config: &Config, machine: &dyn Machine) -> anyhow::Result<Self> {
+    fn open_in(mut home: Box<dyn Storage>, config: &Config, machine: &dyn Machine) -> anyhow::Result<Self> {
         let identity = home.load_identity(Key::Current)?;
         let mut store = loss::open_records(home.as_mut(), identity.is_some(), &config.state_dir)?;
         let loaded = store.load()?;
@@ -112,7 +112,7 @@ impl State {
         self.kept.roster.as_ref().is_some_and(|roster| roster.version.epoch == 1)
     }
 
-    fn new(home: Box<dyn Home>, store: Box<dyn Store>, kept: persist::Kept, identity: Identity) -> Self {
+    fn new(home: Box<dyn Storage>, store: Box<dyn Store>, kept: persist::Restored, identity: Identity) -> Self {
         Self { home, store, kept, identity, pending_join: None }
     }
 
@@ -121,7 +121,7 @@ impl State {
     /// # Errors
     /// When the disk fails. The old records are then still in place or beside it.
     pub(super) fn replace(
-        mut home: Box<dyn Home>,
+        mut home: Box<dyn Storage>,
         mut store: Box<dyn Store>,
         machine: &dyn Machine,
         identity: Identity,
@@ -142,7 +142,11 @@ impl State {
     ///
     /// # Errors
     /// When the key is missing.
-    pub(super) fn resume(home: Box<dyn Home>, store: Box<dyn Store>, kept: persist::Kept) -> anyhow::Result<Self> {
+    pub(super) fn resume(
+        home: Box<dyn Storage>,
+        store: Box<dyn Store>,
+        kept: persist::Restored,
+    ) -> anyhow::Result<Self> {
         let identity = home.load_identity(Key::Current)?.context("the key is gone from the state directory")?;
         Ok(Self::new(home, store, kept, identity))
     }
@@ -155,12 +159,16 @@ impl State {
 ///
 /// # Errors
 /// A [`store::StoreError`] when the disk fails or is full. Another error when what safety depends on cannot be read.
-pub(super) fn read_for_next_session(store: &mut dyn Store, seen: Option<u64>) -> anyhow::Result<persist::Kept> {
+pub(super) fn read_for_next_session(store: &mut dyn Store, seen: Option<u64>) -> anyhow::Result<persist::Restored> {
     let kept = persist::decode(store.load()?)?;
     begin_session(store, kept, seen)
 }
 
-fn begin_session(store: &mut dyn Store, mut kept: persist::Kept, seen: Option<u64>) -> anyhow::Result<persist::Kept> {
+fn begin_session(
+    store: &mut dyn Store,
+    mut kept: persist::Restored,
+    seen: Option<u64>,
+) -> anyhow::Result<persist::Restored> {
     let seen = seen.unwrap_or(kept.incarnation);
     if kept.incarnation <= seen {
         kept.incarnation = seen + 1;
@@ -170,7 +178,7 @@ fn begin_session(store: &mut dyn Store, mut kept: persist::Kept, seen: Option<u6
 }
 
 /// Makes sure that this member has its own key for secrets. If it is new, the leader seals the data keys for it.
-fn keep_secret(store: &mut dyn Store, kept: &mut persist::Kept, machine: &dyn Machine) -> anyhow::Result<()> {
+fn keep_secret(store: &mut dyn Store, kept: &mut persist::Restored, machine: &dyn Machine) -> anyhow::Result<()> {
     if kept.member_secret.is_none() {
         let secret = random(machine)?;
         store.commit(&[persist::member_secret(&secret)])?;
@@ -199,14 +207,14 @@ fn check_name(config: &Config, roster: &Roster, me: Option<MemberId>) {
     if config.name.is_some() { tracing::warn!("{message}") } else { tracing::info!("{message}") }
 }
 
-fn renew_identity(home: &mut dyn Home, machine: &dyn Machine) -> anyhow::Result<Identity> {
+fn renew_identity(home: &mut dyn Storage, machine: &dyn Machine) -> anyhow::Result<Identity> {
     let identity = fresh_identity(machine)?;
     enrol_as(home, &identity)?;
     Ok(identity)
 }
 
 /// Stores the key of a new enrolment, and drops the key that waited to replace the old one: others may know it.
-fn enrol_as(home: &mut dyn Home, identity: &Identity) -> anyhow::Result<()> {
+fn enrol_as(home: &mut dyn Storage, identity: &Identity) -> anyhow::Result<()> {
     home.drop_next_identity()?;
     home.save_identity(Key::Current, identity)
 }
@@ -221,7 +229,7 @@ pub(super) fn fresh_identity(machine: &dyn Machine) -> anyhow::Result<Identity> 
 ///
 /// # Errors
 /// When a key cannot be made or stored.
-pub(super) fn next_identity(home: &mut dyn Home, machine: &dyn Machine) -> anyhow::Result<Fingerprint> {
+pub(super) fn next_identity(home: &mut dyn Storage, machine: &dyn Machine) -> anyhow::Result<Fingerprint> {
     let in_use = home.load_identity(Key::Current)?.map(|identity| identity.fingerprint());
     // A waiting key that is already in use was left behind by a process that ended during the switch.
     let waiting = home.load_identity(Key::Next)?.map(|identity| identity.fingerprint());
@@ -237,7 +245,7 @@ pub(super) fn next_identity(home: &mut dyn Home, machine: &dyn Machine) -> anyho
 ///
 /// # Errors
 /// When no such key was stored.
-pub(super) fn promote_next_identity(home: &mut dyn Home, fingerprint: Fingerprint) -> anyhow::Result<()> {
+pub(super) fn promote_next_identity(home: &mut dyn Storage, fingerprint: Fingerprint) -> anyhow::Result<()> {
     let identity = home.load_identity(Key::Next)?.context("there is no new key in the state directory")?;
     if identity.fingerprint() != fingerprint {
         return Err(anyhow!("the new key in the state directory is not the one that the roster accepts"));

@@ -15,7 +15,7 @@ use collective_types::time::Instant;
 use sd_notify::NotifyState;
 use tokio::sync::mpsc;
 
-use super::handler::{Asked, ask};
+use super::handler::{PendingRequest, ask};
 
 /// How often to read the votes.
 const LOOK: Duration = Duration::from_secs(1);
@@ -151,7 +151,7 @@ impl Reported {
 }
 
 /// Keeps the status up to date until the daemon ends.
-pub(super) async fn tell_status(service: Arc<Service>, requests: mpsc::Sender<Asked>) {
+pub(super) async fn tell_status(service: Arc<Service>, requests: mpsc::Sender<PendingRequest>) {
     loop {
         let Some(response) = ask(&requests, Request::Quorum { without: None }, LOOK).await else { return };
         if let Response::Quorum(report) = response {

@@ -15,9 +15,9 @@ use automerge::ChangeHash;
 
 use super::chunk::{CHANGE, DELETE, DOCUMENT, PUT, STRING, chunk, hash};
 use super::columns::{Columns, Differences, Runs, put_bytes, put_signed, put_unsigned};
+use super::decode::{self, GENESIS, OpId, Raw, RawOps};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, BUCKETS};
-use super::vet::{self, GENESIS, OpId, Raw, RawOps};
 
 /// The operation that creates a bucket.
 const MAKE_MAP: u64 = 0;
@@ -75,7 +75,8 @@ impl<'a> Ops<'a> {
     fn of(changes: impl Iterator<Item = &'a [u8]>) -> Option<Self> {
         let mut places = BTreeMap::from([(GENESIS, 0)]);
         let (mut ops, mut preds, mut times) = (Vec::new(), Vec::new(), Vec::new());
-        for Raw { actor, start_op, time, ops: RawOps { ops: own, preds: replaced } } in changes.filter_map(vet::raw) {
+        for Raw { actor, start_op, time, ops: RawOps { ops: own, preds: replaced } } in changes.filter_map(decode::raw)
+        {
             let next = u32::try_from(places.len()).ok()?;
             let (author, change) = (*places.entry(actor).or_insert(next), u32::try_from(times.len()).ok()?);
             for (counter, op) in (start_op..).zip(own) {
@@ -409,7 +410,7 @@ mod tests {
     use automerge::Automerge;
     use automerge::legacy::{Key, OpType};
 
-    use super::super::chronicle::tests::Pair;
+    use super::super::shard_history::tests::Pair;
     use super::super::{Entity, Values};
     use super::*;
 
@@ -456,7 +457,7 @@ mod tests {
                 });
                 let mut ops: Vec<_> = ops.collect();
                 ops.sort_by_key(|(id, ..)| (id.counter, id.actor));
-                let known = |(id, time, op): &(OpId, i64, &vet::Op)| {
+                let known = |(id, time, op): &(OpId, i64, &decode::Op)| {
                     (id.actor.0.to_vec(), *time, op.entity.key(&op.attribute), op.value.clone())
                 };
                 // Without the oldest changes, the end of a value may be all that is left of it.

@@ -4,7 +4,7 @@ use collective_nodes::attributes::{self, CollectedRow, Rows, Source, collected_r
 use collective_types::name::{GroupName, NodeName};
 
 use super::read::Near;
-use super::{Ahead, Documents, Entity, PRESENT, Row, Values};
+use super::{Documents, Entity, PRESENT, PendingView, Row, Values};
 
 impl<'a> attributes::Row<'a> for Row<'a> {
     type Near = Near<'a>;
@@ -72,4 +72,4 @@ macro_rules! source {
 
 source!(Documents, Row, |documents: &'a Documents| Box::new(documents.values().rows()));
 source!(Values, Row, |values: &'a Values| Box::new(values.rows()));
-source!(Ahead<'_>, CollectedRow, collected_rows);
+source!(PendingView<'_>, CollectedRow, collected_rows);

@@ -9,8 +9,8 @@ use std::sync::LazyLock;
 use automerge::transaction::{CommitOptions, Transactable};
 use automerge::{ActorId, Automerge, ChangeHash, ObjId, ObjType, ROOT};
 
+use super::decode::GENESIS;
 use super::key::BUCKETS;
-use super::vet::GENESIS;
 
 /// The initial document.
 pub(super) struct Genesis {

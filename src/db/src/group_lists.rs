@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::attributes::GROUPS;
 
-use super::ahead::Ahead;
 use super::key::{Actor, Entity};
+use super::pending::PendingView;
 use super::{Put, VALUE_BYTES_MAX};
 use crate::internal_keys::EDITS;
 
@@ -42,7 +42,7 @@ pub struct List {
     pub unnoted: Vec<Actor>,
 }
 
-impl Ahead<'_> {
+impl PendingView<'_> {
     /// Returns the groups of a node.
     pub fn list(&self, node: &Entity) -> List {
         let (lists, notes) = (self.versions(node, GROUPS), self.versions(node, EDITS));

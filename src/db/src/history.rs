@@ -1,6 +1,6 @@
 //! The past: changes of attributes with their authors, and the database at a given time.
 //!
-//! A member keeps old changes on disk and not in memory. Whoever answers reads them there ([`Past::remember`]), outside the
+//! A member keeps old changes on disk and not in memory. Whoever answers reads them there ([`ChangeHistory::remember`]), outside the
 //! core.
 
 use std::collections::BTreeMap;
@@ -10,25 +10,25 @@ use std::sync::Arc;
 use automerge::ChangeHash;
 use collective_types::time::WallTime;
 
-use super::chronicle::{Chronicle, in_seconds};
+use super::decode::{GENESIS, Op, Parsed};
 use super::key::{ChangeId, Entity, ShardId};
 use super::log::PastChange;
 use super::read::Values;
 use super::requester::Requester;
 use super::shard::Shard;
-use super::vet::{GENESIS, Op, Parsed};
+use super::shard_history::{ShardHistory, in_seconds};
 use super::{Actor, Documents};
 
 /// Some changes of a document that are kept on disk, and the number of the part if another one follows.
-pub type PastPart = (Vec<PastChange>, Option<u64>);
+pub type HistoryPart = (Vec<PastChange>, Option<u64>);
 
 /// Reads the changes of a document that are kept on disk.
 #[derive(Clone)]
-pub struct ReadPast(Arc<dyn Fn(ShardId, u64) -> PastPart + Send + Sync>);
+pub struct ReadHistory(Arc<dyn Fn(ShardId, u64) -> HistoryPart + Send + Sync>);
 
-impl ReadPast {
+impl ReadHistory {
     /// Creates it from a function that returns the next part after the one with a number. Parts count from 1.
-    pub fn new(read: impl Fn(ShardId, u64) -> PastPart + Send + Sync + 'static) -> Self {
+    pub fn new(read: impl Fn(ShardId, u64) -> HistoryPart + Send + Sync + 'static) -> Self {
         Self(Arc::new(read))
     }
 
@@ -44,7 +44,7 @@ impl ReadPast {
     }
 }
 
-impl fmt::Debug for ReadPast {
+impl fmt::Debug for ReadHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ReadPast")
     }
@@ -52,15 +52,15 @@ impl fmt::Debug for ReadPast {
 
 /// Documents as they were at one moment, and what is kept of their past.
 #[derive(Clone)]
-pub struct Past {
+pub struct ChangeHistory {
     documents: Vec<Arc<Shard>>,
     /// The values of all documents at that moment.
     now: Values,
     /// None if all is in memory.
-    read: Option<ReadPast>,
+    read: Option<ReadHistory>,
 }
 
-impl fmt::Debug for Past {
+impl fmt::Debug for ChangeHistory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Past").field("documents", &self.documents.len()).finish_non_exhaustive()
     }
@@ -104,21 +104,21 @@ pub struct Saved {
 
 impl Documents {
     /// Returns documents as they are now, so that they can be searched elsewhere.
-    pub fn past(&self, shards: impl IntoIterator<Item = ShardId>) -> Past {
+    pub fn past(&self, shards: impl IntoIterator<Item = ShardId>) -> ChangeHistory {
         let documents = shards.into_iter().map(|shard| self.shards[shard.index()].clone()).collect();
-        Past { documents, now: self.read.clone(), read: None }
+        ChangeHistory { documents, now: self.read.clone(), read: None }
     }
 }
 
-impl Past {
+impl ChangeHistory {
     /// Lets old changes be read on disk, one document at a time.
-    pub fn remember(&mut self, read: ReadPast) {
+    pub fn remember(&mut self, read: ReadHistory) {
         self.read = Some(read);
     }
 
     /// Returns what is known of each document. One is only read when it is taken, so that no two need be in memory.
-    pub fn chronicles(&self) -> impl DoubleEndedIterator<Item = Chronicle> {
-        self.documents.iter().map(|shard| Chronicle::of(shard, &self.now, self.read.as_ref()))
+    pub fn chronicles(&self) -> impl DoubleEndedIterator<Item = ShardHistory> {
+        self.documents.iter().map(|shard| ShardHistory::of(shard, &self.now, self.read.as_ref()))
     }
 
     /// Returns whether these documents came here with all their changes, or those were copied since.
@@ -128,9 +128,9 @@ impl Past {
 
     /// Returns a part of what is known of a document, for a member that joined later or was away: the next one after the
     /// part with a number. The last one has no number, and includes what is in memory. None if there is no such document.
-    pub fn part(&self, after: u64) -> Option<PastPart> {
+    pub fn part(&self, after: u64) -> Option<HistoryPart> {
         let shard = self.documents.first()?;
-        let read = self.read.as_ref().map(|ReadPast(read)| read(shard.id(), after));
+        let read = self.read.as_ref().map(|ReadHistory(read)| read(shard.id(), after));
         let (mut changes, next) = read.unwrap_or_default();
         if next.is_none() {
             changes.extend(shard.recent().cloned());
@@ -157,7 +157,7 @@ impl Past {
     /// Removes the first document, and returns it with its history as a document of Automerge.
     pub fn take_first(&mut self) -> Option<Saved> {
         let shard = self.documents.drain(..1.min(self.documents.len())).next()?;
-        let archive = Chronicle::of(&shard, &self.now, self.read.as_ref()).archive();
+        let archive = ShardHistory::of(&shard, &self.now, self.read.as_ref()).archive();
         let (bytes, heads) = archive.map(|found| (found.bytes, vec![found.head])).unwrap_or_default();
         Some(Saved { shard: shard.id(), heads, bytes })
     }
@@ -375,7 +375,7 @@ mod tests {
         let past = |from: usize| {
             let kept: Vec<_> = kept[from..].iter().flatten().cloned().collect();
             let mut past = forgets.past([node.shard()]);
-            past.remember(ReadPast::new(move |_, _| (kept.clone(), None)));
+            past.remember(ReadHistory::new(move |_, _| (kept.clone(), None)));
             past
         };
         let whole = remembers.past([node.shard()]);
@@ -383,7 +383,7 @@ mod tests {
         assert!(writings.len() > 100);
         assert_eq!(past(0).writings(&node), writings);
         let at = WallTime(1_500);
-        let values = |past: Past| past.values_at(at).map(|values| values.all(&node, "custom.a"));
+        let values = |past: ChangeHistory| past.values_at(at).map(|values| values.all(&node, "custom.a"));
         assert_eq!(values(past(0)), values(whole));
         assert!(values(past(0)).is_some() && past(8).values_at(at).is_none(), "the first changes are missing");
 

@@ -58,7 +58,7 @@ mod tests {
 
     use collective_types::time::WallTime;
 
-    use super::super::{Actor, Entity, Past, Put, ReadPast, Writing};
+    use super::super::{Actor, ChangeHistory, Entity, Put, ReadHistory, Writing};
     use super::*;
 
     const SHARD: ShardId = ShardId::SETTINGS;
@@ -90,9 +90,9 @@ mod tests {
             new.iter().for_each(|id| drop(self.documents.durable(id)));
         }
 
-        fn past(&self) -> Past {
+        fn past(&self) -> ChangeHistory {
             let (mut past, kept) = (self.documents.past([SHARD]), self.kept.clone());
-            past.remember(ReadPast::new(move |_, after| {
+            past.remember(ReadHistory::new(move |_, after| {
                 let kept = kept.lock().expect("no panic");
                 // Parts of three changes.
                 let rest: Vec<_> = kept.iter().skip(after as usize * 3).cloned().collect();

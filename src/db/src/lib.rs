@@ -9,31 +9,31 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-mod ahead;
 mod archive;
 mod attributes;
 mod batch;
-mod chronicle;
 mod chunk;
 mod columns;
+mod decode;
 mod genesis;
-mod handing_on;
+mod group_lists;
+mod history;
+mod history_transfer;
 pub mod internal_keys;
 mod key;
-mod lists;
+mod load;
 mod log;
-mod past;
+mod pending;
 mod read;
 mod requester;
 mod reservation;
 pub mod restore;
-mod saved;
 mod shard;
-mod shared;
+mod shard_history;
+mod shared_map;
 mod snapshot;
 #[cfg(test)]
 mod tests;
-mod vet;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -43,22 +43,22 @@ use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 use smol_str::SmolStr;
 
-pub use ahead::Ahead;
 pub use batch::{Batch, Replaces};
-pub use chronicle::{Chronicle, Summary};
-pub use handing_on::{pack, unpack};
+pub use decode::CHANGE_BYTES_MAX;
+pub use group_lists::{List, are_same_groups};
+pub use history::{ChangeHistory, HistoryPart, ReadHistory, Saved, Writing};
+pub use history_transfer::{pack, unpack};
 pub use internal_keys::{EDITS, FORMERLY, MOVED, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO, REQUESTER};
 pub use key::{Actor, ChangeId, Entity, Generation, SHARDS, ShardId, VALUE_BYTES_MAX, actor_prefix};
-pub use lists::{List, are_same_groups};
 pub use log::PastChange;
-pub use past::{Past, PastPart, ReadPast, Saved, Writing};
+pub use pending::PendingView;
 use read::AttributeChange;
 pub use read::{KeptRow, Near, Row, Values};
 pub use requester::Requester;
 pub use reservation::ReservationRecord;
 use shard::{Shard, Taken};
+pub use shard_history::{ShardHistory, Summary};
 use snapshot::{Snapshot, WrittenValue};
-pub use vet::CHANGE_BYTES_MAX;
 
 /// Maximum number of puts in one change.
 pub const PUTS_MAX: usize = 1_000;
@@ -236,7 +236,7 @@ pub struct Touched {
     /// Whether it has concurrent values.
     pub is_contested: bool,
     /// Whether another author wrote or cleared it, and the author of this change did not know.
-    pub is_beside: bool,
+    pub is_concurrent: bool,
 }
 
 /// What a peer lacks of a document.
@@ -282,7 +282,7 @@ pub struct Version {
 /// The whole database of one member.
 #[derive(Clone)]
 pub struct Documents {
-    /// By number, [`SHARDS`] of them. A write copies a document only if somebody still reads it ([`Past`]).
+    /// By number, [`SHARDS`] of them. A write copies a document only if somebody still reads it ([`ChangeHistory`]).
     shards: Vec<Arc<Shard>>,
     read: Values,
     /// Digests of the durable changes, by document number. Cached, because every event needs them.
@@ -328,7 +328,7 @@ impl Documents {
         for (id, bytes) in changes {
             stored.entry(id.shard).or_default().1.push((id, bytes));
         }
-        let mut opened = saved::open_all(stored.values().filter_map(|(snapshot, _)| snapshot.as_ref()));
+        let mut opened = load::open_all(stored.values().filter_map(|(snapshot, _)| snapshot.as_ref()));
         let read_in = |(shard, (snapshot, changes)): (ShardId, (Option<StoredSnapshot>, Vec<_>))| {
             let snapshot = snapshot.map(|snapshot| {
                 let opened = opened.remove(&shard).unwrap_or_else(|| Err("the snapshot was not read".to_owned()));
@@ -351,7 +351,7 @@ impl Documents {
     fn read_in(
         &mut self,
         shard: ShardId,
-        snapshot: Option<(Generation, Result<saved::Opened, String>)>,
+        snapshot: Option<(Generation, Result<load::Opened, String>)>,
         changes: &[(ChangeId, Vec<u8>)],
     ) -> Result<(), Damage> {
         let generation = Generation::default();
@@ -441,10 +441,10 @@ impl Documents {
         let mut touched = Vec::new();
         let read = &mut self.read;
         Arc::make_mut(&mut self.shards[id.shard.index()]).durable(id, |WrittenValue { op, id, time }| {
-            let AttributeChange { is_changed, is_contested, is_beside, replaced } = read.apply(op, *id, *time);
-            if is_changed || is_contested || is_beside {
+            let AttributeChange { is_changed, is_contested, is_concurrent, replaced } = read.apply(op, *id, *time);
+            if is_changed || is_contested || is_concurrent {
                 let (entity, attribute) = (op.entity.clone(), op.attribute.clone());
-                touched.push(Touched { entity, attribute, is_changed, is_contested, is_beside });
+                touched.push(Touched { entity, attribute, is_changed, is_contested, is_concurrent });
             }
             replaced
         });

@@ -10,11 +10,11 @@ use std::thread::{available_parallelism, scope};
 use automerge::{ActorId, Automerge, ChangeHash, ChangeMetadata, ObjId, ReadDoc, ScalarValueRef, ValueRef};
 
 use super::StoredSnapshot;
+use super::decode::{Op, OpId};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, Entity, ShardId};
 use super::read::Values;
 use super::snapshot::Snapshot;
-use super::vet::{Op, OpId};
 
 /// From which size on several threads load snapshots.
 const THREADS_FROM_BYTES: usize = 256 << 10;

@@ -6,8 +6,8 @@ use automerge::ChangeHash;
 use minicbor::{Decode, Encode};
 
 use super::Vector;
+use super::decode::Parsed;
 use super::key::Actor;
-use super::vet::Parsed;
 
 /// A value that a later change replaced.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Encode, Decode)]

@@ -9,14 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::{GroupName, NodeName};
 
+use super::decode::{Op, OpId};
 use super::key::{Entity, SHARDS};
-use super::vet::{Op, OpId};
 use super::{Documents, ShardId};
 use crate::internal_keys::{PRESENT, RENAMED_TO};
 
 /// A view of the documents that includes changes which are not durable yet; created by [`Documents::ahead`].
 #[derive(Debug)]
-pub struct Ahead<'a> {
+pub struct PendingView<'a> {
     documents: &'a Documents,
     /// What such changes write in each document, once that was looked at; none if there are no such changes. A write of
     /// one value must not cost more the more others are being saved.
@@ -28,9 +28,9 @@ type Written<'a> = BTreeMap<(&'a Entity, &'a str), Vec<(OpId, &'a str)>>;
 
 impl Documents {
     /// Returns the documents as they will be once all changes received here are durable. Use it to compute writes.
-    pub fn ahead(&self) -> Ahead<'_> {
+    pub fn ahead(&self) -> PendingView<'_> {
         let is_ahead = self.shards.iter().any(|shard| shard.pending().next().is_some());
-        Ahead { documents: self, written: is_ahead.then(|| std::array::from_fn(|_| OnceCell::new())) }
+        PendingView { documents: self, written: is_ahead.then(|| std::array::from_fn(|_| OnceCell::new())) }
     }
 
     /// Returns every value that the changes of a document write which are not durable yet.
@@ -70,7 +70,7 @@ pub(super) fn follow<'a>(versions: &mut Vec<(OpId, &'a str)>, op: &'a Op, id: Op
     versions.extend(op.value.as_deref().map(|value| (id, value)));
 }
 
-impl<'a> Ahead<'a> {
+impl<'a> PendingView<'a> {
     /// Returns whether there are changes that are not durable yet.
     pub const fn has_more(&self) -> bool {
         self.written.is_some()
@@ -179,11 +179,11 @@ mod tests {
         Put { entity: node(of), attribute: attribute.into(), value: value.into().map(str::to_owned) }
     }
 
-    fn names(ahead: &Ahead<'_>) -> Vec<String> {
+    fn names(ahead: &PendingView<'_>) -> Vec<String> {
         ahead.nodes().map(ToString::to_string).collect()
     }
 
-    fn values(ahead: &Ahead<'_>, name: &str) -> Option<Vec<(String, String)>> {
+    fn values(ahead: &PendingView<'_>, name: &str) -> Option<Vec<(String, String)>> {
         let of = ahead.entity(&node(name))?;
         Some(of.map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }

@@ -15,11 +15,11 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::Version;
+use super::decode::{Op, OpId};
 use super::key::{Actor, Entity, ShardId};
 use super::log::Replaced;
-use super::shared::SharedMap;
+use super::shared_map::SharedMap;
 use super::snapshot::WrittenValue;
-use super::vet::{Op, OpId};
 use crate::internal_keys::PRESENT;
 
 /// One value of an attribute of an entity. There are several when members wrote concurrently.
@@ -179,7 +179,7 @@ pub(super) struct AttributeChange {
     /// Whether it has concurrent values now.
     pub(super) is_contested: bool,
     /// Whether another author wrote or cleared it, and the author of this operation did not know.
-    pub(super) is_beside: bool,
+    pub(super) is_concurrent: bool,
     /// The values that it replaced.
     pub(super) replaced: Vec<Replaced>,
 }
@@ -222,7 +222,7 @@ impl Values {
         }
         let is_contested = range.len() > 1;
         // What another one replaced first is not here any more.
-        let is_beside = replaced.len() < preds.len() || range.len() > usize::from(op.value.is_some());
+        let is_concurrent = replaced.len() < preds.len() || range.len() > usize::from(op.value.is_some());
         let after = record.0[range].last().map(|cell| &cell.value);
         let is_changed = after != before.as_ref();
         let (was_there, is_there) = (before.is_some(), after.is_some());
@@ -233,7 +233,7 @@ impl Values {
         if is_empty {
             self.drop_record(&op.entity);
         }
-        AttributeChange { is_changed, is_contested, is_beside, replaced }
+        AttributeChange { is_changed, is_contested, is_concurrent, replaced }
     }
 
     /// Returns every value of a document with the operation that wrote it, also of absent entities.

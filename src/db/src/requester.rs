@@ -9,9 +9,9 @@ use std::sync::Arc;
 use collective_types::person::Person;
 
 use super::Put;
+use super::decode::{Op, Parsed};
 use super::internal_keys::REQUESTER;
 use super::key::Entity;
-use super::vet::{Op, Parsed};
 
 /// The user who requested a change, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]

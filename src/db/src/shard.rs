@@ -13,15 +13,15 @@ use automerge::{Automerge, ChangeHash};
 use collective_nodes::attributes::GROUPS;
 use collective_types::time::WallTime;
 
-use super::ahead::follow;
+use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId, UNNUMBERED};
+use super::load::{self, actor_of};
 use super::log::{Log, Logged, PastChange, Replaced};
+use super::pending::follow;
 use super::read::Values;
 use super::requester::{Requester, is_about_requester, signed};
-use super::saved::{self, actor_of};
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of};
-use super::vet::{self, GENESIS, Op, OpId, Parsed};
 use super::{DocumentError, Lacking, Missing, NewChange, Put, Received, Rejected, Replaces, Vector};
 
 /// One document of the database.
@@ -120,19 +120,19 @@ impl Shard {
     /// Returns what is damaged. Then the read map may contain a part of the document.
     pub(super) fn load(
         id: ShardId,
-        snapshot: Option<Result<saved::Opened, String>>,
+        snapshot: Option<Result<load::Opened, String>>,
         changes: &[(ChangeId, Vec<u8>)],
         read: &mut Values,
     ) -> Result<Self, String> {
         let mut shard = Self::genesis(id);
         match snapshot.transpose()? {
-            Some(saved::Opened::Snapshot(snapshot, bytes)) => shard.begin_with(snapshot, bytes, read),
-            Some(saved::Opened::Automerge(doc)) => shard.take_over(&doc, read)?,
+            Some(load::Opened::Snapshot(snapshot, bytes)) => shard.begin_with(snapshot, bytes, read),
+            Some(load::Opened::Automerge(doc)) => shard.take_over(&doc, read)?,
             None => {}
         }
         let mut all = Vec::with_capacity(changes.len());
         for (id, bytes) in changes {
-            let parsed = vet::read(bytes).map_err(|reason| format!("change {} of {} {reason}", id.seq, id.actor))?;
+            let parsed = decode::read(bytes).map_err(|reason| format!("change {} of {} {reason}", id.seq, id.actor))?;
             if (parsed.actor, parsed.seq) != (id.actor, id.seq) {
                 return Err(format!("change {} of {} is stored under another's name", id.seq, id.actor));
             }
@@ -177,7 +177,7 @@ impl Shard {
             self.log.push_known(actor, seq, hash, max_op, change.raw_bytes().to_vec());
         }
         self.tips = tips;
-        saved::fill(doc, &doc.get_changes_meta(&[]), &doc.get_heads(), read);
+        load::fill(doc, &doc.get_changes_meta(&[]), &doc.get_heads(), read);
         Ok(())
     }
 
@@ -281,9 +281,9 @@ impl Shard {
         // A change that peers would reject must not be stored. It would separate this member from them for ever. Its keys and
         // values are checked already, and a small one is far from all limits.
         if made.is_small(&bytes) {
-            debug_assert_eq!(vet::read(&bytes).as_ref(), Ok(&made));
+            debug_assert_eq!(decode::read(&bytes).as_ref(), Ok(&made));
         } else {
-            vet::read(&bytes).map_err(|_| DocumentError::Invalid(self.id))?;
+            decode::read(&bytes).map_err(|_| DocumentError::Invalid(self.id))?;
         }
         Ok(self.add(made, bytes))
     }
@@ -330,7 +330,7 @@ impl Shard {
         is_answer: bool,
     ) -> Result<Received, Rejected> {
         // A busy member gets many changes twice, or too early. Their operations are not read.
-        let (own_hash, opened) = vet::open(bytes).map_err(Rejected::Malformed)?;
+        let (own_hash, opened) = decode::open(bytes).map_err(Rejected::Malformed)?;
         let (actor, seq) = (opened.actor, opened.seq);
         if actor == GENESIS || !known_actor(actor) {
             return Err(Rejected::UnknownActor(actor));

@@ -1,7 +1,7 @@
 //! Everything that is known to have happened to one document.
 //!
 //! Most questions are about few of its changes. So at first each change is only read as far as it describes itself
-//! ([`vet::head`]), and its operations when they are needed.
+//! ([`decode::head`]), and its operations when they are needed.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,18 +10,18 @@ use std::ops::RangeInclusive;
 use collective_types::time::WallTime;
 
 use super::archive::{self, Archive};
+use super::decode::{self, GENESIS, Op, OpId, Parsed};
+use super::history::{ReadHistory, Writing, writings_in};
 use super::internal_keys::REQUESTER;
 use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId, UNNUMBERED};
 use super::log::{PastChange, Replaced};
-use super::past::{ReadPast, Writing, writings_in};
 use super::read::Values;
 use super::requester::Requester;
 use super::shard::Shard;
 use super::snapshot::{WrittenValue, changes_of};
-use super::vet::{self, GENESIS, Op, OpId, Parsed};
 
 /// The known changes of one document.
-pub struct Chronicle {
+pub struct ShardHistory {
     id: ShardId,
     changes: Vec<(Known, PastChange)>,
     /// The present values.
@@ -50,7 +50,7 @@ struct Known {
 
 impl Known {
     fn of(shard: ShardId, change: &PastChange) -> Option<Self> {
-        let head = vet::head(&change.bytes)?;
+        let head = decode::head(&change.bytes)?;
         let (key, value) = head.last;
         let is_signed = key.rsplit('\0').next() == Some(REQUESTER);
         let request = is_signed.then(|| Requester::request_in(value)).flatten();
@@ -102,9 +102,9 @@ impl Unknown {
     }
 }
 
-impl Chronicle {
+impl ShardHistory {
     /// Reads what is known of a document, on disk and in memory.
-    pub(super) fn of(shard: &Shard, now: &Values, read: Option<&ReadPast>) -> Self {
+    pub(super) fn of(shard: &Shard, now: &Values, read: Option<&ReadHistory>) -> Self {
         let kept = read.map(|read| read.all(shard.id())).unwrap_or_default();
         let changes = kept.into_iter().chain(shard.recent().cloned());
         let changes = changes.filter_map(|change| Some((Known::of(shard.id(), &change)?, change)));
@@ -288,7 +288,7 @@ fn is_kept(change: &Parsed) -> bool {
 }
 
 fn parse(change: &PastChange) -> Option<(Parsed, &[Replaced])> {
-    Some((vet::read(&change.bytes).ok()?, &change.replaced))
+    Some((decode::read(&change.bytes).ok()?, &change.replaced))
 }
 
 const fn key_of(id: OpId) -> (Actor, u32) {
@@ -304,7 +304,7 @@ pub(super) fn in_seconds(time: i64) -> WallTime {
 pub(super) mod tests {
     use std::sync::{Arc, Mutex};
 
-    use super::super::{Documents, NewChange, Past, Put};
+    use super::super::{ChangeHistory, Documents, NewChange, Put};
     use super::*;
 
     pub(crate) const SHARD: ShardId = ShardId::SETTINGS;
@@ -375,9 +375,9 @@ pub(super) mod tests {
         }
 
         /// Returns the past of the first member, without its oldest changes.
-        pub(crate) fn past(&self, without: usize) -> Past {
+        pub(crate) fn past(&self, without: usize) -> ChangeHistory {
             let (mut past, kept) = (self.members[0].past([SHARD]), self.kept.clone());
-            past.remember(ReadPast::new(move |_, _| {
+            past.remember(ReadHistory::new(move |_, _| {
                 (kept.lock().expect("no panic").iter().skip(without).cloned().collect(), None)
             }));
             past
@@ -428,7 +428,7 @@ pub(super) mod tests {
         let document = past.chronicles().next().expect("one");
         assert!(document.changes.len() > 30);
         for (known, change) in &document.changes {
-            let parsed = vet::read(&change.bytes).expect("sound");
+            let parsed = decode::read(&change.bytes).expect("sound");
             let requester = Requester::of(&parsed).expect("signed");
             assert_eq!(known.summary.change, ChangeId::new(SHARD, parsed.actor, parsed.seq));
             assert_eq!((known.first_op, known.last_op), (parsed.start_op, parsed.max_op()));

@@ -16,10 +16,10 @@ use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
 use super::PUT_BYTES_MAX;
+use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, Entity, ShardId, UNNUMBERED};
 use super::read::Values;
-use super::vet::{self, GENESIS, Op, OpId, Parsed};
 
 /// The first bytes of a stored snapshot. Documents of Automerge, which earlier releases store, begin otherwise.
 const MAGIC: &[u8; 4] = b"snp1";
@@ -138,7 +138,7 @@ impl Snapshot {
         }
         let mut values = Vec::new();
         for bytes in &encoded.changes {
-            let change = vet::read(bytes).map_err(|reason| format!("has a value that {reason}"))?;
+            let change = decode::read(bytes).map_err(|reason| format!("has a value that {reason}"))?;
             if !is_within(change.actor, change.max_op()) {
                 return Err("has a value beyond its end".to_owned());
             }

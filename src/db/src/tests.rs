@@ -364,7 +364,7 @@ fn only_puts_and_deletes_of_strings_under_valid_keys_are_taken() {
         ("an invalid attribute", |t, b| drop(t.put(b, "s/\0custom y", "1"))),
         ("a value that is too long", |t, b| drop(t.put(b, KEY, "x".repeat(VALUE_BYTES_MAX + 1)))),
         ("too many operations", |t, b| {
-            for i in 0..=vet::OPS_MAX {
+            for i in 0..=decode::OPS_MAX {
                 t.put(b, format!("s/\0custom.y{i}"), "1").expect("puts");
             }
         }),
@@ -392,7 +392,7 @@ fn expanded(documents: &mut Documents) -> ExpandedChange {
     ExpandedChange {
         operations: vec![legacy::Op {
             action: OpType::Put(ScalarValue::Str("2".into())),
-            obj: ObjectId::Id(legacy::OpId::new(1, &ActorId::from(vet::GENESIS.0))),
+            obj: ObjectId::Id(legacy::OpId::new(1, &ActorId::from(decode::GENESIS.0))),
             key: legacy::Key::Map("s/\0custom.x".into()),
             pred: vec![legacy::OpId::new(65, &ActorId::from([1; 16]))].into(),
             insert: false,
@@ -421,7 +421,7 @@ fn a_change_that_does_not_fit_its_document_is_refused() {
         ("an unknown dependency", |c| c.deps = vec![ChangeHash([7; 32])]),
         ("number zero", |c| c.seq = 0),
         ("a number too far", |c| c.seq = 9),
-        ("the actor of genesis", |c| c.actor_id = ActorId::from(vet::GENESIS.0)),
+        ("the actor of genesis", |c| c.actor_id = ActorId::from(decode::GENESIS.0)),
         ("an actor of eight bytes", |c| c.actor_id = ActorId::from([6; 8])),
         ("a predecessor of nobody", |c| {
             c.operations[0].pred = vec![legacy::OpId::new(65, &ActorId::from([9; 16]))].into();

@@ -11,8 +11,8 @@ use collective_nodes::attributes::Owner;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 
+use super::builder::{InventoryBuilder, Severity};
 use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
-use super::intake::{Intake, Weight};
 use super::tree::{Place, Tree, Value};
 use super::{InventoryError, InventoryProblem, OUR_SECTION, exported, fields};
 
@@ -62,7 +62,7 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if the document is not an inventory, or if groups contain one another.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("an Ansible inventory", false);
     let entries = &match tree.open().into_owned() {
         Value::Map(entries) => entries,
@@ -126,7 +126,7 @@ fn is_host(part: &Tree<'_>) -> bool {
 }
 
 struct Reader<'i> {
-    intake: &'i mut Intake,
+    intake: &'i mut InventoryBuilder,
     groups: Hierarchy,
     depth: usize,
     /// The real names of variables, in an export of a collective.
@@ -235,7 +235,7 @@ impl Reader<'_> {
 /// Reads the variables of hosts, which are most of a listing. It reads one host at a time, so that the listing is never
 /// in memory twice.
 fn read_host_variables(
-    intake: &mut Intake,
+    intake: &mut InventoryBuilder,
     tree: &Tree<'_>,
     place: &Place<'_>,
     is_export: bool,
@@ -254,7 +254,7 @@ fn read_host_variables(
         let message = format!(
             "{name} is the same for every host: if a group says it, print the inventory with `ansible-inventory --list --export`, or later changes of the group will not reach its nodes"
         );
-        intake.report(Weight::Note, place, message);
+        intake.report(Severity::Note, place, message);
     }
     Ok(())
 }

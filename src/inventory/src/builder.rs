@@ -2,8 +2,8 @@
 //!
 //! Invalid names, attributes and values are left out and reported with their place. The rest is imported.
 
+mod column_report;
 mod nested;
-mod shown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -14,18 +14,18 @@ use collective_nodes::expression::Expression;
 use collective_nodes::schema::{self, CONTROLLER, Values};
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-pub use self::shown::ColumnReading;
-use self::shown::Name;
-use super::compared::kept_as;
+pub use self::column_report::ColumnReading;
+use self::column_report::Name;
+use super::compare::kept_as;
+use super::diagnostics::Findings;
+pub(super) use super::diagnostics::Severity;
 use super::fields::{self, METHOD, NODE};
-use super::findings::Findings;
-pub(super) use super::findings::Weight;
 use super::hierarchy::{ALL, GROUP_PRIORITY};
 use super::{Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, values};
 
 /// An inventory that is being built.
 #[derive(Debug, Default)]
-pub(super) struct Intake {
+pub(super) struct InventoryBuilder {
     /// What the user said about the file.
     pub(super) reading: Reading,
     /// What was read so far.
@@ -51,7 +51,7 @@ pub(super) struct Intake {
     pub(super) knows_groups: bool,
 }
 
-impl Intake {
+impl InventoryBuilder {
     /// Creates an intake for a file.
     pub(super) fn new(reading: Reading) -> Self {
         Self { reading, ..Self::default() }
@@ -81,13 +81,13 @@ impl Intake {
     }
 
     /// Reports a finding. The same message from several places is one finding.
-    pub(super) fn report(&mut self, weight: Weight, place: impl Display, message: String) {
+    pub(super) fn report(&mut self, weight: Severity, place: impl Display, message: String) {
         self.findings.report(weight, place, message);
     }
 
     /// Reports that something is left out, and why.
     pub(super) fn leave_out(&mut self, place: impl Display, why: impl Display) {
-        self.report(Weight::Misfit, place, format!("left out: {why}"));
+        self.report(Severity::Misfit, place, format!("left out: {why}"));
     }
 
     /// Adds a node and returns its name; none if the name is not valid.
@@ -141,7 +141,7 @@ impl Intake {
             GROUP_PRIORITY if matches!(owner, Owner::Group(_)) => return,
             name @ (GROUPS | EVERYTHING) => {
                 let message = format!("{name}: left out: a node's groups come from the groups of the inventory");
-                return self.report(Weight::Note, place, message);
+                return self.report(Severity::Note, place, message);
             }
             // The second one is its older name.
             "ansible_host" | "ansible_ssh_host" => match values::reached_at(value) {
@@ -186,7 +186,7 @@ impl Intake {
                 Ok((attribute, read)) => {
                     if attribute.is_none() && told.is_none() && to != METHOD {
                         let message = format!("{}: kept under its own name: it is not an IP address", cut(name));
-                        self.report(Weight::Note, place, message);
+                        self.report(Severity::Note, place, message);
                     }
                     if let Some((_, method)) = values::controller_url(value).filter(|_| to == CONTROLLER)
                         && self.plan.value_of(owner, METHOD).is_none()
@@ -256,7 +256,7 @@ impl Intake {
             return self.leave_secret(name, &format!("a secret {rule}"), place);
         }
         if found.as_str() != name {
-            self.report(Weight::Note, place, format!("{}: {}", cut(name), kept_as(&found)));
+            self.report(Severity::Note, place, format!("{}: {}", cut(name), kept_as(&found)));
             let plain = attribute.or(known.custom.as_deref()).filter(|plain| !schema::is_sealed(plain));
             let plain = plain.and_then(|plain| self.attribute(plain));
             self.plan.supposed.extend(plain.map(|plain| (found.clone(), plain)));
@@ -288,7 +288,11 @@ impl Intake {
             match known.custom.as_deref().filter(|custom| is_foreign && schema::check_value(custom, &value).is_ok()) {
                 _ if schema::check_value(target, &tidy).is_ok() => value = tidy,
                 Some(custom) => {
-                    self.report(Weight::Misfit, place, format!("{target}: {:?} {rule}; kept as {custom}", cut(&value)));
+                    self.report(
+                        Severity::Misfit,
+                        place,
+                        format!("{target}: {:?} {rule}; kept as {custom}", cut(&value)),
+                    );
                     target = custom;
                 }
                 None => return self.refuse_value(name, &value, &rule, place),
@@ -299,7 +303,7 @@ impl Intake {
         }
         let Some(found) = self.attribute(target) else {
             let message = format!("{:?}: left out: this is not a valid name for an attribute", cut(name));
-            return self.report(Weight::Misfit, place, message);
+            return self.report(Severity::Misfit, place, message);
         };
         if value.contains('{')
             && schema::definition(target).is_some()
@@ -308,7 +312,7 @@ impl Intake {
         {
             let message =
                 format!("{}: kept as text: it is not an expression that can be read: {}", cut(name), error.problem);
-            self.report(Weight::Misfit, place, message);
+            self.report(Severity::Misfit, place, message);
         }
         self.insert(owner, name, found, &value, place);
     }
@@ -320,7 +324,7 @@ impl Intake {
             let (first, address) =
                 (self.plan.value_of(owner, attribute.as_str()).unwrap_or_default(), schema::address::read);
             if first != value && (address(value).is_none() || address(first) != address(value)) {
-                self.report(Weight::Note, place, message);
+                self.report(Severity::Note, place, message);
                 self.set_custom(owner, name, value, place);
             }
             return;
@@ -332,7 +336,7 @@ impl Intake {
         }
         let is_other = self.put(owner, attribute, value).is_some_and(|old| old != value);
         if let (true, Some(_), Owner::Node(node)) = (is_other, &self.row, owner) {
-            self.report(Weight::Note, place, format!("replaces the earlier value of {node}"));
+            self.report(Severity::Note, place, format!("replaces the earlier value of {node}"));
         }
     }
 
@@ -349,7 +353,7 @@ impl Intake {
     /// Reports a value that is left out. `rule` is the end of a sentence that begins with the value.
     pub(super) fn refuse_value(&mut self, name: &str, value: &str, rule: &str, place: &dyn Display) {
         self.show(name, "", "");
-        self.report(Weight::Misfit, place, format!("{}: left out: {:?} {rule}", cut(name), cut(value)));
+        self.report(Severity::Misfit, place, format!("{}: left out: {:?} {rule}", cut(name), cut(value)));
     }
 
     /// Returns whether a node has a value that one of its groups sets in this inventory.
@@ -384,7 +388,7 @@ impl Intake {
             }
             let name = parts.join("_").replace(['/', ':'], "_");
             if name != word {
-                self.report(Weight::Note, &place, format!("the group {word:?} is called {name} here"));
+                self.report(Severity::Note, &place, format!("the group {word:?} is called {name} here"));
             }
             names.push(name);
         }
@@ -394,7 +398,7 @@ impl Intake {
     /// Reports a secret that is left out.
     pub(super) fn leave_secret(&mut self, name: &str, why: &str, place: impl Display) {
         self.show(name, "", "");
-        self.report(Weight::Note, place, format!("{}: left out: {why}", cut(name)));
+        self.report(Severity::Note, place, format!("{}: left out: {why}", cut(name)));
     }
 
     fn attribute(&mut self, name: &str) -> Option<AttributeName> {
@@ -424,7 +428,7 @@ impl Intake {
                 }
             }
         }
-        notes.into_iter().for_each(|(place, message)| self.report(Weight::Note, place, message));
+        notes.into_iter().for_each(|(place, message)| self.report(Severity::Note, place, message));
     }
 
     /// Completes the values that are kept as secrets: a blank one hides the secret of a group, as it hid the value before,
@@ -450,7 +454,7 @@ impl Intake {
             for name in referring {
                 let message =
                     format!("refers to {plain}, which is kept as a secret, and expressions cannot contain secrets");
-                self.report(Weight::Misfit, name, message);
+                self.report(Severity::Misfit, name, message);
             }
         }
     }
@@ -470,12 +474,12 @@ impl Intake {
         self.plan.leave_groups(|group| dynamic.contains(group));
         for group in &self.plan.groups {
             if self.has_node(group.as_str()) {
-                self.findings.report(Weight::Note, "", shared_name_note(group.as_str()));
+                self.findings.report(Severity::Note, "", shared_name_note(group.as_str()));
             }
         }
         for (one, other) in alike(&self.plan.groups) {
             self.findings.report(
-                Weight::Note,
+                Severity::Note,
                 "",
                 format!("{one} and {other} are two groups, because letter case counts"),
             );
@@ -484,7 +488,7 @@ impl Intake {
         let is_nothing =
             self.plan.nodes.is_empty() && !self.plan.assignments.keys().any(|owner| matches!(owner, Owner::Group(_)));
         if is_nothing && self.findings.is_empty() && self.plan.groups.is_empty() {
-            self.report(Weight::Note, "", "there is no node in it".to_owned());
+            self.report(Severity::Note, "", "there is no node in it".to_owned());
         }
         let misfits = self.findings.misfits();
         if (strict || is_nothing) && !misfits.is_empty() {

@@ -6,8 +6,8 @@ use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema::{self, CONTROLLER};
 use collective_types::name::NodeName;
 
+use super::builder::InventoryBuilder;
 use super::fields::{self, ADDRESS, FAR, HWADDR, NODE, OF_OTHERS};
-use super::intake::Intake;
 use super::table::Table;
 use super::{InventoryError, ranges, refuse, secrets, values};
 
@@ -65,7 +65,7 @@ pub(super) fn of_cards(table: &Table<'_>) -> Option<usize> {
 ///
 /// # Errors
 /// [`InventoryError`] with the names of the columns if there is none.
-pub(super) fn naming(table: &mut Table<'_>, intake: &mut Intake) -> Result<usize, InventoryError> {
+pub(super) fn naming(table: &mut Table<'_>, intake: &mut InventoryBuilder) -> Result<usize, InventoryError> {
     let (names, samples, cards) = (&table.names, samples(table), of_cards(table));
     if let Some(told) = names.iter().position(|name| intake.reading.told(name) == Some(NODE)) {
         intake.explain(&names[told], "as you said".to_owned(), false);
@@ -161,7 +161,7 @@ fn is_unnamed(name: &str) -> bool {
 }
 
 /// Returns where each column goes: where the user, the format or its name says, or else its values.
-pub(super) fn destinations(table: &Table<'_>, naming: usize, intake: &mut Intake) -> Vec<Column> {
+pub(super) fn destinations(table: &Table<'_>, naming: usize, intake: &mut InventoryBuilder) -> Vec<Column> {
     let samples = samples(table);
     let column = |(name, sample): (&String, &Vec<(usize, &str)>)| {
         let known = intake.name(name);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_nodes::attributes::{Lineage, NODERANGE, Owner, Row, Source, circle};
+use collective_nodes::attributes::{Lineage, NODERANGE, Owner, Row, Source, find_cycle};
 use collective_nodes::noderange;
 use collective_nodes::schema::CONTROLLER;
 use collective_types::count::count;
@@ -67,7 +67,7 @@ impl Inventory {
                 let text = self.noderange(&group).or_else(|| source.group_attribute(&group, NODERANGE));
                 text.and_then(|text| noderange::parse(text).ok()).map_or_else(Vec::new, |parsed| parsed.words())
             };
-            let Some(names) = self.noderange(&group).and_then(|_| circle(group.as_str(), &next)) else { continue };
+            let Some(names) = self.noderange(&group).and_then(|_| find_cycle(group.as_str(), &next)) else { continue };
             let message = format!(
                 "{group}: its noderange is left out: the noderanges of these groups refer to one another: {}",
                 names.join(" -> ")

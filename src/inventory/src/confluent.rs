@@ -9,7 +9,7 @@ use collective_nodes::expression::Expression;
 use collective_nodes::{noderange, schema};
 use collective_types::name::GroupName;
 
-use super::intake::{Intake, Weight};
+use super::builder::{InventoryBuilder, Severity};
 use super::tree::{Place, Tree, Value};
 use super::{DumpKey, InventoryError, OUR_SECTION, UserRole, refuse};
 
@@ -43,12 +43,12 @@ const SECRET_PARTS: [&str; 3] = ["cryptvalue", "hashvalue", "grubhashvalue"];
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("a dump of Confluent", false);
     let (ours, key) = (tree.get(OUR_SECTION), intake.reading.key.clone());
     let key = key.as_ref();
     (intake.has_own_all, intake.is_export) = (true, ours.is_some());
-    let take_groups = |tree: &Tree<'_>, intake: &mut Intake| {
+    let take_groups = |tree: &Tree<'_>, intake: &mut InventoryBuilder| {
         each(tree, "nodegroups", |name, tree, place| {
             if let Some(group) = intake.group(name, place) {
                 take_attributes(&Owner::Group(group), tree, key, place, intake);
@@ -63,14 +63,14 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
         let names: Vec<_> = tree.get(GROUPS).iter().flat_map(Tree::items).filter_map(|item| item.text()).collect();
         if names.iter().position(|group| group == EVERYTHING).is_some_and(|at| at + 1 < names.len()) {
             let message = format!("the group {EVERYTHING} stands before others; here it always comes last");
-            intake.report(Weight::Note, place, message);
+            intake.report(Severity::Note, place, message);
         }
         for group in names {
             if let Some(known) = GroupName::new(&group).ok().filter(|known| intake.plan.groups.contains(known)) {
                 intake.join(&node, &known);
             } else if group != EVERYTHING {
                 intake.report(
-                    Weight::Misfit,
+                    Severity::Misfit,
                     place,
                     format!("left out of {group}: there is no such group in the dump"),
                 );
@@ -111,7 +111,13 @@ fn each(
 }
 
 /// Reads the attributes of a node or group.
-fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place: &Place<'_>, intake: &mut Intake) {
+fn take_attributes(
+    owner: &Owner,
+    tree: &Tree<'_>,
+    key: Option<&DumpKey>,
+    place: &Place<'_>,
+    intake: &mut InventoryBuilder,
+) {
     for (name, tree) in
         tree.entries().iter().filter(|(name, _)| !matches!(&**name, GROUPS | "nodes" | "_expressionkeys"))
     {
@@ -141,14 +147,14 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place:
                 Err(error) => {
                     let shown = value.unwrap_or_default();
                     let why = format!("{name}: the expression {expression:?} cannot be read here: {}", error.problem);
-                    intake.report(Weight::Misfit, place, format!("{why}; kept as it was: {shown:?}"));
+                    intake.report(Severity::Misfit, place, format!("{why}; kept as it was: {shown:?}"));
                     shown
                 }
             },
             (None, Some(value)) if name == NODERANGE => match noderange::parse(&value) {
                 Ok(_) => value,
                 Err(error) => {
-                    intake.report(Weight::Misfit, place, format!("{name}: left out: {}", error.problem));
+                    intake.report(Severity::Misfit, place, format!("{name}: left out: {}", error.problem));
                     continue;
                 }
             },
@@ -156,7 +162,7 @@ fn take_attributes(owner: &Owner, tree: &Tree<'_>, key: Option<&DumpKey>, place:
             (None, Some(value)) => Expression::literal(value),
             (None, None) => {
                 let message = format!("{name}: left out: it has neither a value nor an expression");
-                intake.report(Weight::Misfit, place, message);
+                intake.report(Severity::Misfit, place, message);
                 continue;
             }
         };

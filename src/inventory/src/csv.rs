@@ -1,7 +1,7 @@
 //! Tables in texts: with commas, semicolons, tabs or bars between the cells, or aligned with blanks.
 
+use super::builder::InventoryBuilder;
 use super::grid::{self, HEADER_LINES, Line};
-use super::intake::Intake;
 use super::table::Table;
 use super::{InventoryError, Reading, aligned, refuse};
 
@@ -37,7 +37,7 @@ pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)>
 ///
 /// # Errors
 /// [`InventoryError`] with the line where the text cannot be read as a table.
-pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("a table", true);
     // An export of RackTables has no header: `OBJECT;SERVER;name;label;asset number;...`.
     if text.trim_start().starts_with("OBJECT;") {

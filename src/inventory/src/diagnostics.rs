@@ -10,7 +10,7 @@ const FINDINGS_MAX: usize = 1_000;
 
 /// The importance of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Weight {
+pub(super) enum Severity {
     /// Information for the user, such as the name under which a secret is stored, or why it is left out.
     Note,
     /// Something that is not valid. A strict import is then refused.
@@ -21,7 +21,7 @@ pub(super) enum Weight {
 #[derive(Debug)]
 struct Finding {
     message: String,
-    weight: Weight,
+    weight: Severity,
     places: Vec<String>,
     more: usize,
 }
@@ -37,7 +37,7 @@ pub(super) struct Findings {
 
 impl Findings {
     /// Reports a finding. The same message from several places is one finding.
-    pub(super) fn report(&mut self, weight: Weight, place: impl Display, message: String) {
+    pub(super) fn report(&mut self, weight: Severity, place: impl Display, message: String) {
         if let Some(finding) = self.known.get(&message).and_then(|at| self.found.get_mut(*at)) {
             if finding.places.len() < PLACES_MAX {
                 let place = place.to_string();
@@ -62,7 +62,7 @@ impl Findings {
 
     /// Returns what is not valid.
     pub(super) fn misfits(&self) -> Vec<String> {
-        self.found.iter().filter(|finding| finding.weight == Weight::Misfit).map(Finding::to_string).collect()
+        self.found.iter().filter(|finding| finding.weight == Severity::Misfit).map(Finding::to_string).collect()
     }
 
     /// Returns all findings as text.

@@ -15,7 +15,7 @@ use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use super::intake::Intake;
+use super::builder::InventoryBuilder;
 use super::tree::{Place, Tree, Value};
 use super::{Inventory, InventoryError};
 
@@ -32,7 +32,7 @@ pub fn ansible_host<'v>(value: impl Fn(&str) -> Option<&'v str>) -> Option<&'v s
 
 /// Reads the section's groups: attributes that Ansible's variables cannot hold. A variable of the same name was added
 /// to the file, and counts.
-pub(super) fn read_groups(section: &Tree<'_>, place: &Place<'_>, intake: &mut Intake) {
+pub(super) fn read_groups(section: &Tree<'_>, place: &Place<'_>, intake: &mut InventoryBuilder) {
     let Some(groups) = section.get("groups") else { return };
     for (name, tree) in groups.entries() {
         // A group that was taken out of the file is not imported.
@@ -55,7 +55,7 @@ pub(super) fn read_hosts(
     (section, names): (&Tree<'_>, &BTreeMap<String, String>),
     variables: &Tree<'_>,
     place: &Place<'_>,
-    intake: &mut Intake,
+    intake: &mut InventoryBuilder,
 ) -> Result<(), InventoryError> {
     let hosts = section.get("hosts").map(|hosts| hosts.entries()).unwrap_or_default();
     let hosts: BTreeMap<&str, &Tree<'_>> = hosts.iter().map(|(name, tree)| (&**name, tree)).collect();
@@ -79,7 +79,7 @@ fn read_host(
     ours: &BTreeMap<&str, String>,
     variables: &Tree<'_>,
     place: &Place<'_>,
-    intake: &mut Intake,
+    intake: &mut InventoryBuilder,
 ) {
     let owner = Owner::Node(node.clone());
     let mut reached_at = None;

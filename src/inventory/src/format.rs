@@ -5,13 +5,15 @@ use std::net::IpAddr;
 
 use collective_types::name::NodeName;
 
+use super::builder::InventoryBuilder;
 use super::csv::Split;
-use super::intake::Intake;
 use super::tree::{Tree, Value};
-use super::{FileFormat, InventoryError, ansible, confluent, csv, evidence, ini, lists, refuse, slurm, warewulf, xcat};
+use super::{
+    FileFormat, InventoryError, ansible, confluent, csv, ini, lists, record_search, refuse, slurm, warewulf, xcat,
+};
 
 /// Passes a text in one format to the intake.
-type Reader = fn(&str, &mut Intake) -> Result<(), InventoryError>;
+type Reader = fn(&str, &mut InventoryBuilder) -> Result<(), InventoryError>;
 /// Returns whether a text is in one format.
 type Mark = fn(&str) -> bool;
 
@@ -29,10 +31,10 @@ const MARKED: [(Mark, Reader); 6] = [
 ///
 /// # Errors
 /// [`InventoryError`] if the text is damaged, or its format is unknown.
-pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     match intake.reading.format {
         Some(FileFormat::Ansible) => match structure(text)? {
-            Some(tree) if tree.is_list() && !ansible::is_one(&tree) => evidence::read(&tree, intake),
+            Some(tree) if tree.is_list() && !ansible::is_one(&tree) => record_search::read(&tree, intake),
             Some(tree) => ansible::read(&tree, intake),
             None => ini::read(text, intake),
         },
@@ -49,7 +51,7 @@ pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError
     }
 }
 
-fn guess(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+fn guess(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     let Some((_, first)) = lists::lines(text).find(|(_, line)| !line.starts_with("//")) else {
         return Err(refuse("", "there is nothing in it but blanks and comments"));
     };
@@ -133,9 +135,9 @@ fn guess(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
 }
 
 /// Reads JSON or YAML. What the user says about its columns or parts makes it a list of records.
-fn read_document(tree: &Tree<'_>, text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+fn read_document(tree: &Tree<'_>, text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     if intake.reading.part.is_some() || intake.reading.names_nodes() {
-        return evidence::read(tree, intake);
+        return record_search::read(tree, intake);
     }
     confluent::refuse_other_files(tree)?;
     refuse_columns(tree)?;
@@ -148,7 +150,7 @@ fn read_document(tree: &Tree<'_>, text: &str, intake: &mut Intake) -> Result<(),
     } else if ansible::is_one(tree) {
         ansible::read(tree, intake)
     } else {
-        evidence::read(tree, intake)
+        record_search::read(tree, intake)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use collective_nodes::schema;
 
+use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, FAR, NODE};
-use super::intake::{Intake, Weight};
 use super::table::{Cell, Row, Table};
 use super::{InventoryError, Reading, refuse, secrets, values, xcat};
 
@@ -65,7 +65,11 @@ fn is_row(cells: &[String], below: &[String]) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if the table has a column for each node.
-pub(super) fn tables(lines: Vec<Line>, word: &str, intake: &mut Intake) -> Result<Vec<Table<'static>>, InventoryError> {
+pub(super) fn tables(
+    lines: Vec<Line>,
+    word: &str,
+    intake: &mut InventoryBuilder,
+) -> Result<Vec<Table<'static>>, InventoryError> {
     let Some((at, known)) = header(&lines, &intake.reading) else { return Ok(Vec::new()) };
     let below = lines.get(at + 1).map_or(&[][..], |(_, cells)| cells);
     let is_turned = |cell: &String| fields::column(cell).is_some_and(|to| to != NODE);
@@ -115,7 +119,7 @@ pub(super) fn tables(lines: Vec<Line>, word: &str, intake: &mut Intake) -> Resul
             tables.push(std::mem::replace(&mut table, begin(&line)));
             (column, as_written, heading) = (naming(cells), Vec::new(), line.1);
         } else if is_sum(cells) {
-            intake.report(Weight::Note, place, "left out: it is a sum, not a node".to_owned());
+            intake.report(Severity::Note, place, "left out: it is a sum, not a node".to_owned());
         } else {
             table.names.extend((table.names.len()..cells.len()).map(|at| format!("column {}", at + 1)));
             // Passwords, and what a collective exported, stay as they are written.
@@ -154,7 +158,7 @@ fn is_sum(cells: &[String]) -> bool {
 ///
 /// # Errors
 /// As [`Table::read`].
-pub(super) fn read(mut tables: Vec<Table<'_>>, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(mut tables: Vec<Table<'_>>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     // Among those of xCAT, the table with the groups tells what is a group in the others.
     tables.sort_by_key(|table| !(xcat::is_header(&table.names) && xcat::has_groups(table)));
     let is_naming = |name: &String| fields::rank(name).is_some() || intake.reading.told(name) == Some(NODE);
@@ -167,7 +171,7 @@ pub(super) fn read(mut tables: Vec<Table<'_>>, intake: &mut Intake) -> Result<()
             xcat::adjust(&mut table, intake);
             table.read(intake)?;
         } else {
-            intake.report(Weight::Note, table.place, "left out: this table is not about nodes".to_owned());
+            intake.report(Severity::Note, table.place, "left out: this table is not about nodes".to_owned());
         }
     }
     Ok(())

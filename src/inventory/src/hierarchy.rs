@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::NodeName;
 
-use super::intake::{Intake, Weight};
+use super::builder::{InventoryBuilder, Severity};
 use super::{InventoryError, InventoryProblem};
 
 pub(super) const ALL: &str = "all";
@@ -60,12 +60,18 @@ impl Hierarchy {
     }
 
     /// Sets the priority of an existing group.
-    pub(super) fn rank(&mut self, group: &str, priority: &str, place: &dyn std::fmt::Display, intake: &mut Intake) {
+    pub(super) fn rank(
+        &mut self,
+        group: &str,
+        priority: &str,
+        place: &dyn std::fmt::Display,
+        intake: &mut InventoryBuilder,
+    ) {
         match (self.groups.get_mut(group), priority.trim().parse()) {
             (Some(members), Ok(priority)) => members.priority = Some(priority),
             _ => {
                 let message = format!("{GROUP_PRIORITY}: left out: {priority:?} is not a whole number");
-                intake.report(Weight::Misfit, place, message);
+                intake.report(Severity::Misfit, place, message);
             }
         }
     }
@@ -82,7 +88,7 @@ impl Hierarchy {
     /// # Errors
     /// [`InventoryProblem::Cycle`] if groups contain one another, [`InventoryProblem::TooMany`] if nesting expands a
     /// short inventory to more than [`MEMBERSHIPS_MAX`] memberships.
-    pub(super) fn join(&self, intake: &mut Intake) -> Result<(), InventoryError> {
+    pub(super) fn join(&self, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
         let depths = self.depths()?;
         let mut memberships = 0;
         let mut spend = |count: usize| {

@@ -2,15 +2,15 @@
 
 use collective_nodes::attributes::Owner;
 
+use super::builder::{InventoryBuilder, Severity, cut};
 use super::hierarchy::{GROUP_PRIORITY, Hierarchy, UNGROUPED};
-use super::intake::{Intake, Weight, cut};
 use super::{InventoryError, ranges};
 
 /// Reads an INI inventory.
 ///
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
-pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("an Ansible inventory", false);
     let mut groups = Hierarchy::default();
     let (mut group, mut part) = (UNGROUPED, "hosts");
@@ -24,7 +24,7 @@ pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError
             let (name, kind) = section.rsplit_once(':').unwrap_or((section, "hosts"));
             if !["hosts", "children", "vars"].contains(&kind) {
                 let message = format!("[{section}]: left out: a section is [GROUP], [GROUP:children] or [GROUP:vars]");
-                intake.report(Weight::Misfit, &place, message);
+                intake.report(Severity::Misfit, &place, message);
             }
             (group, part) = (name.trim(), kind);
             groups.add(group, &place);
@@ -52,7 +52,7 @@ fn host(
     group: &str,
     place: &String,
     groups: &mut Hierarchy,
-    intake: &mut Intake,
+    intake: &mut InventoryBuilder,
 ) -> Result<(), InventoryError> {
     let Some(words) = words(line) else {
         intake.leave_out(place, "a quote does not end");
@@ -77,7 +77,7 @@ fn host(
 }
 
 /// Reads a variable of a group, as in `ntp_server = "192.0.2.1"`.
-fn variable(line: &str, group: &str, place: &String, groups: &mut Hierarchy, intake: &mut Intake) {
+fn variable(line: &str, group: &str, place: &String, groups: &mut Hierarchy, intake: &mut InventoryBuilder) {
     let Some((name, value)) = line.split_once('=').filter(|(name, _)| !name.trim().is_empty()) else {
         return intake.leave_out(place, "NAME=VALUE is expected among the variables of a group");
     };

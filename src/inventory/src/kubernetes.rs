@@ -1,6 +1,6 @@
 //! Objects of Kubernetes, as `kubectl get` prints them: nodes, and the bare-metal hosts of Metal3.
 
-use super::intake::{Intake, Weight};
+use super::builder::{InventoryBuilder, Severity};
 use super::records::Record;
 use super::tree::{Tree, Value};
 use super::{InventoryError, refuse};
@@ -10,7 +10,10 @@ use super::{InventoryError, refuse};
 ///
 /// # Errors
 /// [`InventoryError`] if no object is about a machine.
-pub(super) fn records<'a>(tree: &Tree<'a>, intake: &mut Intake) -> Result<Option<Vec<Record<'a>>>, InventoryError> {
+pub(super) fn records<'a>(
+    tree: &Tree<'a>,
+    intake: &mut InventoryBuilder,
+) -> Result<Option<Vec<Record<'a>>>, InventoryError> {
     let kind = |tree: &Tree<'_>| tree.get("apiVersion").and(tree.get("kind")?.text()).map(|kind| kind.into_owned());
     let documents = if tree.is_list() { tree.items() } else { vec![tree.clone()] };
     if documents.first().and_then(kind).is_none() || intake.reading.part.is_some() || intake.reading.names_nodes() {
@@ -21,7 +24,7 @@ pub(super) fn records<'a>(tree: &Tree<'a>, intake: &mut Intake) -> Result<Option
     for item in documents.into_iter().flat_map(|tree| tree.get("items").map_or(vec![tree], |items| items.items())) {
         if let Some(kind) = kind(&item).filter(|kind| !matches!(&**kind, "Node" | "BareMetalHost")) {
             other = format!("objects of Kubernetes of the kind {kind} are not known as machines");
-            intake.report(Weight::Note, "", format!("left out: {other}"));
+            intake.report(Severity::Note, "", format!("left out: {other}"));
             continue;
         }
         // The other labels are written by programs.

@@ -16,26 +16,26 @@
 
 mod aligned;
 mod ansible;
+mod builder;
 mod columns;
-mod compared;
+mod compare;
 mod confluent;
 mod csv;
+mod diagnostics;
 mod dump_key;
-mod evidence;
 mod exported;
 mod fields;
-mod findings;
 mod format;
 mod grid;
 mod hierarchy;
 mod import;
 mod ini;
-mod intake;
 mod kubernetes;
 mod lists;
 mod managers;
+mod options;
 mod ranges;
-mod reading;
+mod record_search;
 mod records;
 mod secrets;
 mod slurm;
@@ -56,13 +56,13 @@ use collective_nodes::attributes::{
 };
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
+pub use self::builder::ColumnReading;
+use self::builder::{InventoryBuilder, Severity};
 pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::exported::ansible_host;
 pub use self::fields::NODE;
 pub use self::import::{Import, ImportFormat};
-pub use self::intake::ColumnReading;
-use self::intake::{Intake, Weight};
-pub use self::reading::{FileFormat, Reading, Replace, destination};
+pub use self::options::{FileFormat, Reading, Replace, destination};
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
 /// Maximum number of nodes in an inventory.
@@ -220,7 +220,7 @@ pub fn shared_name_note(name: &str) -> String {
 }
 
 fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryError> {
-    let mut intake = Intake::new(reading.clone());
+    let mut intake = InventoryBuilder::new(reading.clone());
     for (name, to) in &mut intake.reading.columns {
         *to = destination(to).map_err(|cause| refuse(format!("column {name}"), cause))?;
     }
@@ -230,7 +230,7 @@ fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryErr
     }
     let read = text::read(bytes, reading.encoding.as_deref()).map_err(|problem| InventoryError::at("", problem))?;
     if let Some(assumed) = &read.assumed {
-        intake.report(Weight::Note, "", assumed.clone());
+        intake.report(Severity::Note, "", assumed.clone());
     }
     format::read(&read.text, &mut intake).map_err(|error| match (error.problem, read.assumed) {
         // In another encoding, letters look like signs that a format does not allow.

@@ -7,9 +7,9 @@ use collective_nodes::attributes::{GROUPS, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 
+use super::builder::{InventoryBuilder, Severity};
 use super::fields::KEY;
 use super::hierarchy::Hierarchy;
-use super::intake::{Intake, Weight};
 use super::table::Table;
 use super::tree::{Place, Tree};
 use super::{InventoryError, values};
@@ -32,7 +32,7 @@ pub(super) fn bare_address(word: &str) -> &str {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_hosts(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_hosts(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("a hosts file", true);
     let mut table = Table::of_format(&[("aliases", "net.hostname")]);
     for (line, text) in lines(text) {
@@ -72,7 +72,7 @@ pub(super) fn are_ethers(text: &str) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_ethers(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_ethers(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("hardware addresses and names", true);
     let mut table = Table::of_format(&[]);
     for (line, text) in lines(text) {
@@ -97,7 +97,7 @@ fn ssh_option(line: &str) -> (&str, &str) {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_ssh(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_ssh(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("the configuration of ssh", true);
     let mut node = None;
     for (line, text) in lines(text) {
@@ -123,7 +123,7 @@ pub(super) fn read_ssh(text: &str, intake: &mut Intake) -> Result<(), InventoryE
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_names(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_names(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("a list of names", true);
     lines(text).try_for_each(|(line, text)| {
         let word = text.trim_matches([',', ';', '"', '\'']);
@@ -163,7 +163,7 @@ fn printed_attributes(text: &str) -> Vec<(usize, Cow<'_, str>)> {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_attributes(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_attributes(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("the output of nodeattrib", true);
     intake.has_own_all = true;
     let mut blanks = Vec::new();
@@ -187,7 +187,7 @@ pub(super) fn read_attributes(text: &str, intake: &mut Intake) -> Result<(), Inv
             Printed::Nothing if is_inherited => intake.set_named(&owner, attribute, "", place),
             Printed::Nothing => blanks.push((node, attribute.to_owned(), place)),
             Printed::Problem(problem) => {
-                intake.report(Weight::Misfit, place, format!("{attribute}: left out: it had no value: {problem}"));
+                intake.report(Severity::Misfit, place, format!("{attribute}: left out: it had no value: {problem}"));
             }
             Printed::Expression(expression) => intake.set_named(&owner, attribute, expression, place),
             Printed::Value(value) if attribute == GROUPS => intake.set_named(&Owner::Node(node), GROUPS, value, place),
@@ -256,7 +256,7 @@ impl<'a> Printed<'a> {
 ///
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
-pub(super) fn read_groups(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_groups(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("groups of ClusterShell", true);
     let mut groups = Hierarchy::default();
     for (line, text) in lines(text) {
@@ -273,7 +273,7 @@ pub(super) fn read_groups(text: &str, intake: &mut Intake) -> Result<(), Invento
 ///
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
-pub(super) fn read_sources(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_sources(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("groups of ClusterShell", true);
     let mut groups = Hierarchy::default();
     for (group, nodes) in tree.entries().iter().flat_map(|(_, source)| source.entries()) {
@@ -289,7 +289,7 @@ fn members(
     nodes: &str,
     place: &str,
     groups: &mut Hierarchy,
-    intake: &mut Intake,
+    intake: &mut InventoryBuilder,
 ) -> Result<(), InventoryError> {
     groups.add(group, &place);
     let mut depth = 0;
@@ -311,7 +311,7 @@ fn members(
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_genders(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_genders(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("genders", true);
     let mut table = Table::of_format(&[]);
     for (line, text) in lines(text) {

@@ -5,7 +5,7 @@ use std::fmt::Display;
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
-use super::intake::{Intake, cut};
+use super::builder::{InventoryBuilder, cut};
 use super::{InventoryError, InventoryProblem, NODES_MAX};
 
 /// Maximum number of nodes that all rows of a table may name. A node counts each time that it is named.
@@ -93,7 +93,7 @@ pub(super) fn expand_noderange(text: &str) -> Result<Vec<String>, InventoryProbl
     Ok(names)
 }
 
-impl Intake {
+impl InventoryBuilder {
     /// Adds the nodes that a text names: a single one, or a range such as `n[1-4]` or `n1,n2`. With `is_noderange`,
     /// `n1-n4` is a range too; otherwise it is a name.
     ///
@@ -156,7 +156,7 @@ mod tests {
 
     #[test]
     fn short_rows_cannot_ask_for_much() {
-        let mut intake = Intake::default();
+        let mut intake = InventoryBuilder::default();
         intake.named = NAMED_MAX - 2;
         let mut take = |text: &str| intake.nodes(text, false, "line 2");
         assert_eq!(take("n[1-2]").expect("two nodes").len(), 2);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::schema;
 
+use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, KEY, NODE};
-use super::intake::{Intake, Weight};
 use super::records::{Record, Records, VALUE};
 use super::tree::{Entries, Tree, Value};
 use super::{InventoryError, Reading, kubernetes, refuse, values};
@@ -23,7 +23,7 @@ const LISTS_OF_MACHINES: [&str; 9] =
 ///
 /// # Errors
 /// [`InventoryError`] if nothing shows where they are, or if there are too many.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     let reading = intake.reading.clone();
     intake.taken_for("a list of records", true);
     let first = tree.items().into_iter().next();
@@ -68,7 +68,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     outside(("", 0), tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &mut around);
     let is_alike = |entries: &Entries<'_>| best.len() > 1 && entries.iter().map(|(name, _)| name).eq(&best);
     if let Some((path, _)) = around.iter().find(|(_, entries)| reading.part.is_none() && is_alike(entries)) {
-        intake.report(Weight::Note, path, format!("not read: it looks like one more record; --part {path} reads it"));
+        intake.report(Severity::Note, path, format!("not read: it looks like one more record; --part {path} reads it"));
     }
     if !others.is_empty() {
         intake.plan.guesses.push(format!("{} may have machines, too: --part names the list to read", paths(&others)));
@@ -79,7 +79,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), Inventory
     }
     if let Some(missing) = missing(&around, &intake.plan.part, table.table.rows.len()) {
         intake.plan.is_partial = true;
-        intake.report(Weight::Misfit, "", missing);
+        intake.report(Severity::Misfit, "", missing);
     }
     intake.paths = table.paths.into_keys().collect();
     table.table.read(intake)

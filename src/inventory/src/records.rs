@@ -8,7 +8,7 @@ use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema::CONTROLLER;
 
 use super::fields::{self, ADDRESS, HWADDR, KEY, NODE};
-use super::reading::is_called;
+use super::options::is_called;
 use super::table::{Cell, Row, Table};
 use super::tree::{Entries, Place, Tree, Value};
 use super::{Reading, secrets, values};

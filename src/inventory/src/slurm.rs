@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use collective_nodes::attributes::Owner;
 
+use super::builder::InventoryBuilder;
 use super::hierarchy::Hierarchy;
-use super::intake::Intake;
 use super::{InventoryError, ranges, values};
 
 /// The settings that describe a machine, in lowercase.
@@ -45,7 +45,7 @@ pub(super) fn is_table(text: &str) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("nodes and partitions of Slurm", true);
     let mut groups = Hierarchy::default();
     for (line, text) in (1..).zip(text.lines()) {
@@ -135,7 +135,7 @@ fn node_sets(entries: &[Entry<'_>]) -> BTreeMap<String, Vec<String>> {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_table(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read_table(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("nodes and partitions of Slurm", true);
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let header: Vec<&str> = lines.next().map(|(_, line)| line.split_whitespace().collect()).unwrap_or_default();

@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use collective_nodes::attributes::{GROUPS, Owner};
 use collective_nodes::schema::{self, CONTROLLER};
 
+use super::builder::{InventoryBuilder, Severity};
 use super::columns::{self, Column};
 use super::fields::{self, ADDRESS, HWADDR, NODE};
-use super::intake::{Intake, Weight};
 use super::tree::Tree;
 use super::{InventoryError, ranges, values};
 
@@ -83,7 +83,7 @@ impl<'a> Table<'a> {
     ///
     /// # Errors
     /// [`InventoryError`] if no column names the nodes, or if there are too many.
-    pub(super) fn read(mut self, intake: &mut Intake) -> Result<(), InventoryError> {
+    pub(super) fn read(mut self, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
         if self.rows.is_empty() {
             return Ok(());
         }
@@ -100,7 +100,7 @@ impl<'a> Table<'a> {
                     && let Some(before) = first.insert(node.clone(), row.place.clone())
                 {
                     let message = format!("{node} appears twice, first in {before}; both entries are merged");
-                    intake.report(Weight::Note, &row.place, message);
+                    intake.report(Severity::Note, &row.place, message);
                 }
                 intake.row = Some(Vec::new());
                 for cell in row.cells.iter().filter(|cell| cell.column != naming) {
@@ -121,7 +121,7 @@ impl<'a> Table<'a> {
 
     /// Finds the rows that are about the controller or another card of a node: by a name such as `n1-bmc`, or by a column
     /// of cards. Their addresses move to columns of their own, such as `IP bmc`.
-    fn find_parts(&mut self, naming: usize, intake: &mut Intake) {
+    fn find_parts(&mut self, naming: usize, intake: &mut InventoryBuilder) {
         let goes = |at: usize, to| {
             let name = &self.names[at];
             fields::own(name).is_none() && intake.reading.told(name).or_else(|| fields::column(name)) == Some(to)
@@ -163,7 +163,12 @@ impl<'a> Table<'a> {
 }
 
 /// Returns the nodes, or the group, that a row is about.
-fn owners(row: &Row<'_>, naming: usize, column: &str, intake: &mut Intake) -> Result<Vec<Owner>, InventoryError> {
+fn owners(
+    row: &Row<'_>,
+    naming: usize,
+    column: &str,
+    intake: &mut InventoryBuilder,
+) -> Result<Vec<Owner>, InventoryError> {
     let place = if column == fields::KEY { row.place.clone() } else { format!("{}, {column}", row.place) };
     let mut nodes = Vec::new();
     match row.cells.iter().find(|cell| cell.column == naming && !cell.text.is_empty()) {
@@ -192,7 +197,14 @@ fn ip(text: &str) -> Option<IpAddr> {
 }
 
 /// Passes one cell to the intake, given the place of its row and the address of the controller there.
-fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: (&str, Option<IpAddr>), intake: &mut Intake) {
+fn take(
+    owner: &Owner,
+    name: &str,
+    column: &Column,
+    cell: &Cell<'_>,
+    row: (&str, Option<IpAddr>),
+    intake: &mut InventoryBuilder,
+) {
     let (row, controller) = row;
     let (to, text, place) = (column.to.as_deref(), &*cell.text, &format_args!("{row}, {name}"));
     let attribute = to.unwrap_or_default();
@@ -233,7 +245,7 @@ fn take(owner: &Owner, name: &str, column: &Column, cell: &Cell<'_>, row: (&str,
             intake.set_custom(owner, name, &all.join(","), place);
         }
         _ if is_taken(text) => {
-            intake.report(Weight::Note, place, "kept under its own name: it is the controller's address".to_owned());
+            intake.report(Severity::Note, place, "kept under its own name: it is the controller's address".to_owned());
             intake.set_custom(owner, name, text, place);
         }
         _ => match values::whole_number(attribute, text) {

@@ -3,7 +3,7 @@
 use collective_nodes::attributes::GROUPS;
 
 use super::InventoryError;
-use super::intake::Intake;
+use super::builder::InventoryBuilder;
 use super::records::Records;
 use super::tree::Tree;
 
@@ -20,7 +20,7 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("nodes and profiles of Warewulf", false);
     let (reading, profiles) = (intake.reading.clone(), tree.get(PROFILES));
     let mut records = Records::new(&reading);

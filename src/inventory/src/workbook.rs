@@ -11,8 +11,8 @@ use calamine::{Data, DataRef, Range, Reader, Sheet, SheetType, SheetVisible, She
 use calamine::{XlsxError, open_workbook_auto_from_rs};
 
 use self::merged::Merged;
+use super::builder::{InventoryBuilder, Severity};
 use super::grid::{self, Line};
-use super::intake::{Intake, Weight};
 use super::{InventoryError, refuse};
 
 /// Maximum size of an unpacked workbook, in bytes.
@@ -33,7 +33,7 @@ pub(super) fn is_workbook(bytes: &[u8]) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if the file is not a workbook, or no sheet has such a column.
-pub(super) fn read(bytes: &[u8], intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(bytes: &[u8], intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     if unpacked(bytes) > UNPACKED_BYTES_MAX {
         return Err(refuse(
             "",
@@ -56,7 +56,7 @@ pub(super) fn read(bytes: &[u8], intake: &mut Intake) -> Result<(), InventoryErr
         }
         if visible != SheetVisible::Visible && part.is_none() {
             let message = "left out: the sheet is hidden; show it in the spreadsheet to import it, too".to_owned();
-            intake.report(Weight::Note, format_args!("sheet {name}"), message);
+            intake.report(Severity::Note, format_args!("sheet {name}"), message);
             continue;
         }
         let cells = workbook.worksheet_range(&name).map_err(|error| refuse("", format!("sheet {name}: {error}")))?;
@@ -75,7 +75,7 @@ pub(super) fn read(bytes: &[u8], intake: &mut Intake) -> Result<(), InventoryErr
         let is_empty = lines.is_empty();
         let found = grid::tables(lines, &row, intake)?;
         if found.is_empty() && !is_empty {
-            intake.report(Weight::Note, format_args!("sheet {name}"), "left out: it has no table".to_owned());
+            intake.report(Severity::Note, format_args!("sheet {name}"), "left out: it has no table".to_owned());
         }
         tables.extend(found);
     }

@@ -10,9 +10,9 @@ use collective_nodes::attributes::GROUPS;
 use collective_types::name::NodeName;
 
 use super::InventoryError;
+use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, KEY, METHOD, PASSWORD, USER};
 use super::hierarchy::ALL;
-use super::intake::{Intake, Weight};
 use super::table::{Cell, Table};
 use formula::Formula;
 
@@ -47,7 +47,7 @@ pub(super) fn has_groups(table: &Table<'_>) -> bool {
 
 /// Reads what is special about xCAT's tables: disabled rows, and rows about groups. In other tables, only a row with a
 /// formula between bars is about a group.
-pub(super) fn adjust(table: &mut Table<'_>, intake: &mut Intake) {
+pub(super) fn adjust(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
     let (is_own, has_groups) = (is_header(&table.names), has_groups(table));
     let Some(naming) = table.names.iter().position(|name| fields::rank(name).is_some()) else { return };
     if is_own {
@@ -55,7 +55,7 @@ pub(super) fn adjust(table: &mut Table<'_>, intake: &mut Intake) {
         table.rows.retain(|row| {
             let is_enabled = ["", "0", "no"].contains(&&*row.text(table.names.len() - 1).to_lowercase());
             if !is_enabled {
-                intake.report(Weight::Note, &row.place, "left out: the column disable makes it a comment".to_owned());
+                intake.report(Severity::Note, &row.place, "left out: the column disable makes it a comment".to_owned());
             }
             is_enabled
         });
@@ -76,7 +76,7 @@ pub(super) fn adjust(table: &mut Table<'_>, intake: &mut Intake) {
 
 /// Makes expressions of formulas. Of `MAC!NAME|MAC!NAME`, only the first address is the node's own, and all of them are
 /// kept under another name.
-fn convert(table: &mut Table<'_>, intake: &mut Intake) {
+fn convert(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
     let macs = table.format.map(|_| table.column("macs"));
     for row in table.rows.iter_mut().filter(|row| macs.is_some() || row.is_group) {
         let mut all = None;
@@ -105,7 +105,7 @@ fn convert(table: &mut Table<'_>, intake: &mut Intake) {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError> {
+pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
     intake.taken_for("objects of xCAT", false);
     let mut stanzas: Vec<(usize, &str, BTreeMap<&str, &str>)> = Vec::new();
     for (line, text) in
@@ -139,7 +139,7 @@ pub(super) fn read(text: &str, intake: &mut Intake) -> Result<(), InventoryError
             }
             (Some(kind), _) => {
                 let message = format!("objects of type {kind} are not imported, only nodes and groups");
-                intake.report(Weight::Note, format_args!("line {line}"), message);
+                intake.report(Severity::Note, format_args!("line {line}"), message);
             }
         }
     }

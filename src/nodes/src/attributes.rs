@@ -4,11 +4,11 @@
 //! nodes of a group, and [`plan()`] turns a command into changes. All of them access the store only through [`Source`].
 //! Values are stored as they were typed, so a computed value is never outdated.
 
-mod changed;
-mod circle;
+mod cycles;
 pub mod derived;
-pub mod lineage;
+pub mod inheritance;
 pub mod nodes;
+mod overlay;
 pub mod plan;
 mod repeated;
 
@@ -19,12 +19,12 @@ use collective_types::name::{AttributeName, GroupName, NameError, NodeName};
 use minicbor::{Decode, Encode};
 
 use super::schema;
-pub use changed::{Changed, ChangedRow};
-pub use circle::circle;
+pub use cycles::find_cycle;
 pub use derived::{Shown, all_of, shown, values_of};
-pub use lineage::{Effective, Lineage, Origin, effective, effective_all, groups_of};
-pub use lineage::{list_text, listed};
+pub use inheritance::{Effective, Lineage, Origin, effective, effective_all, groups_of};
+pub use inheritance::{list_text, listed};
 pub use nodes::Nodes;
+pub use overlay::{Changed, ChangedRow};
 pub use plan::{
     Assignment, Change, check_managers, parse_assignment, parse_clear, plan, plan_complete, plan_define, plan_remove,
     sets_secret,

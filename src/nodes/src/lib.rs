@@ -9,5 +9,5 @@ pub mod expression;
 pub mod noderange;
 mod parsing;
 pub mod schema;
+pub mod search_key;
 pub mod secrets;
-pub mod sought;

@@ -19,8 +19,8 @@ mod confluent;
 mod evaluate;
 mod fold;
 mod foreign;
+mod name_ranges;
 mod parse;
-mod spelling;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -34,8 +34,8 @@ use condition::Pattern;
 pub use evaluate::{Expansion, Meaning, Several, expand, expand_lenient, expand_names, few, places, resolve, select};
 pub use fold::{fold, fold_blocks};
 pub use foreign::meant_as_range;
+use name_ranges::Piece;
 pub use parse::parse;
-use spelling::Piece;
 
 /// Maximum number of names in a result.
 pub const NAMES_MAX: usize = 100_000;
@@ -94,8 +94,8 @@ impl Selection {
             match &step.atom {
                 Atom::Parentheses(inner) => inner.words(words),
                 Atom::Comparison(comparison) => words.extend(comparison.group().map(str::to_owned)),
-                Atom::Names { pieces, .. } if spelling::count(pieces) <= WORDS_MAX => {
-                    let _ = spelling::each::<()>(pieces, &mut String::new(), &mut |word| {
+                Atom::Names { pieces, .. } if name_ranges::count(pieces) <= WORDS_MAX => {
+                    let _ = name_ranges::each::<()>(pieces, &mut String::new(), &mut |word| {
                         words.push(word.to_owned());
                         Ok(())
                     });
@@ -264,7 +264,7 @@ impl NoderangeError {
 
 /// Returns whether a name selects other names if nothing has this name.
 pub fn is_range(name: &str) -> bool {
-    name == evaluate::ALL || matches!(spelling::range(name), Ok(Some(_)))
+    name == evaluate::ALL || matches!(name_ranges::range(name), Ok(Some(_)))
 }
 
 #[cfg(test)]

@@ -6,24 +6,24 @@ use super::schema::address::{self, hardware_address};
 
 /// A text in the one form in which it is compared.
 #[derive(Debug, PartialEq, Eq)]
-pub enum Sought {
+pub enum SearchKey {
     /// An IP address, without prefix length, port or URL.
     Address(IpAddr),
     /// A MAC address, with colons.
-    Card(String),
+    Mac(String),
     /// Anything else, in lowercase.
     Text(String),
 }
 
-impl Sought {
+impl SearchKey {
     /// Reads a text as somebody typed it, or as it is stored.
     pub fn of(text: &str) -> Self {
         let text = text.trim();
         let host = address::without_url(text);
         let with_port = || host.parse().ok().map(|both: SocketAddr| both.ip());
         let address = address::read(&address::without_zeros(host.trim_matches(['[', ']']))).or_else(with_port);
-        let card = || hardware_address(text).map(Self::Card);
-        address.map(Self::Address).or_else(card).unwrap_or_else(|| Self::Text(host.to_lowercase()))
+        let mac = || hardware_address(text).map(Self::Mac);
+        address.map(Self::Address).or_else(mac).unwrap_or_else(|| Self::Text(host.to_lowercase()))
     }
 
     /// Returns whether a value, or an item of its list, means the same.
@@ -62,12 +62,12 @@ mod tests {
             (" j300101x0", "J300101X0"),
             ("b", "a, B"),
         ] {
-            assert!(Sought::of(text).is(value), "{text} is {value}");
+            assert!(SearchKey::of(text).is(value), "{text} is {value}");
         }
         for (text, value) in [("10.0.1.1", "10.0.1.10"), ("10.0.1.1", "110.0.1.1"), ("j3", "K3")] {
-            assert!(!Sought::of(text).is(value) && !Sought::of(text).is_in(value), "{text} is not {value}");
+            assert!(!SearchKey::of(text).is(value) && !SearchKey::of(text).is_in(value), "{text} is not {value}");
         }
-        assert!(Sought::of("N1.example.org").is_name("n1") && Sought::of("n1").is_name("N1.example.org"));
-        assert!(!Sought::of("n1.a.org").is_name("n1.b.org"));
+        assert!(SearchKey::of("N1.example.org").is_name("n1") && SearchKey::of("n1").is_name("N1.example.org"));
+        assert!(!SearchKey::of("n1.a.org").is_name("n1.b.org"));
     }
 }

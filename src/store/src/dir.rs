@@ -244,7 +244,7 @@ pub(super) fn open_private(path: &Path, make: Make) -> Result<Option<File>, DirE
 pub(super) fn sync_data(file: &File) -> io::Result<()> {
     file.sync_data()?;
     #[cfg(test)]
-    super::cuts::on_sync(file)?;
+    super::power_loss::on_sync(file)?;
     Ok(())
 }
 
@@ -252,7 +252,7 @@ pub(super) fn sync_data(file: &File) -> io::Result<()> {
 pub(super) fn sync_all(file: &File) -> io::Result<()> {
     file.sync_all()?;
     #[cfg(test)]
-    super::cuts::on_sync(file)?;
+    super::power_loss::on_sync(file)?;
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_types::identity::{InviteId, MemberId};
 use data_encoding::HEXLOWER;
 
-use super::vital::Records;
+use super::metadata_copy::Records;
 use super::{
     Actor, Damage, Loaded, RecordKind, SETTING_KEY_BYTES_MAX, StoreError, StoredChange, StoredRecord, VALUE_BYTES_MAX,
 };

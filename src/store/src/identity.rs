@@ -122,7 +122,7 @@ mod tests {
     use std::os::unix::fs::{MetadataExt, PermissionsExt};
 
     use super::*;
-    use crate::cuts;
+    use crate::power_loss;
 
     fn identity() -> Identity {
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).expect("ring makes Ed25519 keys");
@@ -185,14 +185,14 @@ mod tests {
         let (old, new) = (identity(), identity());
         let dir = temporary();
         for (before, after) in [(None, &old), (Some(&old), &new)] {
-            let (saved, cuts) = cuts::cuts_during(dir.path(), || save_identity(dir.path(), after));
+            let (saved, cuts) = power_loss::cuts_during(dir.path(), || save_identity(dir.path(), after));
             assert_eq!(saved, Ok(()));
             for cut in &cuts {
-                let left = cuts::put(cut);
+                let left = power_loss::put(cut);
                 let found = load_identity(left.path()).unwrap_or_else(|error| panic!("{error}: {:?}", cut.keys()));
                 assert!(found.as_ref() == before || found.as_ref() == Some(after), "{:?}", cut.keys());
             }
-            let last = cuts::put(cuts.last().expect("what is durable in the end"));
+            let last = power_loss::put(cuts.last().expect("what is durable in the end"));
             assert_eq!(load_identity(last.path()).as_ref(), Ok(&Some(after.clone())), "it was reported as saved");
         }
     }

@@ -5,11 +5,9 @@
 //! keeps them in memory for tests and the simulator. Both pass the same conformance suite. [`StoreThread`] runs a store
 //! on its own thread, so that nobody waits for a disk. docs/storage.md describes the bytes.
 
-mod aside;
+mod audit_log;
 mod backend;
 mod console_log;
-#[cfg(test)]
-mod cuts;
 mod dir;
 #[cfg(test)]
 mod faults;
@@ -18,12 +16,14 @@ mod history;
 mod identity;
 mod journal;
 mod memory;
+mod metadata_copy;
 mod mounts;
-mod receipts;
+#[cfg(test)]
+mod power_loss;
 mod redb;
 mod salvage;
+mod set_aside;
 mod thread;
-mod vital;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -32,15 +32,15 @@ use std::path::PathBuf;
 use collective_types::identity::{InviteId, MemberId};
 
 pub use self::redb::{DATABASE_FILE, OnDamage, Opened, RedbStore};
-pub use aside::{Aside, aside_in, drop_aside, set_history_aside};
+pub use audit_log::{ReceiptLimits, Receipts};
 pub use backend::BackendFactory;
 pub use console_log::{ConsoleWriter, read_console};
 pub use dir::{DirError, StateDir};
 pub use history::{History, HistoryLimits};
 pub use identity::{Identity, load_identity, save_identity};
 pub use memory::MemoryStore;
-pub use receipts::{ReceiptLimits, Receipts};
 pub use salvage::Remains;
+pub use set_aside::{Aside, aside_in, drop_aside, set_history_aside};
 pub use thread::{GROUP_RECORDS_MAX, Report, Saver, StoreThread};
 
 /// Bytes in the largest value of one record.

@@ -21,7 +21,7 @@ const BYTES_MAX: u64 = 64 << 20;
 
 /// The small records of a database, and the path of their copy.
 #[derive(Clone, Debug)]
-pub(super) struct Vital {
+pub(super) struct MetadataCopy {
     path: PathBuf,
     records: Records,
 }
@@ -29,7 +29,7 @@ pub(super) struct Vital {
 /// Framed values by their keys, as in the database.
 pub(super) type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
-impl Vital {
+impl MetadataCopy {
     /// Reads the copy in a state directory; returns `None` if it is missing or not intact.
     ///
     /// # Errors
@@ -45,7 +45,7 @@ impl Vital {
     /// Creates the copy for the records of a database.
     ///
     /// # Errors
-    /// As [`Vital::write`].
+    /// As [`MetadataCopy::write`].
     pub(super) fn of(dir: &Path, records: Records) -> Result<Self, DirError> {
         let vital = Self { path: dir.join(VITAL_FILE), records };
         vital.write()?;
@@ -70,7 +70,7 @@ impl Vital {
     /// Applies what was just committed.
     ///
     /// # Errors
-    /// As [`Vital::write`].
+    /// As [`MetadataCopy::write`].
     pub(super) fn follow(&mut self, operations: &[Operation]) -> Result<(), DirError> {
         let mut is_due = false;
         for operation in operations {
@@ -125,7 +125,7 @@ pub(super) fn decode(records: &Records) -> Result<Loaded, u8> {
 
 /// Returns the operations that repair a database's small records from their copy: all damaged ones, and everything that
 /// safety depends on if the copy has higher counters, because the disk then lost a commit. R1, R9.
-pub(super) fn repairs(records: &Records, stored: &Loaded, copy: &Vital) -> Vec<Operation> {
+pub(super) fn repairs(records: &Records, stored: &Loaded, copy: &MetadataCopy) -> Vec<Operation> {
     let (copied, copy) = (copy.load(), copy.records());
     let is_damaged = |key: &Vec<u8>, value: &Vec<u8>| {
         let mut alone = Loaded::default();
@@ -149,7 +149,7 @@ pub(super) fn repairs(records: &Records, stored: &Loaded, copy: &Vital) -> Vec<O
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{StoredRecord, cuts};
+    use crate::{StoredRecord, power_loss};
 
     fn operations(record: &StoredRecord) -> Vec<Operation> {
         let mut operations = Vec::new();
@@ -160,13 +160,13 @@ mod tests {
     #[test]
     fn a_copy_that_cannot_be_written_is_gone_rather_than_old() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let mut vital = Vital::of(dir.path(), Records::new()).expect("a good disk");
+        let mut vital = MetadataCopy::of(dir.path(), Records::new()).expect("a good disk");
         vital.follow(&operations(&StoredRecord::Incarnation(4))).expect("a good disk");
-        let stored = Vital::read(dir.path()).expect("readable").map(|copy| copy.load().incarnation);
+        let stored = MetadataCopy::read(dir.path()).expect("readable").map(|copy| copy.load().incarnation);
         assert_eq!(stored, Some(Some(4)));
 
-        cuts::fail_next_sync();
+        power_loss::fail_next_sync();
         assert_eq!(vital.follow(&operations(&StoredRecord::Incarnation(5))), Ok(()));
-        assert!(Vital::read(dir.path()).expect("readable").is_none(), "others may have heard of the fifth");
+        assert!(MetadataCopy::read(dir.path()).expect("readable").is_none(), "others may have heard of the fifth");
     }
 }

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use redb::{Builder, Database, DatabaseError, ReadableDatabase, ReadableTable, TableDefinition, TableError};
 
-use super::aside;
 use super::backend::{self, BackendFactory, Fault, Health, REDB_FORMAT, Watched};
 use super::dir::{self, DirError, Make};
 use super::format::{self, Kind, Operation};
 use super::history::{self, History, HistoryLimits};
 use super::journal::{self, Directory, Journal, Mark, Place};
-use super::vital::{self, Records, VITAL_FILE, Vital};
+use super::metadata_copy::{self, MetadataCopy, Records, VITAL_FILE};
+use super::set_aside;
 use super::{Loaded, REFILLING, Store, StoreError, StoredRecord, identity, mounts};
 
 /// The name of the database in the state directory.
@@ -88,7 +88,7 @@ pub struct RedbStore {
     /// Whether the database has documents without their history.
     has_snapshots: bool,
     /// The second copy of the small records, for a database in a state directory.
-    vital: Option<Vital>,
+    vital: Option<MetadataCopy>,
     /// The past changes, for a database in a state directory.
     history: Option<History>,
     /// Whether changes may have made room in the file since it was last looked at for empty space.
@@ -132,10 +132,10 @@ impl RedbStore {
     pub fn open(dir: &Path, on_damage: OnDamage) -> Result<Opened, StoreError> {
         let path = dir.join(DATABASE_FILE);
         if on_damage == OnDamage::Begin {
-            vital::forget(dir)?;
+            metadata_copy::forget(dir)?;
             return Self::create(&path, Records::new()).map(Opened::new);
         }
-        let copy = Vital::read(dir)?;
+        let copy = MetadataCopy::read(dir)?;
         let reason = match Self::open_file(&path)
             .and_then(|store| store.map(|store| store.with_copy(copy.as_ref())).transpose())
         {
@@ -160,8 +160,8 @@ impl RedbStore {
     }
 
     /// Creates a new database from the second copy of the small records. What is left of the old one is kept beside it.
-    fn begin_from(path: &Path, copy: &Vital, reason: &str) -> Result<Opened, StoreError> {
-        let set_aside = if path.exists() { Some(aside::set_aside(path)?) } else { None };
+    fn begin_from(path: &Path, copy: &MetadataCopy, reason: &str) -> Result<Opened, StoreError> {
+        let set_aside = if path.exists() { Some(set_aside::set_aside(path)?) } else { None };
         let kept = set_aside.as_ref().map_or_else(String::new, |aside| {
             format!(" What is left of it was set aside as {}, and is deleted after a week.", aside.display())
         });
@@ -180,15 +180,16 @@ impl RedbStore {
     }
 
     /// Compares an intact database with the second copy of its small records, and from now on updates that copy.
-    fn with_copy(mut self, copy: Option<&Vital>) -> Result<Opened, StoreError> {
+    fn with_copy(mut self, copy: Option<&MetadataCopy>) -> Result<Opened, StoreError> {
         let mut records = self.small_records()?;
-        let stored = vital::decode(&records).map_err(|found| self.newer(found.into(), format::FRAME_VERSION.into()))?;
+        let stored =
+            metadata_copy::decode(&records).map_err(|found| self.newer(found.into(), format::FRAME_VERSION.into()))?;
         let mut notices = Vec::new();
         if let Some(copy) = copy {
             if records.is_empty() && !copy.records().is_empty() {
                 return Err(self.damaged("has lost all its data".to_owned()));
             }
-            let mut repairs = vital::repairs(&records, &stored, copy);
+            let mut repairs = metadata_copy::repairs(&records, &stored, copy);
             if !repairs.is_empty() {
                 notices.push(format!(
                     "{} lacked {} of its latest small records; they were taken from {VITAL_FILE}",
@@ -203,7 +204,7 @@ impl RedbStore {
         }
         if copy.is_none_or(|copy| *copy.records() != records) {
             let dir = self.path.parent().unwrap_or(&self.path).to_owned();
-            self.vital = Some(Vital::of(&dir, records)?);
+            self.vital = Some(MetadataCopy::of(&dir, records)?);
         } else {
             self.vital = copy.cloned();
         }
@@ -300,7 +301,7 @@ impl RedbStore {
         dir::sync_dir(path.parent().unwrap_or(path))?;
         let mut store =
             Self::open_file(path)?.ok_or_else(|| DirError::io(path, io::Error::from(io::ErrorKind::NotFound)))?;
-        store.vital = Some(Vital::of(path.parent().unwrap_or(path), records)?);
+        store.vital = Some(MetadataCopy::of(path.parent().unwrap_or(path), records)?);
         Ok(store)
     }
 

@@ -14,12 +14,12 @@ use std::path::{Path, PathBuf};
 
 use redb::{BackendError, Builder, ConcurrencyMode, DatabaseError, ReadOnlyDatabase, ReadableDatabase, StorageBackend};
 
-use super::aside::set_aside;
 use super::backend::disk;
 use super::format::Operation;
 use super::journal::{self, Directory};
+use super::metadata_copy::{MetadataCopy, Records};
 use super::redb::{RECORDS, RedbStore, caught};
-use super::vital::{Records, Vital};
+use super::set_aside::set_aside;
 use super::{DATABASE_FILE, Loaded, StoreError, format};
 
 /// The readable records of a damaged database.
@@ -58,7 +58,7 @@ impl Remains {
             }
         }
         // The second copy has the latest small records, whatever happened to those in the database.
-        if let Some(copy) = Vital::read(dir)? {
+        if let Some(copy) = MetadataCopy::read(dir)? {
             records.retain(|key, _| !format::is_small(key));
             records.extend(copy.records().clone());
         }

@@ -1,7 +1,7 @@
 //! Planted bugs: the simulator breaks a rule on purpose, to see that its checkers notice.
 //!
 //! A bug switches off one of the safeguards (`safeguards.rs`) or corrupts the core's inputs and outputs
-//! (`core/spoil.rs`). Only the simulator plants bugs. A release build contains none of them: there [`Planted::has`] is
+//! (`src/core/src/core/planted_bugs.rs`). Only the simulator plants bugs. A release build contains none of them: there [`Planted::has`] is
 //! false at compile time, so the code behind it is left out. See docs/internals/why-tests.md.
 
 use std::cell::Cell;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_types::name::MemberName;
 use collective_types::time::{WallTime, time_text};
 
-use super::{Log, LogCut, ReceiptLine, ReceiptQuery, entries, managers, states, story};
+use super::{Log, LogCut, ReceiptLine, ReceiptQuery, entries, managers, states, summary};
 use crate::{Refusal, Response};
 
 /// What the members have answered, unread. Reading it takes longer than a lease may wait, so the core leaves that to the
@@ -82,7 +82,7 @@ impl Log {
         if let Some(refusal) = unknown.filter(|_| lines.is_empty() && more_ms.is_none()) {
             return refusal.into();
         }
-        self.lines = Some(story::tell(&lines, &query.filter, &self.silent));
+        self.lines = Some(summary::tell(&lines, &query.filter, &self.silent));
         if query.filter.failed {
             self.entries = if query.filter.lines_only { Vec::new() } else { entries(lines) };
             self.entries.retain(|entry| entry.end.as_ref().is_none_or(|end| end.status != Some(0)));

@@ -2,7 +2,7 @@
 
 use super::message::{NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, tag_of};
 use super::packet::{Keys, SUITES, decode, encode};
-use super::{events, inventory, record, sensors};
+use super::{fru, sdr, sel, sensors};
 use crate::BmcError;
 
 /// Takes the bytes for a packet: as they are, with a valid authentication code, and as its payload.
@@ -27,11 +27,11 @@ pub fn ipmi_packet(bytes: &[u8]) {
 pub fn ipmi_record(bytes: &[u8]) {
     let Some((reading, rest)) = bytes.split_first_chunk::<4>() else { return };
     let Some((entry, record)) = rest.split_first_chunk() else { return };
-    let described = record::describe(record).unwrap_or_default();
+    let described = sdr::describe(record).unwrap_or_default();
     for (sensor, length) in described.iter().zip((0..=4).rev().cycle()) {
         sensors::part(sensor, &Reply { status: 0, data: reading[..length].to_vec() }).line();
     }
-    events::describe(entry, &described);
+    sel::describe(entry, &described);
 }
 
 /// Takes the bytes for all answers to one command, which the first byte chooses.
@@ -39,9 +39,9 @@ pub fn ipmi_answers(bytes: &[u8]) {
     let Some((&first, rest)) = bytes.split_first() else { return };
     let mut script = Script { rest, width: usize::from(first >> 2 & 3) + 1 };
     let _ = match first & 3 {
-        0 => inventory::read(&mut script).map(|inventory| inventory.lines()),
-        1 => events::read_all(&mut script).map(|log| log.lines()),
-        _ => sensors::read_all(&mut script).map(|picture| [picture.lines(), vec![picture.health().0]].concat()),
+        0 => fru::read(&mut script).map(|inventory| inventory.lines()),
+        1 => sel::read_all(&mut script).map(|log| log.lines()),
+        _ => sensors::read_all(&mut script).map(|report| [report.lines(), vec![report.health().0]].concat()),
     };
 }
 

@@ -386,7 +386,7 @@ static NOTHING: Reply = Reply::refusal(0);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipmi::cache::Cache;
+    use crate::ipmi::sdr_cache::Cache;
 
     /// A controller with a list of records about sensors.
     #[derive(Default)]

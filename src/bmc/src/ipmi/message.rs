@@ -1,6 +1,6 @@
 //! The commands that a session carries, and their answers.
 
-use super::cache::Cache;
+use super::sdr_cache::Cache;
 use crate::BmcError;
 
 // The groups of commands (network functions).

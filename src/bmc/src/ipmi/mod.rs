@@ -7,35 +7,35 @@
 //! login, link, packet                     keys, the socket and its packets
 //! ```
 
-mod cache;
-mod console;
-mod events;
+mod fru;
 #[cfg(any(test, fuzzing))]
 pub(super) mod fuzz;
-mod inventory;
 mod link;
 mod list;
-mod login;
 mod message;
 mod packet;
-mod record;
+mod rakp;
 mod scale;
+mod sdr;
+mod sdr_cache;
+mod sel;
+mod sensor_types;
 mod sensors;
 mod session;
+mod sol;
 mod states;
 #[cfg(test)]
 mod tests;
 mod text;
-mod words;
 
 use self::message::{APP, CHASSIS, Request, Source};
 use super::BmcError;
-use super::controller::{Boot, Controller, Device, Light, Mode, Power};
-use super::model::{Inventory, Log, Picture};
+use super::interface::{Boot, Controller, Device, Light, Mode, Power};
+use super::model::{Inventory, Log, SensorReport};
 
-pub(super) use console::relay;
-pub(super) use events::meaning;
+pub(super) use sel::meaning;
 pub(super) use session::Session;
+pub(super) use sol::relay;
 
 const fn number_of(power: Power) -> u8 {
     match power {
@@ -94,16 +94,16 @@ impl Controller for Session {
         self.call(CHASSIS, 0x04, forever).map(drop)
     }
 
-    fn sensors(&mut self) -> Result<Picture, BmcError> {
+    fn sensors(&mut self) -> Result<SensorReport, BmcError> {
         self.in_time(sensors::read_all)
     }
 
     fn events(&mut self) -> Result<Log, BmcError> {
-        self.in_time(events::read_all)
+        self.in_time(sel::read_all)
     }
 
     fn clear_events(&mut self) -> Result<(), BmcError> {
-        events::clear(self)
+        sel::clear(self)
     }
 
     fn restart(&mut self) -> Result<(), BmcError> {
@@ -111,6 +111,6 @@ impl Controller for Session {
     }
 
     fn inventory(&mut self) -> Result<Inventory, BmcError> {
-        inventory::read(self)
+        fru::read(self)
     }
 }

@@ -51,7 +51,7 @@ pub(super) struct Login {
 }
 
 /// Why a login did not succeed this way.
-enum Setback {
+enum LoginFailure {
     /// An answer did not come in time.
     Late,
     /// The controller has no session left.
@@ -63,7 +63,7 @@ enum Setback {
     Failed(BmcError),
 }
 
-impl From<BmcError> for Setback {
+impl From<BmcError> for LoginFailure {
     fn from(error: BmcError) -> Self {
         Self::Failed(error)
     }
@@ -126,18 +126,20 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
             let wait = WAIT_MAX.min(WAIT_FIRST * (1 << late));
             match (Attempt { link, level, wait, delay: wait, tag: &mut tag }).run(suite, access, key) {
                 Ok(login) => return Ok(login),
-                Err(Setback::Late) if late < LATE_MAX => late += 1,
-                Err(Setback::Late) => return Err(BmcError::silent()),
-                Err(Setback::Full) if began.elapsed() < FULL_MAX => std::thread::sleep(access.patience.pause),
-                Err(Setback::Full) => return Err(BmcError::Refused("the controller has no session left".to_owned())),
-                Err(Setback::OtherSuite) => break,
-                Err(Setback::OtherLevel) if level > OPERATOR => level = OPERATOR,
-                Err(Setback::OtherLevel) => {
+                Err(LoginFailure::Late) if late < LATE_MAX => late += 1,
+                Err(LoginFailure::Late) => return Err(BmcError::silent()),
+                Err(LoginFailure::Full) if began.elapsed() < FULL_MAX => std::thread::sleep(access.timeouts.pause),
+                Err(LoginFailure::Full) => {
+                    return Err(BmcError::Refused("the controller has no session left".to_owned()));
+                }
+                Err(LoginFailure::OtherSuite) => break,
+                Err(LoginFailure::OtherLevel) if level > OPERATOR => level = OPERATOR,
+                Err(LoginFailure::OtherLevel) => {
                     // Each suite has a highest level of its own.
                     refused = "the user may not be an operator";
                     break;
                 }
-                Err(Setback::Failed(error)) => return Err(error),
+                Err(LoginFailure::Failed(error)) => return Err(error),
             }
         }
     }
@@ -157,7 +159,7 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    fn run(mut self, offer: &'static Suite, access: &Access, key: Option<&[u8]>) -> Result<Login, Setback> {
+    fn run(mut self, offer: &'static Suite, access: &Access, key: Option<&[u8]>) -> Result<Login, LoginFailure> {
         let (user, password) = (access.user.as_bytes(), access.password.as_bytes());
         // Zero is no number for a session.
         let ours = (u32::from_le_bytes(random()?) | 1).to_le_bytes();
@@ -169,12 +171,12 @@ impl Attempt<'_> {
         match status(&answer)? {
             0 => {}
             // Many say this of a user who has fewer rights, too.
-            NAME_REFUSED if self.level > OPERATOR => return Err(Setback::OtherLevel),
+            NAME_REFUSED if self.level > OPERATOR => return Err(LoginFailure::OtherLevel),
             _ => return Err(BmcError::Login.into()),
         }
         let (their_random, guid) = (part::<16>(&answer, 8)?, part::<16>(&answer, 24)?);
         let proof = suite.code(password, &[&ours, &theirs, &our_random, &their_random, &guid, &role, user]);
-        let their_proof = answer.get(40..40 + proof.len()).ok_or(Setback::OtherSuite)?;
+        let their_proof = answer.get(40..40 + proof.len()).ok_or(LoginFailure::OtherSuite)?;
         if their_proof != proof {
             // Otherwise the controller keeps the session until its time is up.
             self.send(RAKP_3, &[&[WRONG_PROOF, 0, 0], &theirs[..]].concat());
@@ -198,27 +200,27 @@ impl Attempt<'_> {
     }
 
     /// Offers a suite. Returns the controller's number for the session, and the suite that it has agreed to.
-    fn open(&mut self, offer: &'static Suite, ours: [u8; 4]) -> Result<([u8; 4], &'static Suite), Setback> {
+    fn open(&mut self, offer: &'static Suite, ours: [u8; 4]) -> Result<([u8; 4], &'static Suite), LoginFailure> {
         let algorithms = offer.algorithms().into_iter().zip(0..).flat_map(|(it, kind)| [kind, 0, 0, 8, it, 0, 0, 0]);
         let request: Vec<_> = [self.level, 0, 0].into_iter().chain(ours).chain(algorithms).collect();
         let until = Instant::now() + WAIT_MAX;
         // Only this step may be repeated: it begins a new session each time.
         let answer = loop {
             match self.exchange(OPEN, &request) {
-                Err(Setback::Late) if Instant::now() < until => {}
-                Err(Setback::Late) => return Err(BmcError::silent().into()),
+                Err(LoginFailure::Late) if Instant::now() < until => {}
+                Err(LoginFailure::Late) => return Err(BmcError::silent().into()),
                 answer => break answer?,
             }
         };
         if status(&answer)? != 0 {
-            return Err(Setback::OtherSuite);
+            return Err(LoginFailure::OtherSuite);
         }
         let suite = match [16, 24, 32].map(|at| answer.get(at).map(|algorithm| algorithm & 0x3f)) {
             // Anybody can send this answer, so it never leads to a session without authentication or encryption.
             [Some(a), Some(b), Some(c)] => SUITES.iter().find(|suite| suite.algorithms() == [a, b, c]),
             _ => Some(offer),
         };
-        Ok((part(&answer, 8)?, suite.ok_or(Setback::OtherSuite)?))
+        Ok((part(&answer, 8)?, suite.ok_or(LoginFailure::OtherSuite)?))
     }
 
     fn send(&mut self, kind: u8, payload: &[u8]) {
@@ -227,11 +229,11 @@ impl Attempt<'_> {
     }
 
     /// Sends a message once, and waits for its answer.
-    fn exchange(&mut self, kind: u8, payload: &[u8]) -> Result<Vec<u8>, Setback> {
+    fn exchange(&mut self, kind: u8, payload: &[u8]) -> Result<Vec<u8>, LoginFailure> {
         let began = Instant::now();
         self.send(kind, payload);
         loop {
-            let answer = self.link.receive_in_clear(kind + 1, began + self.wait).ok_or(Setback::Late)?;
+            let answer = self.link.receive_in_clear(kind + 1, began + self.wait).ok_or(LoginFailure::Late)?;
             // Only the first step is sent twice from one port. Not all controllers repeat the tag.
             if kind != OPEN || answer.first().is_some_and(|tag| [*self.tag, 0].contains(tag)) {
                 self.delay = self.delay.min(began.elapsed());
@@ -244,11 +246,11 @@ impl Attempt<'_> {
 }
 
 /// Returns the status of an answer, unless it means the same in each step.
-fn status(answer: &[u8]) -> Result<u8, Setback> {
+fn status(answer: &[u8]) -> Result<u8, LoginFailure> {
     match answer.get(1) {
-        Some(status) if NO_ROOM.contains(status) => Err(Setback::Full),
-        Some(status) if NO_SUCH_SESSION.contains(status) => Err(Setback::Late),
-        Some(status) if LEVEL_REFUSED.contains(status) => Err(Setback::OtherLevel),
+        Some(status) if NO_ROOM.contains(status) => Err(LoginFailure::Full),
+        Some(status) if NO_SUCH_SESSION.contains(status) => Err(LoginFailure::Late),
+        Some(status) if LEVEL_REFUSED.contains(status) => Err(LoginFailure::OtherLevel),
         Some(status) => Ok(*status),
         None => Err(BmcError::cut_short().into()),
     }

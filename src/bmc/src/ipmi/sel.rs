@@ -4,11 +4,11 @@ use std::time::{Duration, Instant, SystemTime};
 
 use super::list::{EVENTS, RESERVATIONS_MAX};
 use super::message::{CONTROLLER, Owner, RESERVATION_LOST, Request, STORAGE, Source, reason};
-use super::record::{self, Sensor};
+use super::sdr::{self, Sensor};
+use super::sensor_types::{FIRMWARE_ERRORS, FIRMWARE_STEPS};
 use super::session::Session;
 use super::states::{Class, FIRMWARE, MEMORY, SPECIFIC, THRESHOLD};
 use super::text;
-use super::words::{FIRMWARE_ERRORS, FIRMWARE_STEPS};
 use crate::BmcError;
 use crate::model::{Event, Log, Severity, State, When};
 
@@ -45,7 +45,7 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<Log, BmcError> {
     let clock = source.read([Request::new(STORAGE, CLOCK, &[])]).ok();
     let clock = clock.and_then(|[reply]| reply.good()?.first_chunk().copied()).map(u32::from_le_bytes);
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    let sensors = record::read_all(source, Some(Instant::now() + NAMES_WITHIN)).unwrap_or_default().0;
+    let sensors = sdr::read_all(source, Some(Instant::now() + NAMES_WITHIN)).unwrap_or_default().0;
     let stamps: Vec<_> = entries.iter().map(stamp).collect();
     let events = entries.iter().zip(times(&stamps, clock, now)).map(|(entry, when)| {
         let (text, severity) = describe(entry, &sensors);

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::message::{FORBIDDEN, NOT_PRESENT, Owner, Reply, Request, SENSOR, Source, TIMED_OUT, TOO_LATE, reason};
-use super::record::{self, Sensor};
+use super::sdr::{self, Sensor};
 use super::states::THRESHOLD;
 use crate::BmcError;
-use crate::model::{Part, Picture, Severity, State, Unread};
+use crate::model::{Part, SensorReport, Severity, State, Unread};
 
 const FACTORS: u8 = 0x23;
 const READING: u8 = 0x2d;
@@ -23,11 +23,11 @@ const NOBODY_THERE: [u8; 4] = [TIMED_OUT, 0x81, 0x82, 0x83];
 const FOR_READINGS: Duration = Duration::from_secs(15);
 
 /// Reads all sensors that can be asked.
-pub(super) fn read_all(source: &mut impl Source) -> Result<Picture, BmcError> {
+pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, BmcError> {
     let until = source.end().and_then(|end| end.checked_sub(FOR_READINGS));
-    let (mut sensors, unread) = record::read_all(source, until)?;
+    let (mut sensors, unread) = sdr::read_all(source, until)?;
     sensors.retain(|sensor| sensor.is_readable);
-    let mut picture = Picture { parts: Vec::new(), unread };
+    let mut report = SensorReport { parts: Vec::new(), unread };
     let readings = ask(source, sensors.iter().map(|sensor| Some(request(sensor, READING, &[]))))?;
     let uneven = sensors.iter().zip(&readings).map(|(sensor, reading)| {
         let raw = reading.good()?.first().filter(|_| sensor.scale.as_ref().is_some_and(|scale| scale.is_uneven()))?;
@@ -36,8 +36,8 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<Picture, BmcError> {
     let factors = ask(source, uneven)?;
     for ((mut sensor, reading), factors) in sensors.into_iter().zip(readings).zip(factors) {
         if [reading.status, factors.status].contains(&TOO_LATE) {
-            picture.unread.push(Unread::failed(sensor.name.trim(), reason(TOO_LATE)));
-            picture.parts.push(part(&sensor, &Reply::refusal(NOT_NOW)));
+            report.unread.push(Unread::failed(sensor.name.trim(), reason(TOO_LATE)));
+            report.parts.push(part(&sensor, &Reply::refusal(NOT_NOW)));
             continue;
         }
         if let Some(factors) = factors.good().and_then(|data| data.get(1..)?.first_chunk()) {
@@ -46,12 +46,12 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<Picture, BmcError> {
         let mut part = part(&sensor, &reading);
         if !sensor.owner.is_behind() && (reading.is_busy() || reading.status == FORBIDDEN) {
             // Nothing is wrong with the sensor, and it may show a fault.
-            picture.unread.push(Unread::failed(&part.name, reason(reading.status)));
+            report.unread.push(Unread::failed(&part.name, reason(reading.status)));
             part.state = State::Unrated;
         }
-        picture.parts.push(part);
+        report.parts.push(part);
     }
-    Ok(picture)
+    Ok(report)
 }
 
 fn request(sensor: &Sensor, command: u8, more: &[u8]) -> Request {

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use super::cache::Cache;
 use super::link::Link;
-use super::login::{Login, OPERATOR, log_in};
 use super::message::{APP, FORBIDDEN, Heard, Reply, Request, Source, TIMED_OUT, TOO_LATE, tag_of};
 use super::packet::MESSAGE;
+use super::rakp::{Login, OPERATOR, log_in};
+use super::sdr_cache::Cache;
 use crate::{Access, BmcError};
 
 const SET_LEVEL: u8 = 0x3b;
@@ -80,7 +80,7 @@ struct Batch {
 impl Session {
     /// Logs in.
     pub(crate) fn open(access: &Access, port: u16) -> Result<Self, BmcError> {
-        let reading_ends = Instant::now() + access.patience.reading;
+        let reading_ends = Instant::now() + access.timeouts.reading;
         let Login { link, level, delay } = log_in(access, port)?;
         Ok(Self {
             link,

@@ -1,6 +1,6 @@
 //! What the bits of a reading and the number in an event mean for a class of sensors.
 
-use super::words::{self, LIMITS, States};
+use super::sensor_types::{self, LIMITS, States};
 use crate::model::{Kind, Severity, State};
 
 // Kinds of readings.
@@ -34,10 +34,10 @@ pub(super) struct Class {
 impl Class {
     /// Returns what it watches, such as `power supply`.
     pub(super) const fn subject_name(self) -> &'static str {
-        words::specific(self.subject).0
+        sensor_types::specific(self.subject).0
     }
 
-    /// Returns what it is in the picture of a machine.
+    /// Returns what it is in the report of a machine.
     pub(super) const fn kind(self) -> Kind {
         match self.subject {
             FAN | COOLING => Kind::Fan,
@@ -98,8 +98,8 @@ impl Class {
     const fn states(self) -> States {
         match self.reading {
             THRESHOLD => LIMITS,
-            SPECIFIC => words::specific(self.subject).1,
-            generic => words::generic(generic),
+            SPECIFIC => sensor_types::specific(self.subject).1,
+            generic => sensor_types::generic(generic),
         }
     }
 }

@@ -6,9 +6,9 @@ use std::net::UdpSocket;
 use std::os::fd::AsFd;
 use std::sync::{Arc, Mutex};
 
-use super::console::CONSOLE;
 use super::message::{Request, SENSOR, Source};
 use super::packet::{Keys, SUITES, Suite, decode, encode};
+use super::sol::CONSOLE;
 use super::{Session, relay};
 use crate::{Access, Answer, BmcError, run};
 
@@ -413,7 +413,7 @@ fn any_bytes_are_an_answer_to_nothing() {
 fn a_reading_ends_in_time_but_the_power_has_no_such_end() {
     let (port, _fake) = Fake::default().start();
     let mut access = Access::read(environment(port, PASSWORD)).expect("a good environment");
-    access.patience.reading = std::time::Duration::ZERO;
+    access.timeouts.reading = std::time::Duration::ZERO;
     let late = "unknown: not read: sensor record 0x0000 and those after it (the controller is too slow)\n";
     assert_eq!(crate::perform(&["health"], &access), Ok((late.to_owned(), 3)));
     assert_eq!(crate::perform(&["power"], &access), said("off"));

@@ -1,4 +1,4 @@
-//! One picture of a machine. The protocols fill it and judge nothing; what is printed is decided here.
+//! One report of a machine. The protocols fill it and judge nothing; what is printed is decided here.
 
 mod events;
 mod inventory;
@@ -10,7 +10,7 @@ use std::fmt;
 
 pub(super) use events::{Event, Log, When};
 pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
-pub(super) use parts::{Kind, Limits, Part, Picture, Quantity, State, unknown};
+pub(super) use parts::{Kind, Limits, Part, Quantity, SensorReport, State, unknown};
 
 /// How bad a state or an event is. The number is the exit code of `health`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -152,13 +152,13 @@ impl Part {
 
 /// What was read of a machine's parts, and what was not.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Picture {
+pub(crate) struct SensorReport {
     /// In the order of the controller, with those that are absent: they keep the numbers of the others right.
     pub(crate) parts: Vec<Part>,
     pub(crate) unread: Vec<Unread>,
 }
 
-impl Picture {
+impl SensorReport {
     /// Returns the parts to show, each with a name of its own. An empty place is shown only if there are words for it.
     pub(crate) fn shown(&self) -> Vec<Part> {
         let mut parts = self.named();

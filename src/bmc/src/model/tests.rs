@@ -9,7 +9,7 @@ fn part(name: &str, state: State) -> Part {
 }
 
 fn health(parts: Vec<Part>, unread: Vec<Unread>) -> (String, u8) {
-    let (text, code) = Picture { parts, unread }.health();
+    let (text, code) = SensorReport { parts, unread }.health();
     (text.trim_end().to_owned(), code)
 }
 
@@ -41,7 +41,7 @@ fn limits_count_only_if_the_controller_does_not_judge() {
 fn an_empty_place_does_not_change_the_names_of_the_others() {
     let at = |place: &str, state| Part { place: Some(place.to_owned()), ..part("A", state) };
     let parts = vec![at("bay 1", State::Absent), at("bay 2", CRITICAL), part("B", State::Absent), part("B", CRITICAL)];
-    assert_eq!(Picture { parts, unread: Vec::new() }.lines(), ["A (bay 2) (critical)", "B (2) (critical)"]);
+    assert_eq!(SensorReport { parts, unread: Vec::new() }.lines(), ["A (bay 2) (critical)", "B (2) (critical)"]);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::Machine;
 use super::document::Fields as _;
 use super::service::{Reply, Resource};
-use crate::controller::{Boot, Device, Mode};
+use crate::interface::{Boot, Device, Mode};
 use crate::{BmcError, printable};
 
 /// The names of each device: that of the standard first, then those of older firmware.

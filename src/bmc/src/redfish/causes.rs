@@ -3,7 +3,7 @@
 use super::document::{Document, Fields as _, bare};
 use super::tree::Tree;
 use super::{health, part, sensors};
-use crate::model::{Kind, Part, Picture, Severity, State};
+use crate::model::{Kind, Part, SensorReport, Severity, State};
 
 /// More marked places than this are a habit of the firmware.
 const SUSPECTS_MAX: usize = 3;
@@ -51,7 +51,7 @@ pub(super) fn suspects(parts: &[Part], of: Option<Kind>, verdict: Severity) -> O
     if !(1..=SUSPECTS_MAX).contains(&parts.iter().filter(|part| is_suspect(part)).count()) {
         return None;
     }
-    let named = Picture { parts: parts.to_vec(), unread: Vec::new() }.named();
+    let named = SensorReport { parts: parts.to_vec(), unread: Vec::new() }.named();
     let suspects = named
         .into_iter()
         .filter(is_suspect)

@@ -12,7 +12,7 @@ use super::service::Resource;
 use super::tree::Tree;
 use super::{health, inventory, logs, sensors, unread, wire};
 use crate::Access;
-use crate::model::{Log, Picture};
+use crate::model::{Log, SensorReport};
 
 /// The machine whose documents are read.
 const SYSTEM: &str = "/redfish/v1/Systems/1";
@@ -60,8 +60,9 @@ pub fn redfish_documents(bytes: &[u8]) {
         |paths| paths.iter().map(|path| (*path, Ok(fetch(path)))).collect(),
         |tree| {
             let system = System { document: resource.document(), neighbours: &neighbours };
-            Picture { parts: sensors::read(tree, system, &family::chassis(tree, system)), unread: Vec::new() }.lines();
-            Picture { parts: health::read(tree, system), unread: Vec::new() }.health();
+            SensorReport { parts: sensors::read(tree, system, &family::chassis(tree, system)), unread: Vec::new() }
+                .lines();
+            SensorReport { parts: health::read(tree, system), unread: Vec::new() }.health();
             inventory::read(tree, system).lines();
             let mut log = Log { events: logs::events(tree, system).unwrap_or_default(), unread: Vec::new() };
             log.sort();

@@ -6,7 +6,7 @@ use super::document::Fields as _;
 use super::service::Reply;
 use super::{Machine, family};
 use crate::BmcError;
-use crate::controller::Light;
+use crate::interface::Light;
 
 pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), BmcError> {
     // The light may belong to the system or to its chassis.

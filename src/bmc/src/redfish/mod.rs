@@ -30,8 +30,8 @@ mod wire;
 
 use serde_json::{Value, json};
 
-use super::controller::{Boot, Controller, Device, Light, Power};
-use super::model::{Inventory, Log, Picture, State, Unread, not_read};
+use super::interface::{Boot, Controller, Device, Light, Power};
+use super::model::{Inventory, Log, SensorReport, State, Unread, not_read};
 use super::{Access, Answer, BmcError, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
@@ -68,7 +68,7 @@ impl<'a> Machine<'a> {
             },
         };
         let began = service.began;
-        tree.budget = Some(Budget { began, usual: access.patience.extras, alone: began.elapsed() });
+        tree.budget = Some(Budget { began, usual: access.timeouts.extras, alone: began.elapsed() });
         let Some(list) = list else {
             return Ok(Self { service, tree, path: None, neighbours: Vec::new(), system: None });
         };
@@ -193,7 +193,7 @@ impl Controller for Machine<'_> {
         light::set(self, light)
     }
 
-    fn sensors(&mut self) -> Result<Picture, BmcError> {
+    fn sensors(&mut self) -> Result<SensorReport, BmcError> {
         let (parts, gaps) = self.gather(|tree, system| sensors::read(tree, system, &family::chassis(tree, system)))?;
         if parts.is_empty() {
             first_error(&gaps)?;
@@ -202,14 +202,14 @@ impl Controller for Machine<'_> {
         if parts.iter().all(|part| part.state == State::Absent) && unread.is_empty() {
             unread.push(Unread::missing("sensors: the controller lists none"));
         }
-        Ok(Picture { parts, unread })
+        Ok(SensorReport { parts, unread })
     }
 
-    fn health(&mut self) -> Result<Picture, BmcError> {
+    fn health(&mut self) -> Result<SensorReport, BmcError> {
         let (parts, mut gaps) = self.gather(health::read)?;
         // The controller's summaries stand in for them.
         gaps.retain(|gap| !gap.is_skipped);
-        Ok(Picture { parts, unread: unread(&gaps) })
+        Ok(SensorReport { parts, unread: unread(&gaps) })
     }
 
     fn events(&mut self) -> Result<Log, BmcError> {

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::Machine;
 use super::document::{Document, Fields as _};
 use super::service::{Reply, Service};
-use crate::controller::Power;
+use crate::interface::Power;
 use crate::{BmcError, printable};
 
 /// What resets a machine that is on.
@@ -28,14 +28,14 @@ const fn kinds_for(power: Power) -> &'static [&'static str] {
 /// Returns whether the system is on. The chassis is often on although the system is off.
 pub(super) fn is_on(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
     let began = Instant::now();
-    let patience = machine.service.access.patience;
+    let timeouts = machine.service.access.timeouts;
     loop {
         // On the way to a state, the machine is still in the other one.
         match machine.system_now()?.text("/PowerState") {
             Some("On" | "PoweringOff" | "Paused") => return Ok(true),
             Some("Off" | "PoweringOn") => return Ok(false),
             // A controller that starts does not know yet.
-            _ if began.elapsed() < patience.recovery => std::thread::sleep(patience.pause),
+            _ if began.elapsed() < timeouts.recovery => std::thread::sleep(timeouts.pause),
             _ => return Err(BmcError::Refused("the controller does not know whether the machine is on".to_owned())),
         }
     }
@@ -60,7 +60,7 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcE
     let body = json!({ "ResetType": kind });
     let target = system.document().target("ComputerSystem.Reset");
     let began = Instant::now();
-    let patience = machine.service.access.patience;
+    let timeouts = machine.service.access.timeouts;
     loop {
         let reply = machine.service.post(&target, &body)?;
         // It was not carried out: the machine is in that state already, or the last change is too fresh.
@@ -70,10 +70,10 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcE
         if power.wanted().is_some() && power.wanted() == Some(is_on(machine)?) {
             return Ok(());
         }
-        if began.elapsed() > patience.recovery {
+        if began.elapsed() > timeouts.recovery {
             return reply.done();
         }
-        std::thread::sleep(patience.pause);
+        std::thread::sleep(timeouts.pause);
     }
 }
 

@@ -130,7 +130,7 @@ impl<'a> Service<'a> {
     /// Connects, but does not log in yet.
     pub(super) fn connect(access: &'a Access) -> Result<Self, BmcError> {
         let (began, mut offer) = (Instant::now(), Offer::Usual);
-        let idle = vec![Connection::open(access, &mut offer, access.patience.answer)?];
+        let idle = vec![Connection::open(access, &mut offer, access.timeouts.answer)?];
         Ok(Self {
             access,
             offer,
@@ -181,9 +181,9 @@ impl<'a> Service<'a> {
 
     /// Waits a moment and returns true, unless the service had enough time.
     pub(super) fn pause(&self, began: Instant) -> bool {
-        let has_time = began.elapsed() <= self.access.patience.recovery;
+        let has_time = began.elapsed() <= self.access.timeouts.recovery;
         if has_time {
-            std::thread::sleep(self.access.patience.pause);
+            std::thread::sleep(self.access.timeouts.pause);
         }
         has_time
     }
@@ -191,14 +191,14 @@ impl<'a> Service<'a> {
     /// Returns how long the next answer of [`Self::read_some`] may take. What was read by then is printed, before the action
     /// is ended.
     fn time_left(&self) -> Duration {
-        let patience = self.access.patience;
-        patience.reading.saturating_sub(self.began.elapsed()).min(patience.answer)
+        let timeouts = self.access.timeouts;
+        timeouts.reading.saturating_sub(self.began.elapsed()).min(timeouts.answer)
     }
 
     /// Reads the first few of some documents side by side: at least one.
     pub(super) fn read_some<'p>(&mut self, paths: &[&'p str]) -> Vec<(&'p str, Found)> {
-        let patience = self.time_left();
-        if patience < self.access.patience.answer / 4 {
+        let timeouts = self.time_left();
+        if timeouts < self.access.timeouts.answer / 4 {
             return paths.iter().map(|path| (*path, Err(too_late()))).collect();
         }
         let mut pace = self.pace.unwrap_or_else(|| Pace::new(Duration::ZERO));
@@ -207,7 +207,7 @@ impl<'a> Service<'a> {
             return vec![(path, self.read_alone(path))];
         }
         let began = Instant::now();
-        let outcomes = self.ask_together(now, pace.connects_within().min(patience), patience);
+        let outcomes = self.ask_together(now, pace.connects_within().min(timeouts), timeouts);
         pace.answered(now.len(), began.elapsed(), later.len());
         let connected = outcomes.iter().flatten().count();
         if connected < now.len() {
@@ -243,7 +243,7 @@ impl<'a> Service<'a> {
         &mut self,
         paths: &[&str],
         connects_within: Duration,
-        patience: Duration,
+        timeouts: Duration,
     ) -> Vec<Option<Result<Answer, ErrorKind>>> {
         let (access, offer, token) = (self.access, self.offer, self.session.as_ref().map(|session| &*session.token));
         let ask = move |path: &str, mut kept: Option<Connection>| {
@@ -253,7 +253,7 @@ impl<'a> Service<'a> {
                 let is_new = kept.is_none();
                 let open = || Connection::open(access, &mut { offer }, connects_within).ok();
                 let mut connection = kept.take().or_else(open)?;
-                match connection.exchange(request.as_bytes(), patience) {
+                match connection.exchange(request.as_bytes(), timeouts) {
                     Ok(answer) => {
                         let kept = answer.keeps_open.then_some(connection);
                         return Some((Ok(answer), kept));
@@ -286,7 +286,7 @@ impl<'a> Service<'a> {
     fn read_alone(&mut self, path: &str) -> Found {
         let mut is_first = true;
         loop {
-            if self.time_left() < self.access.patience.answer / 4 {
+            if self.time_left() < self.access.timeouts.answer / 4 {
                 return Err(too_late());
             }
             let (is_busy, error) = match self.send_within(path, Call::GET, self.time_left()) {
@@ -375,17 +375,17 @@ impl<'a> Service<'a> {
     }
 
     fn send(&mut self, path: &str, call: Call<'_>) -> Result<Answer, Trouble> {
-        self.send_within(path, call, self.access.patience.answer)
+        self.send_within(path, call, self.access.timeouts.answer)
     }
 
     /// Sends a request, logs in if the service wants a session, and follows redirects.
-    fn send_within(&mut self, path: &str, call: Call<'_>, patience: Duration) -> Result<Answer, Trouble> {
+    fn send_within(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
         let mut path = local(self.access, path)?;
         for _ in 0..=REDIRECTS_MAX {
-            let mut answer = self.exchange(&path, call, patience)?;
+            let mut answer = self.exchange(&path, call, timeouts)?;
             if answer.status == 401 && self.session.is_none() && !takes_passwords(&answer) {
                 self.log_in()?;
-                answer = self.exchange(&path, call, patience)?;
+                answer = self.exchange(&path, call, timeouts)?;
             }
             match answer.status {
                 401 | 403 => return Err(self.turned_away(&answer, answer.status == 401).into()),
@@ -411,17 +411,17 @@ impl<'a> Service<'a> {
     }
 
     /// Sends one request over an open connection, or over a new one.
-    fn exchange(&mut self, path: &str, call: Call<'_>, patience: Duration) -> Result<Answer, Trouble> {
+    fn exchange(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
         let request = call.written(self.access, self.session.as_ref().map(|session| &*session.token), path);
         let mut connection = match self.idle.pop() {
             Some(connection) => connection,
-            None => Connection::open(self.access, &mut self.offer, patience)?,
+            None => Connection::open(self.access, &mut self.offer, timeouts)?,
         };
         // The others would be idle for long, and a command must not go into one that the service has closed.
         if call.method != "GET" {
             self.idle.clear();
         }
-        match connection.exchange(request.as_bytes(), patience) {
+        match connection.exchange(request.as_bytes(), timeouts) {
             Ok(answer) => {
                 self.idle.extend(answer.keeps_open.then_some(connection));
                 Ok(answer)
@@ -438,7 +438,7 @@ impl<'a> Service<'a> {
     fn log_in(&mut self) -> Result<(), Trouble> {
         let login = json!({ "UserName": self.access.user, "Password": self.access.password });
         let call = Call { method: "POST", body: Some(&login), version: None };
-        let answer = self.exchange(SESSIONS, call, self.access.patience.answer)?;
+        let answer = self.exchange(SESSIONS, call, self.access.timeouts.answer)?;
         let token = answer.header("X-Auth-Token").filter(|token| !token.contains(char::is_control));
         match (answer.status, token) {
             (200..=299, Some(token)) => {
@@ -456,7 +456,7 @@ impl<'a> Service<'a> {
 impl Drop for Service<'_> {
     fn drop(&mut self) {
         if let Some(path) = self.session.as_ref().and_then(|session| session.path.clone()) {
-            let _ = self.exchange(&path, Call { method: "DELETE", ..Call::GET }, self.access.patience.answer / 3);
+            let _ = self.exchange(&path, Call { method: "DELETE", ..Call::GET }, self.access.timeouts.answer / 3);
         }
     }
 }

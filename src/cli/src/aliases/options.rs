@@ -10,7 +10,7 @@ use crate::options::Format;
 
 /// What becomes of an option.
 #[derive(Clone, Copy)]
-enum Fate {
+enum Translation {
     /// It is this option here.
     Becomes(&'static str),
     /// It has no effect.
@@ -24,23 +24,23 @@ const SSH: &str = "say Port or HostName in ~/.ssh/config of the daemon's user on
 const PICTURES: &str = "only the serial console is shown; the controller's web page has the screen";
 
 /// The command, the letter and the name of each option.
-const OPTIONS: [(&str, char, &str, Fate); 16] = [
-    ("nodeinventory", 's', "store", Fate::Becomes("--store")),
-    ("nodesensors", 's', "skipnumberless", Fate::Becomes("--skipnumberless")),
-    ("nodesensors", 'i', "interval", Fate::Refused(REPEAT)),
-    ("nodesensors", 'n', "numreadings", Fate::Refused(REPEAT)),
-    ("nodeeventlog", 's', "source", Fate::Refused("the log with the machine's events is always the one shown")),
-    ("nodeping", 'f', "count", Fate::Becomes("--count")),
-    ("nodeping", 'o', "origname", Fate::Dropped),
-    ("nodeping", 's', "substitutename", Fate::Refused("give an action of your own the name alive")),
-    ("nodeshell", 'f', "count", Fate::Becomes("--count")),
-    ("nodeshell", 'p', "port", Fate::Refused(SSH)),
-    ("nodeshell", 's', "substitutename", Fate::Refused(SSH)),
-    ("nodeconsole", 'T', "Timestamp", Fate::Becomes("--log")),
-    ("nodeconsole", 'e', "headless", Fate::Dropped),
-    ("nodeconsole", 'a', "automation", Fate::Refused("pipe what is to be typed into it, or use expect")),
-    ("nodeconsole", 's', "screenshot", Fate::Refused(PICTURES)),
-    ("nodeconsole", 'i', "interval", Fate::Refused(PICTURES)),
+const OPTIONS: [(&str, char, &str, Translation); 16] = [
+    ("nodeinventory", 's', "store", Translation::Becomes("--store")),
+    ("nodesensors", 's', "skipnumberless", Translation::Becomes("--skipnumberless")),
+    ("nodesensors", 'i', "interval", Translation::Refused(REPEAT)),
+    ("nodesensors", 'n', "numreadings", Translation::Refused(REPEAT)),
+    ("nodeeventlog", 's', "source", Translation::Refused("the log with the machine's events is always the one shown")),
+    ("nodeping", 'f', "count", Translation::Becomes("--count")),
+    ("nodeping", 'o', "origname", Translation::Dropped),
+    ("nodeping", 's', "substitutename", Translation::Refused("give an action of your own the name alive")),
+    ("nodeshell", 'f', "count", Translation::Becomes("--count")),
+    ("nodeshell", 'p', "port", Translation::Refused(SSH)),
+    ("nodeshell", 's', "substitutename", Translation::Refused(SSH)),
+    ("nodeconsole", 'T', "Timestamp", Translation::Becomes("--log")),
+    ("nodeconsole", 'e', "headless", Translation::Dropped),
+    ("nodeconsole", 'a', "automation", Translation::Refused("pipe what is to be typed into it, or use expect")),
+    ("nodeconsole", 's', "screenshot", Translation::Refused(PICTURES)),
+    ("nodeconsole", 'i', "interval", Translation::Refused(PICTURES)),
 ];
 
 /// The letters of options of these commands that take a value, beside those above.
@@ -70,12 +70,12 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
         });
         match found {
             None => translated.push(arg.clone()),
-            Some((_, _, name, Fate::Refused(way_out))) => {
+            Some((_, _, name, Translation::Refused(way_out))) => {
                 return Err(Refusal::new(ErrorCode::Usage, format!("{command} has no --{name} here"), way_out));
             }
             Some((before, after, name, fate)) => {
                 translated.extend((!before.is_empty()).then(|| format!("-{before}").into()));
-                translated.extend(if let Fate::Becomes(ours) = fate { Some(ours.into()) } else { None });
+                translated.extend(if let Translation::Becomes(ours) = fate { Some(ours.into()) } else { None });
                 let dash = if name == "count" { "" } else { "-" };
                 translated.extend((!after.is_empty()).then(|| format!("{dash}{after}").into()));
             }

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use collective_api::{ErrorCode, Request, Response};
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::render::Form;
 use super::rights;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::render::Form;
 
 /// How long a change may take.
 const WRITE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
@@ -16,7 +16,7 @@ const BYTES_MAX: u64 = 64 << 10;
 
 /// What to do with actions.
 #[derive(Debug, Subcommand)]
-pub(super) enum ActionAction {
+pub(crate) enum ActionAction {
     /// List the actions of this member
     List,
     /// Show the definition of an action: shipped, shared, or a file of this member
@@ -41,7 +41,7 @@ pub(super) enum ActionAction {
     },
 }
 
-pub(super) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, Failure> {
     match action {
         ActionAction::List => cx.ask_and_print(&Request::Actions, Form::Plain),
         ActionAction::Show { action } => show(cx, &action),
@@ -99,7 +99,7 @@ fn share(file: &Path, dry_run: bool) -> Result<Request, Failure> {
 }
 
 /// Reads the text of an action or a hook that is to be shared.
-pub(super) fn read_definition(file: &Path) -> Result<String, Failure> {
+pub(crate) fn read_definition(file: &Path) -> Result<String, Failure> {
     let unreadable = |why: String| refuse(ErrorCode::BadData, format!("{}: {why}", file.display()), "");
     if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() > BYTES_MAX) {
         return Err(unreadable(format!("it is longer than {BYTES_MAX} bytes")));

@@ -1,9 +1,9 @@
 //! `attrib`: Confluent's nodeattrib and nodegroupattrib in one command.
 
-pub(super) mod args;
+pub(crate) mod args;
 mod batch;
-mod changes;
 mod short;
+mod watch;
 
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
@@ -13,18 +13,18 @@ use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::millis;
 
-use super::aliases::{self, answers};
-use super::attributes::args::AttribArgs;
-use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
-use super::render::Form;
-use super::shared::{OWN_COPY, PAST_TIMEOUT, ask_above, change_many};
-pub(super) use short::in_full;
+use super::attrib::args::AttribArgs;
+use crate::aliases::{self, answers};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
+use crate::render::Form;
+use crate::shared::{OWN_COPY, PAST_TIMEOUT, ask_above, change_many};
+pub(crate) use short::in_full;
 
 /// The maximum size of a file of assignments in bytes.
 const SET_BYTES_MAX: u64 = 512 << 10;
 
 /// Prints the values that concurrent writers left.
-pub(super) fn conflicts(cx: &mut Context<'_, '_>, nodes: Option<String>, stale: bool) -> Result<u8, Failure> {
+pub(crate) fn conflicts(cx: &mut Context<'_, '_>, nodes: Option<String>, stale: bool) -> Result<u8, Failure> {
     let mut ask = |nodes, groups| match cx.ask(&Request::Conflicts { nodes, groups, stale }, ANSWER_TIMEOUT)? {
         Response::Conflicts(found) => Ok(found),
         _ => Err(unexpected()),
@@ -40,7 +40,7 @@ pub(super) fn conflicts(cx: &mut Context<'_, '_>, nodes: Option<String>, stale: 
 }
 
 /// Reads, sets or clears attributes.
-pub(super) fn attrib(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Failure> {
+pub(crate) fn attrib(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Failure> {
     let words = if args.group.is_none() { args.words.clone() } else { Vec::new() };
     match execute(cx, args) {
         Err(Failure::Refused(refusal)) => Err(short::with_order_hint(cx, &words, refusal).into()),
@@ -137,7 +137,7 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     };
     let form = if args.blame { Form::Blame } else { Form::Plain };
     if args.watch {
-        return changes::watch(cx, &request, form);
+        return watch::watch(cx, &request, form);
     }
     let mut response = match cx.ask(&request, usual) {
         Err(Failure::Refused(refusal)) if !cx.is_confluent => meant_otherwise(cx, &request, usual, refusal)?,

@@ -25,9 +25,9 @@ use collective_types::name::NodeName;
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::restore::{RestoreArgs, restore};
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+pub(crate) use self::restore::{RestoreArgs, restore};
 use super::export::write_file;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 
 /// How long importing all documents may take.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
@@ -56,7 +56,7 @@ exists.
 
 /// What `collective backup` is told.
 #[derive(Debug, Args)]
-pub(super) struct BackupArgs {
+pub(crate) struct BackupArgs {
     /// The file to write, or - for standard output; what was there is replaced once the new one is whole
     file: PathBuf,
     /// Keep the keys of secrets in it, too: whoever has the file can then read them
@@ -87,7 +87,7 @@ struct About {
 }
 
 /// Saves the database.
-pub(super) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, Failure> {
+pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, Failure> {
     let what = BackupOptions { keys: args.secrets, stale: args.stale };
     let (saved, bytes) = save(&mut |request, within| cx.ask(request, within), what)?;
     let things = format!("{} and {}", count(saved.nodes, "node"), count(saved.groups, "group"));

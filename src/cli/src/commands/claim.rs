@@ -6,10 +6,10 @@ use collective_api::{Done, ErrorCode, ManagerStatus, Request, Response, Target, 
 use collective_types::name::{MemberName, NodeName};
 use serde::Serialize;
 
-use super::attributes::in_full;
-use super::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse, unexpected};
-use super::format::fold_for_people;
-use super::shared::{WRITE_TIMEOUT, pause};
+use super::attrib::in_full;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse, unexpected};
+use crate::format::fold_for_people;
+use crate::shared::{WRITE_TIMEOUT, pause};
 
 /// How long the members may take to agree on the manager of a new node.
 const MANAGED_WITHIN: Duration = Duration::from_secs(15);
@@ -29,7 +29,7 @@ struct MayDeploy<'a> {
 
 /// Says whether this member may install a node: it is one of the candidates. The exit code is 0 if so. Without quorum, other
 /// candidates may have been set meanwhile, and the node may have been removed.
-pub(super) fn may_deploy(cx: &mut Context<'_, '_>, node: &str) -> Result<u8, Failure> {
+pub(crate) fn may_deploy(cx: &mut Context<'_, '_>, node: &str) -> Result<u8, Failure> {
     let node = one_node(node)?;
     let me = own_name(cx)?;
     let (found, is_stale) = manager(cx, &node)?;
@@ -55,7 +55,7 @@ pub(super) fn may_deploy(cx: &mut Context<'_, '_>, node: &str) -> Result<u8, Fai
 
 /// Defines a node that this member found, with this member as its manager, unless another one was quicker. The exit code is
 /// 0 once this member manages the node.
-pub(super) fn claim(cx: &mut Context<'_, '_>, node: &str, mut assignments: Vec<String>) -> Result<u8, Failure> {
+pub(crate) fn claim(cx: &mut Context<'_, '_>, node: &str, mut assignments: Vec<String>) -> Result<u8, Failure> {
     let node = one_node(node)?;
     let me = own_name(cx)?;
     in_full(cx, &mut assignments)?;

@@ -7,11 +7,11 @@ use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 
-use super::attributes::in_full;
-use super::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
-use super::render::Form;
-use super::shared::{MANY_TIMEOUT, WRITE_TIMEOUT, ask_above, change_many, is_attended};
-use super::text::Text;
+use super::attrib::in_full;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
+use crate::render::Form;
+use crate::shared::{MANY_TIMEOUT, WRITE_TIMEOUT, ask_above, change_many, is_attended};
+use crate::text::Text;
 
 /// From how many nodes on it takes longer to define them.
 const MANY_NODES: usize = 1_000;
@@ -21,7 +21,7 @@ const SHOWN_MAX: usize = 60;
 const GROUPS_SHOWN_MAX: usize = 10;
 
 #[derive(Debug, Subcommand)]
-pub(super) enum RangeAction {
+pub(crate) enum RangeAction {
     /// Print the nodes, one per line
     Expand(RangeArgs),
     /// Print the nodes as one short noderange
@@ -31,17 +31,17 @@ pub(super) enum RangeAction {
 }
 
 #[derive(Debug, Args)]
-pub(super) struct RangeArgs {
+pub(crate) struct RangeArgs {
     /// Noderanges; the result is all their nodes
     #[arg(required = true, value_name = "NODERANGE")]
-    pub(super) expressions: Vec<String>,
+    pub(crate) expressions: Vec<String>,
     /// Without quorum, read this member's own copy, which may be out of date
     #[arg(long)]
-    pub(super) stale: bool,
+    pub(crate) stale: bool,
 }
 
 /// Lists nodes.
-pub(super) fn list_nodes(
+pub(crate) fn list_nodes(
     cx: &mut Context<'_, '_>,
     nodes: Option<String>,
     delimiter: Option<String>,
@@ -54,14 +54,14 @@ pub(super) fn list_nodes(
 }
 
 /// Prints the names of nodes; on one line if there is a delimiter.
-pub(super) fn print_nodes(cx: &mut Context<'_, '_>, found: Nodes, delimiter: Option<String>) -> Result<(), Failure> {
+pub(crate) fn print_nodes(cx: &mut Context<'_, '_>, found: Nodes, delimiter: Option<String>) -> Result<(), Failure> {
     let Some(delimiter) = delimiter else { return cx.print(&Response::Nodes(found), Form::Plain) };
     let names: Vec<_> = found.nodes.iter().map(NodeName::as_str).collect();
     cx.print_text(&format!("{}\n", names.join(&delimiter)))
 }
 
 /// Defines nodes.
-pub(super) fn define_nodes(
+pub(crate) fn define_nodes(
     cx: &mut Context<'_, '_>,
     nodes: String,
     mut assignments: Vec<String>,
@@ -74,7 +74,7 @@ pub(super) fn define_nodes(
 }
 
 /// Removes nodes.
-pub(super) fn remove_nodes(
+pub(crate) fn remove_nodes(
     cx: &mut Context<'_, '_>,
     nodes: String,
     dry_run: bool,
@@ -91,7 +91,7 @@ pub(super) fn remove_nodes(
 }
 
 /// Prints which nodes a single name stands for, unless it is the node with that name.
-pub(super) fn note_expansion(cx: &mut Context<'_, '_>, name: &str, verb: &str) -> Result<(), Failure> {
+pub(crate) fn note_expansion(cx: &mut Context<'_, '_>, name: &str, verb: &str) -> Result<(), Failure> {
     let Ok(node) = NodeName::new(name) else { return Ok(()) };
     let request = Request::Expand { expression: name.to_owned(), stale: true };
     // The command itself reports errors in the name.
@@ -104,12 +104,12 @@ pub(super) fn note_expansion(cx: &mut Context<'_, '_>, name: &str, verb: &str) -
 }
 
 /// Lists groups.
-pub(super) fn list_groups(cx: &mut Context<'_, '_>, stale: bool) -> Result<u8, Failure> {
+pub(crate) fn list_groups(cx: &mut Context<'_, '_>, stale: bool) -> Result<u8, Failure> {
     cx.ask_and_print(&Request::ListGroups { stale }, Form::Plain)
 }
 
 /// Defines groups.
-pub(super) fn define_groups(
+pub(crate) fn define_groups(
     cx: &mut Context<'_, '_>,
     groups: String,
     mut assignments: Vec<String>,
@@ -119,7 +119,7 @@ pub(super) fn define_groups(
 }
 
 /// Removes groups.
-pub(super) fn remove_groups(cx: &mut Context<'_, '_>, groups: String, dry_run: bool, yes: bool) -> Result<u8, Failure> {
+pub(crate) fn remove_groups(cx: &mut Context<'_, '_>, groups: String, dry_run: bool, yes: bool) -> Result<u8, Failure> {
     if is_attended(cx) && !yes && !dry_run {
         // What cannot be removed is refused before anybody is asked.
         cx.ask(&Request::RemoveGroups { groups: groups.clone(), dry_run: true }, WRITE_TIMEOUT)?;
@@ -158,7 +158,7 @@ fn losses(cx: &mut Context<'_, '_>, groups: &str) -> Result<Vec<String>, Failure
 }
 
 /// Prints the managers of nodes.
-pub(super) fn managers(
+pub(crate) fn managers(
     cx: &mut Context<'_, '_>,
     nodes: Option<String>,
     why: bool,
@@ -173,12 +173,12 @@ pub(super) fn managers(
 }
 
 /// Sets the preferred manager.
-pub(super) fn move_nodes(cx: &mut Context<'_, '_>, nodes: String, to: &str, dry_run: bool) -> Result<u8, Failure> {
+pub(crate) fn move_nodes(cx: &mut Context<'_, '_>, nodes: String, to: &str, dry_run: bool) -> Result<u8, Failure> {
     cx.change(&Request::Move { nodes, to: member(to)?, dry_run }, WRITE_TIMEOUT)
 }
 
 /// Expands, folds or counts a noderange.
-pub(super) fn range(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, Failure> {
+pub(crate) fn range(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, Failure> {
     let (args, form) = match action {
         RangeAction::Expand(args) => (args, Form::Plain),
         RangeAction::Fold(args) => (args, Form::Folded),

@@ -1,8 +1,8 @@
 //! `node export`: exports nodes and groups for other programs, for a backup, and for another collective.
 
 mod ansible;
-pub(super) mod confluent;
-pub(super) mod formats;
+pub(crate) mod confluent;
+pub(crate) mod formats;
 mod networks;
 mod template;
 
@@ -24,7 +24,7 @@ use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
 use self::formats::{Group, Node, NodeValue, Site};
-use super::context::{Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, refuse, unexpected};
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -32,7 +32,7 @@ const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// What `collective node export` is told.
 #[derive(Debug, Args)]
 #[command(after_long_help = HELP)]
-pub(super) struct ExportArgs {
+pub(crate) struct ExportArgs {
     /// Which nodes; all when left out
     noderange: Option<String>,
     /// For whom it is written
@@ -88,7 +88,7 @@ impl ExportArgs {
 }
 
 /// Exports nodes and groups.
-pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, Failure> {
+pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, Failure> {
     if let Some(file) = &args.template {
         return template::export(cx, args, file);
     }
@@ -259,7 +259,7 @@ fn write_dump(folder: &Path, site: &Site, password: Option<&str>, mode: u32) -> 
 }
 
 /// Writes a file atomically: after a failure, the old file is unchanged. A symbolic link stays, and its file is replaced.
-pub(super) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     if path.is_symlink() && !path.exists() {
         // The link's file has to exist before it can be replaced.
         File::options().write(true).create(true).truncate(false).mode(mode).open(path)?;

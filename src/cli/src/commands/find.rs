@@ -6,14 +6,14 @@ use collective_api::{Attributes, EntityAttributes, ErrorCode, Nodes, Request, Re
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, CONTROLLER};
-use collective_nodes::sought::Sought;
+use collective_nodes::search_key::SearchKey;
 use collective_types::name::NodeName;
 use serde::Serialize;
 
-use super::context::{Context, Failure, refuse, unexpected};
-use super::options::Format;
-use super::render::Form;
-use super::shared::{MANY_TIMEOUT, OWN_COPY};
+use crate::context::{Context, Failure, refuse, unexpected};
+use crate::options::Format;
+use crate::render::Form;
+use crate::shared::{MANY_TIMEOUT, OWN_COPY};
 
 /// The attributes that tell one machine from all others. The rest is only read if these do not have the text.
 const IDENTIFYING: [&str; 6] = ["id.serial", "id.uuid", CONTROLLER, "net.*_address", "net.*hwaddr", "net.*hostname"];
@@ -44,11 +44,11 @@ struct Hit {
 }
 
 /// Prints the nodes that have a text as their name or among their values.
-pub(super) fn find(cx: &mut Context<'_, '_>, text: &str, stale: bool) -> Result<u8, Failure> {
+pub(crate) fn find(cx: &mut Context<'_, '_>, text: &str, stale: bool) -> Result<u8, Failure> {
     if text.trim().is_empty() {
         return Err(refuse(ErrorCode::Usage, "there is nothing to look for", "collective node find 10.0.1.1"));
     }
-    let key = Sought::of(text);
+    let key = SearchKey::of(text);
     let equal = |attribute: &str, value: &str| if attribute == NAME { key.is_name(value) } else { key.is(value) };
     let mut all =
         read(cx, IDENTIFYING.iter().chain(&[RACK, UNIT, NOTE]).map(|name| (*name).to_owned()).collect(), stale)?;

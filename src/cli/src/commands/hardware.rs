@@ -16,12 +16,12 @@ use clap::Args;
 use collective_api::{ActionResult, ErrorCode, Ran, Request, Response};
 use collective_types::name::NodeName;
 
-pub(super) use self::eventlog::{EventlogArgs, eventlog};
-pub(super) use self::inventory::{InventoryArgs, inventory};
-pub(super) use self::sensors::{SensorsArgs, sensors};
-pub(super) use self::shell::{ShellArgs, quoted, shell};
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::run::{Manner, Order, Run, trouble};
+pub(crate) use self::eventlog::{EventlogArgs, eventlog};
+pub(crate) use self::inventory::{InventoryArgs, inventory};
+pub(crate) use self::sensors::{SensorsArgs, sensors};
+pub(crate) use self::shell::{ShellArgs, quoted, shell};
+use super::run::{Order, Run, RunOptions, trouble};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 
 /// How the line begins in which `bmc` names what it could not read.
 const NOT_READ: &str = "not read: ";
@@ -29,9 +29,9 @@ const NOT_READ: &str = "not read: ";
 /// Which machines, and what to do with them.
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
-pub(super) struct MachineArgs {
+pub(crate) struct MachineArgs {
     #[command(flatten)]
-    manner: Manner,
+    manner: RunOptions,
     /// Which nodes
     noderange: String,
     /// What to do, if the command has words for that
@@ -47,7 +47,7 @@ own with the same name replaces it.";
 
 /// What to do with the power of machines.
 #[derive(Debug, Args)]
-pub(super) struct PowerArgs {
+pub(crate) struct PowerArgs {
     #[command(flatten)]
     machines: MachineArgs,
     /// Show the state before, too: off->on
@@ -57,7 +57,7 @@ pub(super) struct PowerArgs {
 
 /// What machines start from next.
 #[derive(Debug, Args)]
-pub(super) struct SetbootArgs {
+pub(crate) struct SetbootArgs {
     #[command(flatten)]
     machines: MachineArgs,
     /// For every start from now on, not only for the next one
@@ -76,7 +76,7 @@ pub(super) struct SetbootArgs {
 
 /// Which machines to look for on the network.
 #[derive(Debug, Args)]
-pub(super) struct AliveArgs {
+pub(crate) struct AliveArgs {
     #[command(flatten)]
     machines: MachineArgs,
     /// Ask at most this many machines at a time
@@ -85,7 +85,7 @@ pub(super) struct AliveArgs {
 }
 
 /// Runs a shipped action.
-pub(super) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
+pub(crate) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
     let MachineArgs { mut manner, noderange, word } = args;
     manner.is_verdict = action == "health";
     let order = Order::new(&noderange, action, word);
@@ -95,7 +95,7 @@ pub(super) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> 
 }
 
 /// Says which machines answer on the network.
-pub(super) fn alive(cx: &mut Context<'_, '_>, args: AliveArgs) -> Result<u8, Failure> {
+pub(crate) fn alive(cx: &mut Context<'_, '_>, args: AliveArgs) -> Result<u8, Failure> {
     let AliveArgs { machines, count: count @ Some(_) } = args else { return act(cx, "alive", args.machines) };
     let order = Order::new(&machines.noderange, "alive", machines.word);
     let Some(mut run) = Run::allow(cx, machines.manner, &order)? else { return Ok(0) };
@@ -105,7 +105,7 @@ pub(super) fn alive(cx: &mut Context<'_, '_>, args: AliveArgs) -> Result<u8, Fai
 }
 
 /// Switches the power of machines, or shows it.
-pub(super) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
+pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
     let PowerArgs { machines: MachineArgs { manner, noderange, word }, showprevious } = args;
     let switches = !matches!(word.as_deref(), None | Some("status" | "stat" | "state"));
     let order = Order::new(&noderange, "power", word);
@@ -131,7 +131,7 @@ pub(super) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
 }
 
 /// Sets what machines start from next, or shows it.
-pub(super) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8, Failure> {
+pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8, Failure> {
     let SetbootArgs { machines: MachineArgs { manner, noderange, word }, persistent, bios, uefi, now } = args;
     let boot = Order::new(&noderange, "power", ["boot"]);
     if now && word.is_none() && !(persistent || bios || uefi) {
@@ -188,7 +188,7 @@ fn ask_in_any_words(cx: &mut Context<'_, '_>, run: &mut Run, order: &Order) -> R
 }
 
 /// Returns the nodes of a noderange.
-pub(super) fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+pub(crate) fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
     match cx.ask(&Request::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)? {
         Response::Nodes(found) => Ok(found.nodes),
         _ => Err(unexpected()),

@@ -4,13 +4,13 @@ use clap::CommandFactory;
 use collective_api::ErrorCode;
 use collective_nodes::schema;
 
-use super::args::Cli;
-use super::context::{Context, Failure, refuse};
-use super::format::table;
-use super::overview;
+use crate::args::Cli;
+use crate::context::{Context, Failure, refuse};
+use crate::format::table;
+use crate::overview;
 
 /// Prints help.
-pub(super) fn help(cx: &mut Context<'_, '_>, words: &[String]) -> Result<u8, Failure> {
+pub(crate) fn help(cx: &mut Context<'_, '_>, words: &[String]) -> Result<u8, Failure> {
     let topic = match words {
         [topic] => topic.as_str(),
         _ => "",
@@ -101,7 +101,7 @@ const EXIT_CODES: &str = "\
 Only `collective check` has the exit codes of Nagios plugins: 0 ok, 1 warning, 2 critical, 3 unknown.
 ";
 
-pub(super) const NODERANGE: &str = "\
+pub(crate) const NODERANGE: &str = "\
 A noderange selects nodes. It is evaluated strictly from left to right:
 
   n1                 a node; if no node has this name, the nodes of the group n1
@@ -147,7 +147,7 @@ The value of an attribute can be calculated for each node. The text in braces is
 It is calculated whenever it is read. collective attrib NODE -b shows the expression behind a value.
 ";
 
-pub(super) const ENVIRONMENT: &str = "\
+pub(crate) const ENVIRONMENT: &str = "\
 A flag overrides its variable, a variable overrides the configuration files, and these override the default.
 
   COLLECTIVE_SOCKET    the daemon's socket, as --socket
@@ -163,7 +163,7 @@ The keys of the configuration, for the daemon: COLLECTIVE_NAME, _LISTEN, _ADVERT
 _RUNTIME_DIR, _HTTP, _PROFILE, _TOKEN_FILE, _HOOKS_DIR, _ACTIONS_DIR, _LOG, _IDEAL_VOTERS, _VOLUNTEER.
 ";
 
-pub(super) const FILES: &str = "\
+pub(crate) const FILES: &str = "\
   /etc/collective/collective.toml  the configuration; optional
   /etc/collective/conf.d/*.toml    more configuration files, read in the order of their names; later ones win
   /etc/collective/hooks.d          hooks: programs that run when an event happens

@@ -4,11 +4,11 @@ use clap::Args;
 use collective_api::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target, Undone, owner_of};
 use collective_types::name::GroupName;
 
-use super::context::clock::Clock;
-use super::context::{Context, Failure, refuse, unexpected};
-use super::render::Form;
-use super::shared::{OWN_COPY, PAST_TIMEOUT, is_attended};
-use super::text::{Text, shown};
+use crate::context::clock::Clock;
+use crate::context::{Context, Failure, refuse, unexpected};
+use crate::render::Form;
+use crate::shared::{OWN_COPY, PAST_TIMEOUT, is_attended};
+use crate::text::{Text, shown};
 
 /// Whose history is meant, and of which attributes.
 #[derive(Debug, Args)]
@@ -23,7 +23,7 @@ struct SubjectArgs {
 
 /// What `collective attrib history` is told.
 #[derive(Debug, Args)]
-pub(super) struct HistoryArgs {
+pub(crate) struct HistoryArgs {
     #[command(flatten)]
     of: SubjectArgs,
     /// Without quorum, answer from this member's own copy
@@ -37,7 +37,7 @@ pub(super) struct HistoryArgs {
 With --change and no node, it undoes everything that the change touched, with a noderange its part
 on these nodes. What was written since stays as it is. On a terminal, it asks before it undoes
 the change of somebody else.")]
-pub(super) struct UndoArgs {
+pub(crate) struct UndoArgs {
     /// The group, instead of a node
     #[arg(long, value_name = "GROUP")]
     group: Option<String>,
@@ -69,7 +69,7 @@ fn subject(group: Option<&String>, words: &[String]) -> Result<(Target, Vec<Stri
 }
 
 /// Prints what was written.
-pub(super) fn show(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Failure> {
+pub(crate) fn show(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Failure> {
     let (target, names) = subject(args.of.group.as_ref(), &args.of.words)?;
     let response = cx.ask(&Request::History { target, names, stale: args.stale }, PAST_TIMEOUT)?;
     if matches!(&response, Response::History(history) if history.stale) {
@@ -84,7 +84,7 @@ pub(super) fn show(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, F
 }
 
 /// Restores the values that attributes had before a change.
-pub(super) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failure> {
+pub(crate) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failure> {
     let (target, names) = subject(args.group.as_ref(), &args.words)?;
     let request = Request::PlanUndo { target, names, change: args.change.clone() };
     let Response::UndoPlan(plan) = cx.ask(&request, PAST_TIMEOUT)? else { return Err(unexpected()) };

@@ -10,16 +10,16 @@ use clap::Subcommand;
 use collective_api::{Actions, BATCH_DIR, ErrorCode, OwnFile, Request, Response, SERVICE_DIR, is_hook_file};
 use serde::Serialize;
 
-use super::actions::read_definition;
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::format::table;
+use super::action::read_definition;
 use super::local::load;
 use super::rights;
-use super::shared::WRITE_TIMEOUT;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::format::table;
+use crate::shared::WRITE_TIMEOUT;
 
 /// What to do with hooks.
 #[derive(Debug, Subcommand)]
-pub(super) enum HooksAction {
+pub(crate) enum HooksAction {
     /// List the hooks, and the reason if one cannot run
     List {
         /// Read this configuration file
@@ -89,7 +89,7 @@ impl Hook {
     }
 }
 
-pub(super) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, Failure> {
+pub(crate) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, Failure> {
     match action {
         HooksAction::List { config } => list(cx, config),
         HooksAction::Compare => compare::compare(cx),

@@ -1,10 +1,10 @@
 //! `node import`: shows how an inventory is read, and sends it to the daemon.
 
 mod corrections;
+mod preview;
 mod progress;
 mod prune;
-mod shown;
-pub(super) mod summary;
+pub(crate) mod summary;
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -20,8 +20,8 @@ use serde::{Deserialize, Serialize};
 
 use self::corrections::Corrections;
 use self::progress::Progress;
-use super::context::{Context, Failure, refuse, unexpected};
-use super::options::Format;
+use crate::context::{Context, Failure, refuse, unexpected};
+use crate::options::Format;
 
 /// How long an import may take.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -37,7 +37,7 @@ const KEY_FILES: [&str; 3] = ["keys.json", "keys.yaml", "keys.yml"];
 /// What `collective node import` is told.
 #[derive(Debug, Args)]
 #[command(after_long_help = HELP)]
-pub(super) struct ImportArgs {
+pub(crate) struct ImportArgs {
     /// The file, or the folder of a Confluent dump; - is stdin
     file: PathBuf,
     /// What the file is; found out from what is in it when left out
@@ -130,7 +130,7 @@ impl From<ImportArg> for FileFormat {
 }
 
 /// Imports an inventory.
-pub(super) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
+pub(crate) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
     let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };
@@ -216,7 +216,7 @@ fn show(
     file: &Path,
     inventory: &Inventory,
 ) -> Result<Vec<String>, Failure> {
-    shown::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
+    preview::reading(&file.display().to_string(), inventory, cx.verbose).iter().try_for_each(|line| cx.note(line))?;
     if !can_ask(cx, args) && !cx.io.stdout_is_terminal {
         return Ok(Vec::new());
     }
@@ -258,7 +258,7 @@ fn confirm(cx: &mut Context<'_, '_>, args: &ImportArgs, question: &str) -> Resul
 }
 
 /// Adds the command that takes a change back. The daemon names it only for changes of several nodes.
-pub(super) fn note_undo(done: &mut Done) {
+pub(crate) fn note_undo(done: &mut Done) {
     // The daemon lists only the first values that were replaced.
     if let (Some(change), Some(at)) = (&done.change, done.notes.iter().position(|note| note.starts_with("  and "))) {
         done.notes.insert(at + 1, format!("  all earlier values: collective attrib undo --change {change} --dry-run"));

@@ -13,11 +13,12 @@ use collective_types::subnet::Subnet;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::args::{Cli, ConfigAction, GenAction};
-use super::context::{Context, Failure, refuse};
-use super::format::table;
-use super::render::Form;
-use super::{aliases, completion, topics};
+use super::help;
+use crate::args::{Cli, ConfigAction, GenAction};
+use crate::context::{Context, Failure, refuse};
+use crate::format::table;
+use crate::render::Form;
+use crate::{aliases, completion};
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
@@ -26,14 +27,14 @@ impl From<ConfigError> for Failure {
 }
 
 /// Loads the configuration: the given file, that of `COLLECTIVE_CONFIG`, or the default one.
-pub(super) fn load(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(Config, Origins), Failure> {
+pub(crate) fn load(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(Config, Origins), Failure> {
     let file = file.or_else(|| cx.environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
     let overrides = Overrides { environment: cx.environment.clone(), ..Overrides::default() };
     Ok(Config::load(file.as_deref(), overrides)?)
 }
 
 /// Checks or prints the configuration.
-pub(super) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, Failure> {
+pub(crate) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, Failure> {
     match action {
         ConfigAction::Check { file } => {
             let (config, _) = load(cx, file.clone())?;
@@ -91,7 +92,7 @@ fn show_config(cx: &mut Context<'_, '_>, config: &Config, origins: &Origins, ori
 }
 
 /// Generates the files that packages ship.
-pub(super) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Failure> {
+pub(crate) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Failure> {
     match action {
         GenAction::Completions { shell } => {
             completion::write_script(&shell.to_string(), cx.io.stdout)?;
@@ -104,10 +105,10 @@ pub(super) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8
             let daemon = clap_mangen::Man::new(daemon_command()).section("8");
             let mut page = Vec::new();
             daemon.render(&mut page).and_then(|()| std::fs::write(dir.join("collectived.8"), page)).map_err(failed)?;
-            let configuration = pages::configuration(topics::FILES, topics::ENVIRONMENT);
+            let configuration = pages::configuration(help::FILES, help::ENVIRONMENT);
             std::fs::write(dir.join("collective.toml.5"), configuration).map_err(failed)?;
             std::fs::write(dir.join("bmc.1"), pages::bmc()).map_err(failed)?;
-            std::fs::write(dir.join("noderange.7"), pages::noderange(topics::NODERANGE)).map_err(failed)?;
+            std::fs::write(dir.join("noderange.7"), pages::noderange(help::NODERANGE)).map_err(failed)?;
         }
         GenAction::Links { dir } => {
             let program = std::env::current_exe().map_err(|error| cannot_write(&dir, &error))?;

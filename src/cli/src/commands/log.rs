@@ -14,11 +14,11 @@ use collective_types::name::MemberName;
 use serde::Serialize;
 
 use self::table::Table;
-use super::context::clock::{Clock, ms_of};
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::format::fold_for_people;
-use super::options::Format;
-use super::render::Form;
+use crate::context::clock::{Clock, ms_of};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::format::fold_for_people;
+use crate::options::Format;
+use crate::render::Form;
 
 /// How long the members may take to read their receipts.
 const ASK_WITHIN: Duration = Duration::from_secs(12);
@@ -38,7 +38,7 @@ Shows actions that may change a machine, changes of nodes, groups, members and s
 asked for secrets. What belongs together is one line; -v or -o wide shows it all. A TIME is an age
 such as 1h, the last 18:00, 'yesterday 18:00', a date with or without hour and minute, or RFC 3339.
 Times are local; a date with seconds and no zone is UTC.")]
-pub(super) struct LogArgs {
+pub(crate) struct LogArgs {
     /// Only since a time such as 18:00, or an age such as 1h
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
@@ -65,7 +65,7 @@ pub(super) struct LogArgs {
 }
 
 /// Prints what was done and changed.
-pub(super) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failure> {
+pub(crate) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failure> {
     let clock = Clock::new();
     let since = args.since.as_deref().or(args.summary.then_some(SUMMARY_SINCE));
     let since = since.map(|text| clock.period(text, "--since")).transpose()?.map(|period| period.begin_ms);
@@ -184,7 +184,7 @@ struct Job {
 }
 
 /// Prints which actions are under way, on each member.
-pub(super) fn jobs(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+pub(crate) fn jobs(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
         return Err(unexpected());
     };

@@ -8,11 +8,11 @@ use collective_types::count::count;
 use collective_types::invite_token::{InviteToken, TokenError};
 use collective_types::roster::Role;
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
-use super::offline::{InitArgs, RecoverArgs};
-use super::options::{Format, duration};
-use super::render::Form;
 use super::what_if::note_stranded;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
+use crate::offline::{InitArgs, RecoverArgs};
+use crate::options::{Format, duration};
+use crate::render::Form;
 
 /// How long a change of the roster may take: two epochs, with the pause between them, on the slowest profile.
 const EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +33,7 @@ const TTL_MAX: Duration = Duration::from_secs(86_400);
 
 /// What `collective invite` is told.
 #[derive(Debug, Args)]
-pub(super) struct InviteArgs {
+pub(crate) struct InviteArgs {
     /// The name that the new member will have
     name: String,
     /// It manages nodes and holds all data, but has no vote
@@ -52,7 +52,7 @@ pub(super) struct InviteArgs {
 
 /// What `collective join` is told.
 #[derive(Debug, Args)]
-pub(super) struct JoinArgs {
+pub(crate) struct JoinArgs {
     /// Any member of the collective, `host` or `host:port`; may be left out when the token carries an address
     server: Option<String>,
     /// The token, if it was typed after the server without -i
@@ -73,7 +73,7 @@ pub(super) struct JoinArgs {
 }
 
 /// Creates an identity, through the daemon if one is running.
-pub(super) fn init(cx: &mut Context<'_, '_>, args: InitArgs) -> Result<u8, Failure> {
+pub(crate) fn init(cx: &mut Context<'_, '_>, args: InitArgs) -> Result<u8, Failure> {
     let name = args.name.as_deref().map(member).transpose()?;
     let request = Request::Init { name, advertise: args.advertise.clone() };
     match cx.ask(&request, ANSWER_TIMEOUT) {
@@ -88,7 +88,7 @@ pub(super) fn init(cx: &mut Context<'_, '_>, args: InitArgs) -> Result<u8, Failu
 }
 
 /// Continues without lost members. This works without the daemon, which must not be running.
-pub(super) fn recover(cx: &mut Context<'_, '_>, args: RecoverArgs) -> Result<u8, Failure> {
+pub(crate) fn recover(cx: &mut Context<'_, '_>, args: RecoverArgs) -> Result<u8, Failure> {
     match (cx.offline.recover)(args, cx.environment) {
         Response::Error(Refused { error }) => Err(error.into()),
         response => cx.print_change(&response),
@@ -96,12 +96,12 @@ pub(super) fn recover(cx: &mut Context<'_, '_>, args: RecoverArgs) -> Result<u8,
 }
 
 /// Creates or rotates the key and the certificate.
-pub(super) fn gencert(cx: &mut Context<'_, '_>, rotate: bool) -> Result<u8, Failure> {
+pub(crate) fn gencert(cx: &mut Context<'_, '_>, rotate: bool) -> Result<u8, Failure> {
     cx.change(&Request::Gencert { rotate }, EPOCH_TIMEOUT)
 }
 
 /// Creates an invitation, and prints only its token to stdout.
-pub(super) fn invite(cx: &mut Context<'_, '_>, args: &InviteArgs) -> Result<u8, Failure> {
+pub(crate) fn invite(cx: &mut Context<'_, '_>, args: &InviteArgs) -> Result<u8, Failure> {
     if args.ttl > TTL_MAX || args.ttl.is_zero() {
         return Err(refuse(
             ErrorCode::Usage,
@@ -130,17 +130,17 @@ pub(super) fn invite(cx: &mut Context<'_, '_>, args: &InviteArgs) -> Result<u8, 
 }
 
 /// Lists pending invitations.
-pub(super) fn invites(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+pub(crate) fn invites(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     cx.ask_and_print(&Request::Invites, Form::Plain)
 }
 
 /// Revokes an invitation.
-pub(super) fn revoke(cx: &mut Context<'_, '_>, name: &str) -> Result<u8, Failure> {
+pub(crate) fn revoke(cx: &mut Context<'_, '_>, name: &str) -> Result<u8, Failure> {
     cx.change(&Request::RevokeInvite { name: member(name)? }, EPOCH_TIMEOUT)
 }
 
 /// Joins a collective.
-pub(super) fn join(cx: &mut Context<'_, '_>, mut args: JoinArgs) -> Result<u8, Failure> {
+pub(crate) fn join(cx: &mut Context<'_, '_>, mut args: JoinArgs) -> Result<u8, Failure> {
     let server = sort_words(&mut args)?;
     let token = token(cx, args.token)?;
     let wait = if args.no_wait { Duration::ZERO } else { args.wait };
@@ -217,7 +217,7 @@ fn token(cx: &mut Context<'_, '_>, given: Option<String>) -> Result<TokenText, F
 }
 
 /// Leaves the collective.
-pub(super) fn leave(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+pub(crate) fn leave(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let mut warning = None;
     if let Response::Status(status) = cx.ask(&Request::Status, ANSWER_TIMEOUT)?
         && let Some(me) = &status.me
@@ -235,7 +235,7 @@ pub(super) fn leave(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
 }
 
 /// Does something to each member that an expression names, one after the other: a name, or as in `collective members`.
-pub(super) fn each(
+pub(crate) fn each(
     cx: &mut Context<'_, '_>,
     expression: &str,
     act: impl Fn(&mut Context<'_, '_>, &str) -> Result<u8, Failure>,
@@ -252,7 +252,7 @@ pub(super) fn each(
 }
 
 /// Removes members from the roster.
-pub(super) fn delete(cx: &mut Context<'_, '_>, names: &str, force: bool, dry_run: bool) -> Result<u8, Failure> {
+pub(crate) fn delete(cx: &mut Context<'_, '_>, names: &str, force: bool, dry_run: bool) -> Result<u8, Failure> {
     let code = each(cx, names, |cx, name| {
         let code = cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)?;
         if !dry_run {
@@ -289,7 +289,7 @@ fn await_roster(cx: &mut Context<'_, '_>, name: &str, is_old: impl Fn(&MemberSta
 }
 
 /// Prints the members in Confluent's format.
-pub(super) fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+pub(crate) fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     cx.ask_and_print(&Request::Show, Form::Plain)?;
     if cx.verbose && matches!(cx.format, Format::Table | Format::Wide) {
         let members = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)?;
@@ -300,17 +300,17 @@ pub(super) fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
 }
 
 /// Lists members.
-pub(super) fn members(cx: &mut Context<'_, '_>, expression: Option<String>) -> Result<u8, Failure> {
+pub(crate) fn members(cx: &mut Context<'_, '_>, expression: Option<String>) -> Result<u8, Failure> {
     cx.ask_and_print(&Request::Members { expression }, Form::Plain)
 }
 
 /// Prints what each member believes of the others.
-pub(super) fn view(cx: &mut Context<'_, '_>, matrix: bool) -> Result<u8, Failure> {
+pub(crate) fn view(cx: &mut Context<'_, '_>, matrix: bool) -> Result<u8, Failure> {
     cx.ask_and_print(&Request::View, if matrix { Form::Matrix } else { Form::Plain })
 }
 
 /// Prints whether there is quorum, or would be. The exit code is 0 for yes and 1 for no.
-pub(super) fn quorum(cx: &mut Context<'_, '_>, without: Option<String>) -> Result<u8, Failure> {
+pub(crate) fn quorum(cx: &mut Context<'_, '_>, without: Option<String>) -> Result<u8, Failure> {
     let response = cx.ask(&Request::Quorum { without }, ANSWER_TIMEOUT)?;
     cx.print(&response, Form::Plain)?;
     let Response::Quorum(report) = &response else { return Err(unexpected()) };
@@ -318,7 +318,7 @@ pub(super) fn quorum(cx: &mut Context<'_, '_>, without: Option<String>) -> Resul
 }
 
 /// Probes a member.
-pub(super) fn ping(cx: &mut Context<'_, '_>, name: &str, count: u32) -> Result<u8, Failure> {
+pub(crate) fn ping(cx: &mut Context<'_, '_>, name: &str, count: u32) -> Result<u8, Failure> {
     let request = Request::Ping { member: member(name)? };
     for _ in 0..count {
         cx.ask_and_print(&request, Form::Plain)?;
@@ -327,7 +327,7 @@ pub(super) fn ping(cx: &mut Context<'_, '_>, name: &str, count: u32) -> Result<u
 }
 
 /// Changes a member's role.
-pub(super) fn role(cx: &mut Context<'_, '_>, name: &str, role: Role) -> Result<u8, Failure> {
+pub(crate) fn role(cx: &mut Context<'_, '_>, name: &str, role: Role) -> Result<u8, Failure> {
     let code = cx.change(&Request::SetRole { member: member(name)?, role }, EPOCH_TIMEOUT)?;
     if await_roster(cx, name, |member| member.role != role)? {
         note_even_votes(cx)?;
@@ -336,12 +336,12 @@ pub(super) fn role(cx: &mut Context<'_, '_>, name: &str, role: Role) -> Result<u
 }
 
 /// Renames a member.
-pub(super) fn rename(cx: &mut Context<'_, '_>, name: &str, to: &str) -> Result<u8, Failure> {
+pub(crate) fn rename(cx: &mut Context<'_, '_>, name: &str, to: &str) -> Result<u8, Failure> {
     cx.change(&Request::RenameMember { member: member(name)?, to: member(to)? }, EPOCH_TIMEOUT)
 }
 
 /// Sets the addresses at which this member can reach another one.
-pub(super) fn address(cx: &mut Context<'_, '_>, name: &str, addresses: Vec<String>) -> Result<u8, Failure> {
+pub(crate) fn address(cx: &mut Context<'_, '_>, name: &str, addresses: Vec<String>) -> Result<u8, Failure> {
     let has_addresses = !addresses.is_empty();
     let code = cx.change(&Request::SetAddresses { member: member(name)?, addresses }, ANSWER_TIMEOUT)?;
     if has_addresses && !cx.quiet {
@@ -383,7 +383,7 @@ fn report_missing(cx: &mut Context<'_, '_>, name: &str) -> Result<(), Failure> {
 }
 
 /// Prints the voters, or changes how many there should be.
-pub(super) fn voters(
+pub(crate) fn voters(
     cx: &mut Context<'_, '_>,
     ideal: Option<usize>,
     replace_after: Option<Duration>,
@@ -398,13 +398,13 @@ pub(super) fn voters(
 }
 
 /// Lets a drained member manage nodes again.
-pub(super) fn undrain(cx: &mut Context<'_, '_>, name: &str) -> Result<u8, Failure> {
+pub(crate) fn undrain(cx: &mut Context<'_, '_>, name: &str) -> Result<u8, Failure> {
     cx.change(&Request::Drain { member: member(name)?, drain: false, now: false }, EPOCH_TIMEOUT)
 }
 
 /// Makes a member hand over its nodes, and waits until it has none. Unless they are ended `now`, the actions under way
 /// there end first.
-pub(super) fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
+pub(crate) fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
     note_stranded(cx, &member(name)?)?;
     let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
     let drained = cx.ask(&Request::Drain { member: member(name)?, drain: true, now }, EPOCH_TIMEOUT)?;

@@ -11,11 +11,11 @@ use collective_nodes::noderange;
 use collective_nodes::schema::{MONITOR, MONITOR_OFF};
 use collective_types::name::NodeName;
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::format::{age, age_since};
-use super::options::{Format, duration};
-use super::render::Form;
-use super::shared::{MANY_TIMEOUT, ask_members};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::format::{age, age_since};
+use crate::options::{Format, duration};
+use crate::render::Form;
+use crate::shared::{MANY_TIMEOUT, ask_members};
 
 /// The monitors that are meant if none is named.
 const USUAL: [&str; 2] = ["power", "health"];
@@ -31,7 +31,7 @@ collective node list -l rack1            shows them for each machine
 
 Any action that only reads and needs no arguments can be a monitor. A change is the event
 machine-changed, for hooks.")]
-pub(super) struct MonitorArgs {
+pub(crate) struct MonitorArgs {
     /// How often to look, at least 5s [default: 1m]
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "noderange")]
     every: Option<Duration>,
@@ -47,7 +47,7 @@ pub(super) struct MonitorArgs {
 
 /// The options of `node list` about states.
 #[derive(Debug, Args)]
-pub(super) struct StateArgs {
+pub(crate) struct StateArgs {
     /// Show the last known states of each node, and its reservations
     #[arg(short, long, conflicts_with = "delimiter")]
     long: bool,
@@ -57,13 +57,13 @@ pub(super) struct StateArgs {
 }
 
 impl StateArgs {
-    pub(super) const fn are_wanted(&self) -> bool {
+    pub(crate) const fn are_wanted(&self) -> bool {
         self.long || !self.state.is_empty()
     }
 }
 
 /// Shows the states of machines, or switches their monitors on or off.
-pub(super) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8, Failure> {
+pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8, Failure> {
     let MonitorArgs { every, off, noderange, monitors } = args;
     let mut monitors: Vec<_> = monitors.iter().flat_map(|words| words.split(',')).collect();
     let Some(nodes) = noderange.clone().filter(|_| off || every.is_some() || !monitors.is_empty()) else {
@@ -150,7 +150,7 @@ fn machines(cx: &mut Context<'_, '_>, nodes: Option<String>, each: bool) -> Resu
 }
 
 /// Lists nodes with their states, or those in some states.
-pub(super) fn list_nodes(
+pub(crate) fn list_nodes(
     cx: &mut Context<'_, '_>,
     range: Option<String>,
     delimiter: Option<String>,

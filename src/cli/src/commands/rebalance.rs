@@ -15,11 +15,11 @@ use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::format::fold_for_people;
-use super::options::Format;
-use super::render::Form;
-use super::shared::{SIGNALED, interrupted};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::format::fold_for_people;
+use crate::options::Format;
+use crate::render::Form;
+use crate::shared::{SIGNALED, interrupted};
 
 /// How long the plan for a hundred thousand nodes may take on a slow machine.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ Nodes with collective.manager, or with the policy `ordered`, go to their first a
 member; the others are spread evenly over their candidates. A node with an action under way
 moves once that has ended, or stays if it takes longer than --timeout (30 s). Ctrl-C stops
 after the nodes that are moving.")]
-pub(super) struct RebalanceArgs {
+pub(crate) struct RebalanceArgs {
     /// The nodes that may move; default: all
     noderange: Option<String>,
     /// Only show what would move
@@ -60,7 +60,7 @@ fn at_a_time(text: &str) -> Result<usize, String> {
 }
 
 /// Plans the moves, asks whether they are many, and makes them.
-pub(super) fn rebalance(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, Failure> {
+pub(crate) fn rebalance(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, Failure> {
     exchange_first(cx)?;
     let request = Request::PlanBalance { nodes: args.noderange.clone() };
     let Response::Balance(plan) = cx.ask(&request, PLAN_TIMEOUT)? else { return Err(unexpected()) };

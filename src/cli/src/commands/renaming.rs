@@ -9,9 +9,9 @@ use collective_nodes::expression::Expression;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::format::fold_for_people;
-use super::shared::WRITE_TIMEOUT;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::format::fold_for_people;
+use crate::shared::WRITE_TIMEOUT;
 
 /// Attributes whose values are names of other nodes.
 const REFERENCES: [&str; 4] = ["net.*switch", "power.*pdu", "enclosure.manager", "enclosure.extends"];
@@ -19,7 +19,7 @@ const REFERENCES: [&str; 4] = ["net.*switch", "power.*pdu", "enclosure.manager",
 const LIST: &str = "collective node list";
 
 /// Renames a node, or every node of a noderange if the new name is an expression, such as `web{n1}`.
-pub(super) fn rename(cx: &mut Context<'_, '_>, nodes: &str, to: &str) -> Result<u8, Failure> {
+pub(crate) fn rename(cx: &mut Context<'_, '_>, nodes: &str, to: &str) -> Result<u8, Failure> {
     let wrong = |problem: String| refuse(ErrorCode::BadData, problem, LIST);
     let renames = match Expression::parse(to).map_err(|error| wrong(error.to_string()))? {
         Some(expression) => new_names(cx, nodes, &expression)?,
@@ -47,7 +47,7 @@ pub(super) fn rename(cx: &mut Context<'_, '_>, nodes: &str, to: &str) -> Result<
 }
 
 /// Renames a group.
-pub(super) fn rename_group(cx: &mut Context<'_, '_>, group: &str, to: &str) -> Result<u8, Failure> {
+pub(crate) fn rename_group(cx: &mut Context<'_, '_>, group: &str, to: &str) -> Result<u8, Failure> {
     let name = |text: &str| {
         GroupName::new(text).map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "collective group list"))
     };

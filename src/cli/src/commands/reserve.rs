@@ -6,10 +6,10 @@ use clap::Args;
 use collective_api::{MachineSummary, Machines, Request, ReservedNodes, Response};
 use collective_types::time::millis;
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use super::options::{Format, duration};
-use super::render::Form;
-use super::shared::{MANY_TIMEOUT, ask_members};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::options::{Format, duration};
+use crate::render::Form;
+use crate::shared::{MANY_TIMEOUT, ask_members};
 
 /// What `collective reserve` is told.
 #[derive(Debug, Args)]
@@ -19,7 +19,7 @@ collective reserve rack7 --for 2h 'water leak, do not switch on'
 Until it ends, actions that change these machines are refused for everybody else, unless they add
 --anyway. With sudo, it belongs to the person who called that. Without a reason, the reservations
 are listed, and the actions under way that change machines.")]
-pub(super) struct ReserveArgs {
+pub(crate) struct ReserveArgs {
     /// For how long, such as 2h or 3d
     #[arg(long = "for", value_name = "TIME", value_parser = duration, requires = "reason")]
     lasts: Option<Duration>,
@@ -31,7 +31,7 @@ pub(super) struct ReserveArgs {
 }
 
 /// Reserves nodes, or lists their reservations.
-pub(super) fn reserve(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Failure> {
+pub(crate) fn reserve(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Failure> {
     let ReserveArgs { lasts, noderange, reason } = args;
     if let (Some(lasts), Some(nodes)) = (lasts, noderange.clone()) {
         return cx.change(&Request::Reserve { nodes, for_ms: millis(lasts), reason: reason.join(" ") }, MANY_TIMEOUT);
@@ -51,12 +51,12 @@ pub(super) fn reserve(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8,
 }
 
 /// Ends reservations.
-pub(super) fn release(cx: &mut Context<'_, '_>, nodes: String, anyway: bool) -> Result<u8, Failure> {
+pub(crate) fn release(cx: &mut Context<'_, '_>, nodes: String, anyway: bool) -> Result<u8, Failure> {
     cx.change(&Request::Release { nodes, anyway }, MANY_TIMEOUT)
 }
 
 /// Returns the actions that change machines at this moment, on all members that answer.
-pub(super) fn under_way(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<Vec<ReservedNodes>, Failure> {
+pub(crate) fn under_way(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<Vec<ReservedNodes>, Failure> {
     let answers = ask_members(cx, &Request::Changing { nodes }, "its actions under way are missing")?;
     let of = |answer| if let Response::Machines(found) = answer { found.summary.reserved } else { Vec::new() };
     Ok(answers.into_iter().flat_map(of).collect())

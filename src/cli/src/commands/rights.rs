@@ -9,10 +9,10 @@ use collective_client::people::Account;
 use collective_client::transport::ADMIN_SOCKET;
 use nix::unistd::{Gid, Group, Uid, User};
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::options::Format;
-use super::render::Form;
-use super::shared::WRITE_TIMEOUT;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::options::Format;
+use crate::render::Form;
+use crate::shared::WRITE_TIMEOUT;
 
 /// What `collective rights` is told.
 #[derive(Debug, Args)]
@@ -31,7 +31,7 @@ Each includes look. The first four may be for some nodes only:
   collective rights grant nightshift switch --nodes rack1,rack2
 
 Root and the group `collective` may do everything. Everybody may read nodes, attributes and status.")]
-pub(super) struct RightsArgs {
+pub(crate) struct RightsArgs {
     #[command(subcommand)]
     action: Option<RightsAction>,
 }
@@ -77,7 +77,7 @@ enum RightsAction {
 }
 
 /// Lists, changes or checks rights.
-pub(super) fn rights(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, Failure> {
+pub(crate) fn rights(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, Failure> {
     match args.action.unwrap_or(RightsAction::List) {
         RightsAction::List => {
             let found = ask(cx, &Request::Rights { person: None, right: None, nodes: None })?;
@@ -102,7 +102,7 @@ pub(super) fn rights(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, F
 }
 
 /// Fails as a request would for a missing right. That comes before a question to the user, and before a dry run.
-pub(super) fn may(cx: &mut Context<'_, '_>, request: Request) -> Result<(), Failure> {
+pub(crate) fn may(cx: &mut Context<'_, '_>, request: Request) -> Result<(), Failure> {
     match cx.ask(&Request::May { question: Box::new(request) }, ANSWER_TIMEOUT) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Err(refusal.into()),
         // Whatever else is wrong, the request itself will tell.

@@ -1,11 +1,11 @@
 //! `run`: runs an action on nodes, each through its manager.
 
-mod each;
+mod batches;
+mod confirm;
+mod failover;
 mod failures;
 mod preview;
-mod question;
-mod so_far;
-mod takeover;
+mod progress;
 mod trailing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,16 +22,16 @@ use collective_types::name::NodeName;
 
 use self::failures::Causes;
 use self::preview::Preview;
-use self::so_far::SoFar;
-pub(super) use self::trailing::may_be_sent;
-use super::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use super::hints::with_socket;
-use super::machines::nodes_of;
-use super::options::{Format, Global, duration};
-use super::render::{self, Form};
+use self::progress::Progress;
+pub(crate) use self::trailing::may_be_sent;
+use super::hardware::nodes_of;
 use super::rights;
-use super::shared::{SIGNALED, interrupted};
-use super::text::shown;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::hints::with_socket;
+use crate::options::{Format, Global, duration};
+use crate::render::{self, Form};
+use crate::shared::{SIGNALED, interrupted};
+use crate::text::shown;
 
 /// How long the command may take. Each action has a deadline of its own.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -47,7 +47,7 @@ const VERDICT_UNKNOWN: u8 = 3;
 
 /// How an action is run on many nodes.
 #[derive(Debug, Args)]
-pub(super) struct Manner {
+pub(crate) struct RunOptions {
     /// Ask before acting on more nodes than this
     #[arg(short, long, value_name = "N")]
     maxnodes: Option<usize>,
@@ -56,7 +56,7 @@ pub(super) struct Manner {
     yes: bool,
     /// Only show what it would hit: how many machines, where, how many are on, what is reserved
     #[arg(long)]
-    pub(super) dry_run: bool,
+    pub(crate) dry_run: bool,
     /// Change machines although they are reserved, or another action changes them
     #[arg(long)]
     anyway: bool,
@@ -71,15 +71,15 @@ pub(super) struct Manner {
     fold: bool,
     /// Whether the exit status of the action is its verdict on the machine: 0 good, 1 warning, 2 critical, 3 unknown.
     #[arg(skip)]
-    pub(super) is_verdict: bool,
+    pub(crate) is_verdict: bool,
     /// The action that comes before the one which the user is asked about.
     #[arg(skip)]
     after: Option<Order>,
 }
 
-impl Manner {
+impl RunOptions {
     /// Names the action that comes first, for the question.
-    pub(super) fn preceded_by(self, after: Option<Order>) -> Self {
+    pub(crate) fn preceded_by(self, after: Option<Order>) -> Self {
         Self { after, ..self }
     }
 
@@ -101,12 +101,12 @@ fewer arguments; 75 no member acts for the nodes; 78 the action has a mistake; 1
 no such action or attribute; 107 nobody said yes, or the nodes are reserved; 109 the manager was
 stopped or lost meanwhile; 124 it took longer than the action's timeout, or than --timeout,
 after which the action may go on; 130 Ctrl-C, which ends the action on its managers.")]
-pub(super) struct RunArgs {
+pub(crate) struct RunArgs {
     /// List the actions of this member, or of the managers of NODERANGE
     #[arg(long)]
     list: bool,
     #[command(flatten)]
-    manner: Manner,
+    manner: RunOptions,
     /// Which nodes
     #[arg(required_unless_present = "list")]
     noderange: Option<String>,
@@ -119,7 +119,7 @@ pub(super) struct RunArgs {
 }
 
 /// Runs an action. The exit code distinguishes a failed action from one that could not run.
-pub(super) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure> {
     let RunArgs { list, manner, noderange, action, arguments } = args;
     if !may_be_sent(cx, "run", &arguments)? {
         return Ok(0);
@@ -137,15 +137,15 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
 
 /// An action with its arguments, and the nodes for it.
 #[derive(Clone, Debug)]
-pub(super) struct Order {
-    pub(super) nodes: String,
-    pub(super) action: String,
-    pub(super) arguments: Vec<String>,
+pub(crate) struct Order {
+    pub(crate) nodes: String,
+    pub(crate) action: String,
+    pub(crate) arguments: Vec<String>,
 }
 
 impl Order {
     /// Creates an order for the nodes of a noderange.
-    pub(super) fn new(nodes: &str, action: &str, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
+    pub(crate) fn new(nodes: &str, action: &str, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let arguments = arguments.into_iter().map(Into::into).collect();
         Self { nodes: nodes.to_owned(), action: action.to_owned(), arguments }
     }
@@ -168,8 +168,8 @@ impl Order {
 }
 
 /// One command that runs actions, from the question whether it may to the exit code.
-pub(super) struct Run {
-    manner: Manner,
+pub(crate) struct Run {
+    manner: RunOptions,
     /// The order that the user was asked about.
     order: Order,
     /// What the user saw before the yes. No other node is hit, whatever the noderange means by then.
@@ -178,14 +178,14 @@ pub(super) struct Run {
     deadline: Option<Instant>,
     /// The node whose action runs this command.
     part_of: Option<NodeName>,
-    so_far: Option<SoFar>,
+    so_far: Option<Progress>,
     /// The command that was probably meant, if the action refuses its arguments.
     meant: Option<String>,
 }
 
 impl Run {
     /// Asks the user if the order changes several machines, or is for too many. Returns none after a dry run.
-    pub(super) fn allow(cx: &mut Context<'_, '_>, manner: Manner, order: &Order) -> Result<Option<Self>, Failure> {
+    pub(crate) fn allow(cx: &mut Context<'_, '_>, manner: RunOptions, order: &Order) -> Result<Option<Self>, Failure> {
         if manner.dry_run {
             order.check_rights(cx)?;
             let (nodes, known) = (nodes_of(cx, &order.nodes)?, known_actions(cx));
@@ -193,14 +193,14 @@ impl Run {
             cx.print_document(&preview, &preview.text(&manner.words_for(order)))?;
             return Ok(None);
         }
-        let agreed = question::ask_first(cx, order, &manner)?;
+        let agreed = confirm::ask_first(cx, order, &manner)?;
         let is_paced = manner.at_once.is_some() || manner.every.is_some();
         let deadline = cx.timeout.filter(|_| is_paced).map(|timeout| Instant::now() + timeout);
         exit_on_signal(cx, order.action.clone());
         let is_in_action = cx.environment.contains_key("COLLECTIVE_ACTION");
         let part_of =
             cx.environment.get("COLLECTIVE_NODE").filter(|_| is_in_action).and_then(|it| NodeName::new(it).ok());
-        let (so_far, order) = (SoFar::new(cx, manner.fold), order.clone());
+        let (so_far, order) = (Progress::new(cx, manner.fold), order.clone());
         Ok(Some(Self { manner, order, agreed, deadline, part_of, so_far, meant: None }))
     }
 
@@ -210,13 +210,13 @@ impl Run {
     }
 
     /// Returns the nodes of a noderange that are to be hit.
-    pub(super) fn nodes(&self, cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+    pub(crate) fn nodes(&self, cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
         self.agreed_nodes(noderange).map_or_else(|| nodes_of(cx, noderange), |nodes| Ok(nodes.to_vec()))
     }
 
     /// Adds the results of the nodes that the question has shown as left out.
     fn with_left_out(&self, mut ran: Ran) -> Ran {
-        self.agreed.iter().for_each(|agreed| takeover::replace(&mut ran, agreed.refusals.clone()));
+        self.agreed.iter().for_each(|agreed| failover::replace(&mut ran, agreed.refusals.clone()));
         ran
     }
 
@@ -226,14 +226,14 @@ impl Run {
     }
 
     /// Prints no results as they come, because the caller has yet to work on them.
-    pub(super) fn hold_back(&mut self) {
+    pub(crate) fn hold_back(&mut self) {
         if let Some(so_far) = &mut self.so_far {
             so_far.only_count();
         }
     }
 
     /// Has an order carried out at the user's pace, and returns a result for each node.
-    pub(super) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
+    pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
         if self.manner.at_once.is_none() && self.manner.every.is_none() {
             return self.ask_at_once(cx, order);
         }
@@ -242,10 +242,10 @@ impl Run {
     }
 
     /// Has an order carried out as fast as the managers can, and returns a result for each node.
-    pub(super) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
+    pub(crate) fn ask_at_once(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
         let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(RUN_TIMEOUT));
-        let number = self.so_far.as_mut().map(SoFar::begin);
-        let nodes = self.agreed_nodes(&order.nodes).map_or_else(|| order.nodes.clone(), takeover::fold);
+        let number = self.so_far.as_mut().map(Progress::begin);
+        let nodes = self.agreed_nodes(&order.nodes).map_or_else(|| order.nodes.clone(), failover::fold);
         let request = self.request(order, nodes, number);
         let answer = match &mut self.so_far {
             Some(so_far) => so_far.ask(cx, &request, RUN_TIMEOUT),
@@ -268,12 +268,12 @@ impl Run {
             Ok(_) => return Err(unexpected()),
         };
         let left = limit.saturating_sub(start.elapsed());
-        takeover::run_on_late_nodes(cx, &mut ran, left, |nodes| self.request(order, nodes, number))?;
+        failover::run_on_late_nodes(cx, &mut ran, left, |nodes| self.request(order, nodes, number))?;
         Ok(self.with_left_out(ran))
     }
 
     /// Has another action carried out on those nodes whose results are chosen, and takes its results in their place.
-    pub(super) fn ask_again(
+    pub(crate) fn ask_again(
         &mut self,
         cx: &mut Context<'_, '_>,
         ran: &mut Ran,
@@ -282,22 +282,22 @@ impl Run {
     ) -> Result<(), Failure> {
         let chosen: Vec<_> = ran.results.iter().filter(|result| is_chosen(result)).map(|result| &result.node).collect();
         if !chosen.is_empty() {
-            let again = self.ask(cx, &Order::new(&takeover::fold(chosen), action, arguments))?;
-            takeover::replace(ran, again.results);
+            let again = self.ask(cx, &Order::new(&failover::fold(chosen), action, arguments))?;
+            failover::replace(ran, again.results);
         }
         Ok(())
     }
 
     /// Prints the results and what went wrong, and returns the exit code.
-    pub(super) fn finish(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
+    pub(crate) fn finish(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
         let rest = self.so_far.as_ref().map_or_else(|| ran.clone(), |so_far| so_far.rest(ran));
         cx.print(&Response::Ran(rest), if self.manner.fold { Form::Folded } else { Form::Plain })?;
         self.judge(cx, ran)
     }
 
     /// Prints what went wrong, and returns the exit code.
-    pub(super) fn judge(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
-        let Manner { fold, is_verdict, .. } = self.manner;
+    pub(crate) fn judge(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
+        let RunOptions { fold, is_verdict, .. } = self.manner;
         let meant = &self.meant;
         if ran.results.is_empty() {
             return Err(refuse(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));
@@ -410,7 +410,7 @@ fn with_order_hint(cx: &mut Context<'_, '_>, request: &Request, refusal: Refusal
 }
 
 /// Returns what went wrong on a node, if anything.
-pub(super) fn trouble(result: &ActionResult) -> Option<String> {
+pub(crate) fn trouble(result: &ActionResult) -> Option<String> {
     match (&result.error, result.status) {
         (Some(error), _) => Some(error.message.clone()),
         (None, Some(0)) => None,

@@ -11,11 +11,11 @@ use collective_types::count::count;
 use collective_types::name::MemberName;
 use serde::Serialize;
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
-use super::options::Format;
-use super::render::{Form, votes};
-use super::shared::{live_members, may_pass, pause};
-use super::text::Text;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
+use crate::options::Format;
+use crate::render::{Form, votes};
+use crate::shared::{live_members, may_pass, pause};
+use crate::text::Text;
 
 /// How often `status -w` reads the state.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -30,48 +30,48 @@ const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 #[command(group(clap::ArgGroup::new("condition").required(true).multiple(true)))]
-pub(super) struct WaitArgs {
+pub(crate) struct WaitArgs {
     /// Until this member has quorum, and no voter has just started: then another one may stop
     #[arg(long, group = "condition")]
-    pub(super) quorum: bool,
+    pub(crate) quorum: bool,
     /// Until this number of members is alive
     #[arg(long, value_name = "N", group = "condition")]
-    pub(super) members: Option<usize>,
+    pub(crate) members: Option<usize>,
     /// Until this number of members has a vote
     #[arg(long, value_name = "N", group = "condition")]
-    pub(super) voters: Option<usize>,
+    pub(crate) voters: Option<usize>,
     /// Until this member and the other live ones have exchanged all data that was there when you asked
     #[arg(long, group = "condition")]
-    pub(super) converged: bool,
+    pub(crate) converged: bool,
     /// Until every node, or each of these, has its manager, if a member can manage it
     #[arg(long, value_name = "NODERANGE", group = "condition", num_args = 0..=1)]
-    pub(super) managed: Option<Option<String>>,
+    pub(crate) managed: Option<Option<String>>,
 }
 
 #[derive(Debug, Args)]
-pub(super) struct EventsArgs {
+pub(crate) struct EventsArgs {
     /// Show the events of all members that answer, in order
     #[arg(short, long, conflicts_with = "after")]
-    pub(super) all: bool,
+    pub(crate) all: bool,
     /// Only events since a time such as 2026-11-21T09:15:00Z, or an age such as 10m
     #[arg(long, value_name = "TIME")]
-    pub(super) since: Option<String>,
+    pub(crate) since: Option<String>,
     /// Only events after this number
     #[arg(long, value_name = "SEQ")]
-    pub(super) after: Option<u64>,
+    pub(crate) after: Option<u64>,
     /// Only events of these kinds
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
-    pub(super) kind: Vec<String>,
+    pub(crate) kind: Vec<String>,
     /// Only the newest events, up to this number
     #[arg(short = 'n', long, value_name = "N")]
-    pub(super) limit: Option<usize>,
+    pub(crate) limit: Option<usize>,
     /// Keep running and print new events
     #[arg(short, long)]
-    pub(super) follow: bool,
+    pub(crate) follow: bool,
 }
 
 /// Prints the state, once or until interrupted.
-pub(super) fn status(cx: &mut Context<'_, '_>, watch: bool) -> Result<u8, Failure> {
+pub(crate) fn status(cx: &mut Context<'_, '_>, watch: bool) -> Result<u8, Failure> {
     if !watch {
         let status = status_with_machines(cx)?;
         cx.print(&status, Form::Plain)?;
@@ -114,7 +114,7 @@ fn status_with_machines(cx: &mut Context<'_, '_>) -> Result<Response, Failure> {
 /// Waits until all conditions hold. The exit code is 124 if they do not hold in time.
 ///
 /// A wait that lasts says once what it waits for: at once if there is no daemon, because nothing may happen then.
-pub(super) fn wait(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failure> {
+pub(crate) fn wait(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failure> {
     let limit = cx.timeout.unwrap_or(WAIT_TIMEOUT);
     let start = Instant::now();
     let mut is_told = false;
@@ -250,7 +250,7 @@ fn alive(status: &Status) -> usize {
 /// The states that a Nagios plugin reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Verdict {
+pub(crate) enum Verdict {
     Ok = 0,
     Warning = 1,
     Critical = 2,
@@ -266,7 +266,7 @@ struct Checked {
 }
 
 /// Checks the state as a Nagios plugin does: one line, and exit code 0 to 3.
-pub(super) fn check(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+pub(crate) fn check(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let (verdict, message, figures) = match cx.ask(&Request::Status, ANSWER_TIMEOUT) {
         Ok(Response::Status(status)) => judge(&status),
         Ok(_) => (Verdict::Unknown, "unexpected answer from the daemon".to_owned(), String::new()),
@@ -287,7 +287,7 @@ pub(super) fn check(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
 }
 
 /// Evaluates a state. Returns the verdict, a sentence and figures.
-pub(super) fn judge(status: &Status) -> (Verdict, String, String) {
+pub(crate) fn judge(status: &Status) -> (Verdict, String, String) {
     let quorum = status.quorum;
     let mut findings = Vec::new();
     let reports = |code: &str| status.health.iter().any(|health| health.code == code);
@@ -328,7 +328,7 @@ pub(super) fn judge(status: &Status) -> (Verdict, String, String) {
 }
 
 /// Prints the events, and with `-f` also new ones.
-pub(super) fn events(cx: &mut Context<'_, '_>, args: &EventsArgs) -> Result<u8, Failure> {
+pub(crate) fn events(cx: &mut Context<'_, '_>, args: &EventsArgs) -> Result<u8, Failure> {
     let since = args.since.as_deref().map(|text| moment(text, "--since")).transpose()?;
     let kinds = args.kind.iter().map(|word| kind(word)).collect::<Result<Vec<_>, _>>()?;
     let mut limit = args.limit;

@@ -24,7 +24,8 @@ use tokio::runtime::Runtime;
 
 use super::context::Io;
 use super::offline::Offline;
-use super::{DemoArgs, InitArgs, RecoverArgs, run};
+use super::run;
+use super::{DemoArgs, InitArgs, RecoverArgs};
 
 /// A fake daemon with given responses.
 pub(super) struct Daemon {

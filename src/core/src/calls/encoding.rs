@@ -43,16 +43,16 @@ pub(crate) enum Task {
 
 /// A task with its nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ActionOrder {
+pub(crate) struct ActionRequest {
     pub(crate) nodes: Vec<NodeName>,
     pub(crate) task: Task,
     pub(crate) within: Duration,
-    pub(crate) by: OrderedBy,
+    pub(crate) by: RequestedBy,
 }
 
 /// Who wants an action, and what it may pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct OrderedBy {
+pub(crate) struct RequestedBy {
     /// The user, for the receipt and for reservations.
     pub(crate) user: Option<String>,
     /// Whether it runs on reserved nodes, too.
@@ -76,8 +76,8 @@ pub(crate) enum Question {
 
 /// What another member asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum RemoteOrder {
-    Begin(ActionOrder),
+pub(crate) enum RemoteCall {
+    Begin(ActionRequest),
     /// Answer within this time.
     Ask(Question, Duration),
     /// Write down these lines of receipts within this time.
@@ -101,7 +101,7 @@ impl Task {
     }
 }
 
-impl ActionOrder {
+impl ActionRequest {
     pub(crate) fn into_command(self) -> RemoteCommand {
         let (action, arguments) = match self.task {
             Task::Run { action, arguments } => (action, arguments),
@@ -111,7 +111,7 @@ impl ActionOrder {
                 (HAND_OVER.to_owned(), [to.to_string()].into_iter().chain(when_idle).collect())
             }
         };
-        let (nodes, within_ms, OrderedBy { user, anyway, part_of }) = (self.nodes, millis(self.within), self.by);
+        let (nodes, within_ms, RequestedBy { user, anyway, part_of }) = (self.nodes, millis(self.within), self.by);
         RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway: anyway.then_some(true), part_of }
     }
 }
@@ -174,14 +174,14 @@ fn command(
     RemoteCommand::Run { nodes, action, arguments, within_ms: millis(within), user: None, anyway: None, part_of: None }
 }
 
-impl From<RemoteCommand> for RemoteOrder {
+impl From<RemoteCommand> for RemoteCall {
     /// Reads the words of another member. What is unknown is taken for an action, which this member does not have.
     fn from(command: RemoteCommand) -> Self {
         let (nodes, action, arguments, within, by) = match command {
             RemoteCommand::Echo => return Self::Ask(Question::Echo, Duration::ZERO),
             RemoteCommand::Continue { id } => return Self::Continue(id),
             RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway, part_of } => {
-                let by = OrderedBy { user, anyway: anyway.unwrap_or_default(), part_of };
+                let by = RequestedBy { user, anyway: anyway.unwrap_or_default(), part_of };
                 (nodes, action, arguments, Duration::from_millis(within_ms), by)
             }
         };
@@ -197,7 +197,7 @@ impl From<RemoteCommand> for RemoteOrder {
             (HAND_OVER, _, Ok(to)) => Task::HandOver { to, when_idle: arguments.iter().any(|word| word == WHEN_IDLE) },
             _ => Task::Run { action, arguments },
         };
-        Self::Begin(ActionOrder { nodes, task, within, by })
+        Self::Begin(ActionRequest { nodes, task, within, by })
     }
 }
 
@@ -229,11 +229,11 @@ mod tests {
         let to = MemberName::new("mgt2").expect("a name");
         let nodes = vec![NodeName::new("n1").expect("a name")];
         let begin = |task| {
-            let by = OrderedBy { user: Some("ada".to_owned()), anyway: true, part_of: nodes.first().cloned() };
-            let order = ActionOrder { nodes: nodes.clone(), task, within: WITHIN, by };
-            (order.clone().into_command(), RemoteOrder::Begin(order))
+            let by = RequestedBy { user: Some("ada".to_owned()), anyway: true, part_of: nodes.first().cloned() };
+            let order = ActionRequest { nodes: nodes.clone(), task, within: WITHIN, by };
+            (order.clone().into_command(), RemoteCall::Begin(order))
         };
-        let ask = |question: Question| (question.command(&to, true, WITHIN), RemoteOrder::Ask(question, WITHIN));
+        let ask = |question: Question| (question.command(&to, true, WITHIN), RemoteCall::Ask(question, WITHIN));
         let query =
             ReceiptQuery { names: Some(["n1".to_owned()].into()), since_ms: 5, last: 9, ..ReceiptQuery::default() };
         let lines = vec!["{}".to_owned()];
@@ -245,13 +245,13 @@ mod tests {
             (ask(Question::Running), "mgt2 --running"),
             (ask(Question::Request(Box::new(Request::Actions))), r#"mgt2 --answer {"request":"actions"}"#),
             (ask(Question::Receipts(query)), "mgt2 --receipts 5 9 n1"),
-            ((keep(&to, lines.clone(), WITHIN), RemoteOrder::Keep(lines, WITHIN)), "mgt2 --keep {}"),
-            ((may_begin(7, nodes.clone()), RemoteOrder::MayBegin(7, nodes.clone())), "n1 --may-begin 7"),
-            ((stop(7, nodes.first().cloned()), RemoteOrder::Stop(7)), "n1 --stop 7"),
+            ((keep(&to, lines.clone(), WITHIN), RemoteCall::Keep(lines, WITHIN)), "mgt2 --keep {}"),
+            ((may_begin(7, nodes.clone()), RemoteCall::MayBegin(7, nodes.clone())), "n1 --may-begin 7"),
+            ((stop(7, nodes.first().cloned()), RemoteCall::Stop(7)), "n1 --stop 7"),
         ] {
             let RemoteCommand::Run { nodes, action, arguments, .. } = &command else { panic!("{command:?}") };
             assert_eq!([&[nodes[0].to_string(), action.clone()], &arguments[..]].concat().join(" "), words);
-            assert_eq!(RemoteOrder::from(command), order);
+            assert_eq!(RemoteCall::from(command), order);
         }
     }
 
@@ -260,8 +260,8 @@ mod tests {
         for (word, argument) in
             [("--stop", "soon"), ("--hand-over", "no name"), ("--later", ""), ("--answer", r#"{"request":"leave"}"#)]
         {
-            let read = RemoteOrder::from(command(word, vec![argument.to_owned()], None, WITHIN));
-            assert!(matches!(read, RemoteOrder::Begin(ActionOrder { task: Task::Run { .. }, .. })), "{word}");
+            let read = RemoteCall::from(command(word, vec![argument.to_owned()], None, WITHIN));
+            assert!(matches!(read, RemoteCall::Begin(ActionRequest { task: Task::Run { .. }, .. })), "{word}");
         }
     }
 }

@@ -8,9 +8,9 @@
 //! `words` has what can be asked. `questions` asks members about themselves; what is done for nodes is in
 //! `ownership/actions.rs`.
 
-pub(crate) mod pieces;
+pub(crate) mod chunks;
+pub(crate) mod encoding;
 pub(crate) mod questions;
-pub(crate) mod words;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -103,8 +103,8 @@ impl<P> Calls<P> {
         let call = self.0.get_mut(&response.id).filter(|call| call.member == from)?;
         let part: Vec<_> =
             response.results.as_ref().and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-        let is_full = pieces::is_full(&part);
-        pieces::append(&mut call.begun, part);
+        let is_full = chunks::is_full(&part);
+        chunks::append(&mut call.begun, part);
         if response.left.is_none_or(|left| left == 0) {
             return self.0.remove(&response.id).map(|call| Arrived::Last(call.purpose, call.begun));
         }
@@ -154,7 +154,7 @@ pub(crate) fn send_part(
     results: &mut VecDeque<ActionResult>,
     awaited: usize,
 ) -> usize {
-    let part = Some(pieces::next_part(results));
+    let part = Some(chunks::next_part(results));
     let left = results.len() + awaited;
     cx.send(to, Message::RemoteResponse(RemoteResponse { id, results: part, left: (left > 0).then_some(left as u64) }));
     left

@@ -9,7 +9,7 @@ use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::time::Instant;
 
-use super::words::Question;
+use super::encoding::Question;
 use super::{Arrived, Asker, Calls, Unsent, begin_own_job, time_for_call};
 use crate::context::Context;
 use crate::event::{JobId, RequestId, Work};

@@ -6,7 +6,7 @@
 //! Nobody waits for these lines. A request that is refused before anything is written leaves none. Attributes that are set in
 //! quick succession share a line, so a client that writes thousands of them a second costs four lines in that time.
 
-mod words;
+mod describe;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -19,7 +19,7 @@ use collective_types::name::NodeName;
 use collective_types::time::{Instant, Now};
 
 use crate::calls;
-use crate::calls::words::keep;
+use crate::calls::encoding::keep;
 use crate::context::Context;
 use crate::core::Core;
 use crate::event::{Effect, RequestId, Work};
@@ -114,7 +114,7 @@ impl ChangeLog {
         nodes.dedup();
         line.nodes = nodes.into_iter().cloned().collect();
         line.groups = groups.into_iter().map(str::to_owned).collect();
-        line.message = words::cut(message);
+        line.message = describe::cut(message);
         (line.change, line.undo) = undo.unzip();
     }
 
@@ -217,7 +217,7 @@ impl Core {
 /// Returns the line of a request, as far as the request itself tells. Its id counts within this session.
 fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
     let member = cx.name_of(cx.me);
-    let (target, arguments) = words::of(request, &member);
+    let (target, arguments) = describe::of(request, &member);
     ChangeLine {
         id: by.request.unwrap_or_default().to_string(),
         at_ms: cx.now.wall.0,
@@ -235,10 +235,10 @@ fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
 /// Completes a line with what its user was told.
 fn conclude(line: &mut ChangeLine, response: &Response) {
     let (outcome, message) = match response {
-        Response::Done(done) => (Outcome::Done, words::cut(&done.message)),
+        Response::Done(done) => (Outcome::Done, describe::cut(&done.message)),
         Response::Error(refused) => {
             let is_open = matches!(refused.error.code, ErrorCode::Indeterminate | ErrorCode::TimedOut);
-            (if is_open { Outcome::Unknown } else { Outcome::Failed }, words::cut(&refused.error.message))
+            (if is_open { Outcome::Unknown } else { Outcome::Failed }, describe::cut(&refused.error.message))
         }
         Response::Ran(ran) => match ran.results.iter().filter(|result| result.status != Some(0)).count() {
             0 => (Outcome::Done, String::new()),

@@ -3,19 +3,19 @@
 use collective_types::time::Now;
 
 use crate::core::Core;
-use crate::core::spoil::spoil_event;
+use crate::core::planted_bugs::spoil_event;
 use crate::event::{Effect, Event};
 
 /// What the events of the present turn require.
 #[derive(Debug, Default)]
-pub(super) struct Turn {
-    stirred: Stirred,
+pub(super) struct EventBatch {
+    stirred: Dirty,
     is_woken: bool,
 }
 
 /// How much of the derived state an event may have changed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stirred {
+pub(super) enum Dirty {
     #[default]
     Nothing,
     /// Writes, comparisons, and the root that this member publishes.
@@ -23,10 +23,10 @@ pub(super) enum Stirred {
     All,
 }
 
-impl Turn {
+impl EventBatch {
     /// Notes that everything must be derived anew, whatever the event itself is about.
     pub(super) const fn stir_all(&mut self) {
-        self.stirred = Stirred::All;
+        self.stirred = Dirty::All;
     }
 }
 
@@ -40,13 +40,13 @@ impl Core {
     }
 
     /// Changes the state by an event. Call [`Self::end_turn`] before and after it, unless it [may share a
-    /// turn](crate::parts::Parts::may_share_turn).
+    /// turn](crate::view::CoreView::may_share_turn).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
         let event = spoil_event(self.parts(), event);
         // A wake-up may come slightly early; due work is checked anyway.
         self.turn.is_woken |= matches!(event, Event::Wake);
-        let reach = if self.parts().may_share_turn(&event) { Stirred::Values } else { Stirred::All };
+        let reach = if self.parts().may_share_turn(&event) { Dirty::Values } else { Dirty::All };
         if self.halted || self.receive(event) {
             self.turn.stirred = self.turn.stirred.max(reach);
         }
@@ -56,28 +56,28 @@ impl Core {
     pub fn end_turn(&mut self, now: Now) -> Vec<Effect> {
         // I5: no write is confirmed by the quorum of an earlier moment.
         self.cx.now = now;
-        let Turn { stirred, is_woken } = std::mem::take(&mut self.turn);
+        let EventBatch { stirred, is_woken } = std::mem::take(&mut self.turn);
         let is_due = || {
             self.wake.is_none_or(|wake| wake <= now.boot) || self.leases.holder.next_due(&self.cx.roster) <= now.boot
         };
-        if stirred != Stirred::Nothing || is_woken || is_due() { self.finish(stirred) } else { self.take_effects() }
+        if stirred != Dirty::Nothing || is_woken || is_due() { self.finish(stirred) } else { self.take_effects() }
     }
 
     /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.
-    pub(super) fn finish(&mut self, mut stirred: Stirred) -> Vec<Effect> {
+    pub(super) fn finish(&mut self, mut stirred: Dirty) -> Vec<Effect> {
         loop {
             while let Some(message) = self.cx.out.to_self.pop_front() {
                 if self.on_message(self.cx.me, message) {
-                    stirred = Stirred::All;
+                    stirred = Dirty::All;
                 }
             }
             if self.halted {
                 break;
             }
             match std::mem::take(&mut stirred) {
-                Stirred::All => self.update(),
+                Dirty::All => self.update(),
                 _ if !self.derived.is_settled(self.parts()) => self.update(),
-                Stirred::Nothing if !self.data.writes.are_waiting() => self.renew_leases(),
+                Dirty::Nothing if !self.data.writes.are_waiting() => self.renew_leases(),
                 _ => self.update_values(),
             }
             self.spoil_effects();

@@ -1,9 +1,9 @@
 //! Orders of administrators: they become writes, roster changes and actions. Questions go on to `api`, which only reads.
 
-pub(crate) mod catching_up;
 pub(crate) mod imports;
 pub(crate) mod name_lock;
-mod questions;
+pub(crate) mod read_barrier;
+mod remote_queries;
 mod rename;
 mod secrets;
 mod writes;
@@ -18,13 +18,13 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Change, Role, RosterError};
 use collective_types::time::Instant;
 
-use crate::api::plans::PlannedWrite;
-use crate::api::plans::targets::Selection;
-use crate::calls::words::{ActionOrder, OrderedBy, Task};
+use crate::calls::encoding::{ActionRequest, RequestedBy, Task};
 use crate::core::Core;
 use crate::event::RequestId;
 use crate::membership::changes::{Origin, refuse_change};
 use crate::ownership::actions::ActionInputs;
+use crate::queries::plans::PlannedWrite;
+use crate::queries::plans::targets::Selection;
 
 /// A request that may have to wait.
 #[derive(Debug)]
@@ -60,12 +60,12 @@ impl Core {
             self.cx.reply(id, response);
             return false;
         }
-        self.obey_in_turn(Deferred { id, request, until: self.cx.now.boot + within, entropy });
+        self.execute_with_lock(Deferred { id, request, until: self.cx.now.boot + within, entropy });
         true
     }
 
     /// Carries out an order that is allowed.
-    fn obey(&mut self, order: Deferred) {
+    fn execute(&mut self, order: Deferred) {
         // The daemon has checked this, but before this member caught up.
         if let Some(Err(refusal)) = self.cx.limited(order.id).map(|by| self.parts().check_rights(by, &order.request)) {
             return self.cx.reply(order.id, refusal);
@@ -140,7 +140,12 @@ impl Core {
                 let Selection { nodes, .. } = self.parts().select_nodes(&nodes)?;
                 self.begin(
                     id,
-                    ActionOrder { nodes, task, within, by: OrderedBy { user: self.cx.user_of(id), anyway, part_of } },
+                    ActionRequest {
+                        nodes,
+                        task,
+                        within,
+                        by: RequestedBy { user: self.cx.user_of(id), anyway, part_of },
+                    },
                 );
                 self.actions.number_run(id, number);
                 Ok(None)
@@ -172,7 +177,7 @@ impl Core {
     }
 
     /// Sends an order to the managers of its nodes.
-    fn begin(&mut self, id: RequestId, order: ActionOrder) {
+    fn begin(&mut self, id: RequestId, order: ActionRequest) {
         let (peers, leases, data, ownership) = (&self.peers, &self.leases, &self.data, &self.ownership);
         self.actions.run(&mut self.cx, ActionInputs { peers, leases, data, ownership }, id, order);
     }
@@ -198,8 +203,8 @@ impl Core {
             return Err(Refusal::new(ErrorCode::Usage, message, "collective rebalance"));
         }
         let task = Task::HandOver { to: to.clone(), when_idle: wait };
-        let by = OrderedBy { user: self.cx.user_of(id), ..OrderedBy::default() };
-        self.begin(id, ActionOrder { nodes, task, within, by });
+        let by = RequestedBy { user: self.cx.user_of(id), ..RequestedBy::default() };
+        self.begin(id, ActionRequest { nodes, task, within, by });
         Ok(None)
     }
 

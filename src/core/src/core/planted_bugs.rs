@@ -11,10 +11,10 @@ use collective_types::planted::{Bug, Planted};
 use crate::context::AfterSave;
 use crate::core::Core;
 use crate::event::{Effect, Event, Ticket};
-use crate::parts::Parts;
+use crate::view::CoreView;
 
 /// Applies the planted bugs to an event. An event that must be ignored becomes a wake-up.
-pub(super) fn spoil_event(parts: Parts<'_>, event: Event) -> Event {
+pub(super) fn spoil_event(parts: CoreView<'_>, event: Event) -> Event {
     match event {
         Event::Removed { .. } if Bug::RemovedGoesOn.is_planted() => Event::Wake,
         Event::Request { .. } if Bug::DeferredForgotten.is_planted() && parts.leases.changing_over.is_some() => {

@@ -10,11 +10,11 @@ use collective_protocols::message::{Hello, Message, RemoteRequest, WIRE_MAX, WIR
 use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::release;
 
-use crate::calls::words::RemoteOrder;
+use crate::calls::encoding::RemoteCall;
 use crate::context::{About, AfterSave, Link};
 use crate::core::Core;
 use crate::data::Data;
-use crate::data::records::recorded;
+use crate::data::manager_records::recorded;
 use crate::event::Ticket;
 use crate::leases::Acked;
 use crate::membership::invitations::share;
@@ -84,20 +84,20 @@ impl Core {
         true
     }
 
-    fn on_call(&mut self, from: MemberId, id: u64, order: RemoteOrder) {
+    fn on_call(&mut self, from: MemberId, id: u64, order: RemoteCall) {
         let Self { cx, actions, questions, .. } = self;
         match order {
-            RemoteOrder::Begin(order) => actions.on_run_call(cx, from, id, order),
-            RemoteOrder::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
-            RemoteOrder::Stop(id) => actions.stop_call(cx, from, id),
-            RemoteOrder::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
-            RemoteOrder::Ask(mut question, within) => {
+            RemoteCall::Begin(order) => actions.on_run_call(cx, from, id, order),
+            RemoteCall::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
+            RemoteCall::Stop(id) => actions.stop_call(cx, from, id),
+            RemoteCall::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
+            RemoteCall::Ask(mut question, within) => {
                 if cx.is_earlier(from) {
                     question.limit_to_earlier();
                 }
                 questions.on_question(cx, (from, id), (question, within), |cx| actions.running(cx));
             }
-            RemoteOrder::Continue(id) => {
+            RemoteCall::Continue(id) => {
                 actions.send_part(cx, from, id);
                 questions.unsent.send_part(cx, from, id);
             }

@@ -8,18 +8,18 @@ use collective_api::{Response, Wait};
 use collective_db::{Put, ShardId};
 use collective_types::time::Instant;
 
-use crate::api::plans::again::unsure;
-use crate::api::plans::places;
 use crate::core::Core;
-use crate::data::asked::{Asked, Wish};
+use crate::data::tracked_writes::{TrackedWrite, WriteIntent};
 use crate::data::writes::{NewWrite, OnConfirmed, Outdated};
 use crate::event::RequestId;
+use crate::queries::plans::places;
+use crate::queries::plans::replan::unsure;
 
 impl Core {
     /// Plans a request again, writes what is missing, and answers it once that is confirmed.
-    pub(crate) fn look_again(&mut self, id: RequestId, mut response: Box<Response>, outdated: Outdated) {
+    pub(crate) fn replan(&mut self, id: RequestId, mut response: Box<Response>, outdated: Outdated) {
         let Outdated { asked, wait, within } = outdated;
-        if let Wish::Import(inventory) = asked.what {
+        if let WriteIntent::Import(inventory) = asked.what {
             return self.import_again(id, *inventory, response, within);
         }
         let mut what = asked.what;
@@ -29,7 +29,7 @@ impl Core {
             Err(refusal) => return self.cx.reply(id, refusal),
         };
         // No voter has said yet what it knows under the new names.
-        let asked = Asked { what, is_again: !has_new_names };
+        let asked = TrackedWrite { what, is_again: !has_new_names };
         self.write_again(id, response, (puts, places(&owners)), asked, (wait, self.cx.now.boot + within));
     }
 
@@ -39,7 +39,7 @@ impl Core {
         id: RequestId,
         response: Box<Response>,
         (puts, unchanged): (Vec<Put>, BTreeSet<ShardId>),
-        asked: Asked,
+        asked: TrackedWrite,
         (wait, until): (Wait, Instant),
     ) {
         let (asked, within) = (Some(asked), until.since(self.cx.now.boot));

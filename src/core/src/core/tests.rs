@@ -1,15 +1,15 @@
 //! Tests of a single member whose disk is as slow as the test wants: how writes are made in turns.
 
 mod advice;
+mod audit;
+mod batches;
 mod forgetting;
 mod hand_over;
 mod maintenance;
-mod receipts;
 mod repeats;
 mod rosters;
 mod secrets;
 mod tokens;
-mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -26,11 +26,11 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Change, Member, Role, Roster, Timing};
 use collective_types::time::{Instant, Now, WallTime};
 
-use crate::api::lookups::Answer;
 use crate::core::Core;
 use crate::data::writes::{OnConfirmed, TURNS_AHEAD};
 use crate::election;
 use crate::event::{Effect, Event, InitialState, JobId, RequestId, Ticket, Work};
+use crate::queries::lookups::Answer;
 
 /// A single member.
 struct Lone {
@@ -135,7 +135,7 @@ impl Lone {
             match effect {
                 Effect::Save { ticket, records } => self.saves.push_back((ticket, records)),
                 Effect::Run { id, job, .. } if !job.work.is_for_node() => {
-                    let status = Some(i32::from(self.needs_receipts && matches!(job.work, Work::Weigh { .. })));
+                    let status = Some(i32::from(self.needs_receipts && matches!(job.work, Work::Classify { .. })));
                     self.duties.push(job.work);
                     let (output, stderr) = (Vec::new(), Vec::new());
                     let result = ActionResult {

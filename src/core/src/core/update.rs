@@ -229,7 +229,7 @@ impl Core {
         let outcome = match ended {
             Ended::Confirmed => Ok(()),
             Ended::Outdated(outdated) => match then {
-                OnConfirmed::Reply(id, response) => return self.look_again(id, response, outdated),
+                OnConfirmed::Reply(id, response) => return self.replan(id, response, outdated),
                 _ => Ok(()),
             },
             Ended::Unconfirmed(refusal) => Err(refusal),

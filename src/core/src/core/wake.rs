@@ -6,9 +6,9 @@ use collective_api::Standing;
 use collective_types::time::Instant;
 
 use crate::core::Core;
-use crate::core::orders::{catching_up, imports};
+use crate::core::commands::{imports, read_barrier};
 use crate::event::Effect;
-use crate::parts::Parts;
+use crate::view::CoreView;
 
 /// How long the result of the last update stays valid.
 #[derive(Debug, Default)]
@@ -22,7 +22,7 @@ pub(crate) struct Derived {
 impl Derived {
     /// Returns whether nothing can be due but the next lease round and what follows from values. A part that depends on
     /// documents must say so here while it has work.
-    pub(super) fn is_settled(&self, parts: Parts<'_>) -> bool {
+    pub(super) fn is_settled(&self, parts: CoreView<'_>) -> bool {
         let now = parts.cx.now.boot;
         self.holds_until > now
             && parts.peers.swim.next_due() > now
@@ -41,7 +41,7 @@ impl Core {
             self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
             imports::next_due(&self.imports, self.parts()),
-            catching_up::next_due(&self.catching_up),
+            read_barrier::next_due(&self.catching_up),
             self.name_lock.due(),
             self.data.next_due(&self.cx),
             self.parts().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
@@ -98,7 +98,7 @@ impl Core {
 ///
 /// Any other work depends on leases and documents at every step, so nothing stays valid while there is any. Periodic
 /// checks limit the time as well; they run with the first event after they are due.
-fn holds_until(parts: Parts<'_>, due: Instant) -> Instant {
+fn holds_until(parts: CoreView<'_>, due: Instant) -> Instant {
     let has_seat = parts.leases.standing == Standing::Seated
         && parts.leases.changing_over.is_none()
         && parts.cx.stopping.is_none();

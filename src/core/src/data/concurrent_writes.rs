@@ -14,7 +14,7 @@
 //!
 //! What a request finds as it should be is not written, and no voter would tell anything. In this case the author first
 //! compares its documents with a majority of the voters. So does an order whose meaning depends on what is stored
-//! (`core/orders/catching_up.rs`).
+//! (`src/core/src/core/commands/read_barrier.rs`).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -56,13 +56,13 @@ impl Data {
             let is_gone = *entity != Entity::Settings && self.documents.get(entity, PRESENT).is_none();
             is_gone && self.documents.stored_attributes(entity).any(|(name, _)| !name.starts_with('!'))
         };
-        let is_beside = |Touched { entity, attribute, is_beside, .. }: &Touched| match attribute.as_str() {
+        let is_concurrent = |Touched { entity, attribute, is_concurrent, .. }: &Touched| match attribute.as_str() {
             REQUESTER => false,
             // Fencing tokens decide between managers, and members write the other internal values of nodes by themselves.
             name if name.starts_with('!') && name != PRESENT && *entity != Entity::Settings => false,
-            _ => *is_beside || is_left(entity),
+            _ => *is_concurrent || is_left(entity),
         };
-        NEWS_COUNTS.prefers(touched.iter().any(is_beside), || false)
+        NEWS_COUNTS.prefers(touched.iter().any(is_concurrent), || false)
     }
 
     /// Notes that a change of another member became visible.

@@ -1,6 +1,6 @@
 //! Leaves one name to a node or group that renamings left with two, and one node to a name that two of them got.
 //!
-//! Members take turns to rename (`core/orders/name_lock.rs`), so that needs a failure, or a member of an earlier release.
+//! Members take turns to rename (`src/core/src/core/commands/name_lock.rs`), so that needs a failure, or a member of an earlier release.
 //!
 //! The member that gave a name takes it away again as soon as it sees that another one counts (`repeats.rs`). If that member
 //! stopped, the leader does it a few leases later. It also ends an old name whose author stopped when only the new one was out.
@@ -8,16 +8,16 @@
 use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, EventKind, Refusal};
-use collective_db::{Actor, Ahead, Entity, FORMERLY, PRESENT, Put, RENAMED_FROM, RENAMED_TO};
+use collective_db::{Actor, Entity, FORMERLY, PRESENT, PendingView, Put, RENAMED_FROM, RENAMED_TO};
 use collective_nodes::attributes::{GROUPS, Source, list_text, listed};
 use collective_nodes::schema;
 use collective_types::name::GroupName;
 use collective_types::time::Instant;
 
 use crate::context::{About, Context};
-use crate::data::records::raised_record;
+use crate::data::manager_records::raised_record;
 use crate::data::renamed::not_ended;
-use crate::data::repeats::TURN_MAX;
+use crate::data::replays::TURN_MAX;
 use crate::data::{Data, NAMED_MAX};
 
 /// For how many leases the leader leaves a name to the member that gave it.
@@ -27,7 +27,7 @@ const SHARED_FOR: u32 = 300;
 
 /// What the leader must know to take names away for members that stopped.
 #[derive(Debug, Default)]
-pub(crate) struct SecondNames {
+pub(crate) struct DuplicateNames {
     /// The names that two nodes or groups got at the same moment, with the time when that was seen here.
     pub(super) shared: BTreeMap<Entity, Instant>,
     /// When the leader looks next.
@@ -36,7 +36,7 @@ pub(crate) struct SecondNames {
     after: Option<u64>,
 }
 
-impl SecondNames {
+impl DuplicateNames {
     /// Returns whether the leader has found some, and looks whether they are real.
     pub(super) const fn are_found(&self) -> bool {
         self.after.is_some()
@@ -109,7 +109,7 @@ impl Data {
     }
 
     /// Returns the writes that settle which name stays, after another member renamed what this one called `name`.
-    pub(super) fn removal_of(&self, stored: &Ahead<'_>, name: &Entity) -> Vec<Put> {
+    pub(super) fn removal_of(&self, stored: &PendingView<'_>, name: &Entity) -> Vec<Put> {
         let values = self.documents.values();
         let first = |of: &Entity, mark| values.all(of, mark).first().and_then(|other| of.namesake(other));
         let Some(winner) = first(name, RENAMED_FROM).and_then(|from| first(&from, RENAMED_TO)) else {
@@ -124,7 +124,7 @@ impl Data {
     }
 
     /// Returns the writes that end one of two names. What was written under it since goes to the other one.
-    fn one_name(&self, stored: &Ahead<'_>, gone: &Entity, stays: &Entity) -> Vec<Put> {
+    fn one_name(&self, stored: &PendingView<'_>, gone: &Entity, stays: &Entity) -> Vec<Put> {
         let Some(attributes) = stored.entity(gone).filter(|_| gone != stays) else { return Vec::new() };
         let mut puts = Vec::new();
         for (attribute, value) in attributes.filter(|(attribute, _)| *attribute != RENAMED_FROM) {
@@ -146,7 +146,7 @@ impl Data {
     /// stays as it is.
     fn value_to_keep(
         &self,
-        stored: &Ahead<'_>,
+        stored: &PendingView<'_>,
         (gone, stays): (&Entity, &Entity),
         attribute: &str,
         value: &str,
@@ -203,7 +203,7 @@ impl Data {
     /// Returns the writes that give a node or group its old name back, with the values that `actor` gave it under the new one.
     pub(super) fn values_for_old_name(
         &self,
-        stored: &Ahead<'_>,
+        stored: &PendingView<'_>,
         name: &Entity,
         (old, actor): (&Entity, Actor),
     ) -> Vec<Put> {
@@ -236,7 +236,7 @@ fn put(entity: &Entity, attribute: &str, value: Option<String>) -> Put {
 }
 
 /// Returns the writes that move the nodes of a group to the other name of that group.
-fn lists_with_one_name(stored: &Ahead<'_>, gone: &GroupName, stays: &GroupName) -> Vec<Put> {
+fn lists_with_one_name(stored: &PendingView<'_>, gone: &GroupName, stays: &GroupName) -> Vec<Put> {
     let moved = stored.nodes().filter_map(|node| {
         let list = Some(listed(stored.node_attribute(node, GROUPS)?)).filter(|list| list.contains(gone))?;
         let list = list.into_iter().map(|group| if group == *gone { stays.clone() } else { group });
@@ -247,7 +247,7 @@ fn lists_with_one_name(stored: &Ahead<'_>, gone: &GroupName, stays: &GroupName) 
 
 /// Returns the writes that take the nodes of a group back to its old name. Those that were in the group `other`, too, which
 /// keeps the new name, are in both then.
-fn lists_with_old_name(stored: &Ahead<'_>, name: &GroupName, old: &GroupName, other: &str) -> Vec<Put> {
+fn lists_with_old_name(stored: &PendingView<'_>, name: &GroupName, old: &GroupName, other: &str) -> Vec<Put> {
     let moved = stored.nodes().filter_map(|node| {
         let groups = Some(listed(stored.node_attribute(node, GROUPS)?)).filter(|groups| groups.contains(name))?;
         let node = Entity::Node(node.clone());

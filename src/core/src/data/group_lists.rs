@@ -1,4 +1,4 @@
-//! Edits lists of groups, and merges those that several members changed at the same moment (`document/lists.rs`).
+//! Edits lists of groups, and merges those that several members changed at the same moment (`src/db/src/group_lists.rs`).
 //!
 //! One merge is enough. So the author of the lowest version merges at once, and the other authors a moment later if it is
 //! still needed. If all of them died, any other member does it after a lease.
@@ -15,7 +15,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::asked::Asked;
+use crate::data::tracked_writes::TrackedWrite;
 use crate::peers::Peers;
 
 /// The maximum number of lists that are merged in one turn.
@@ -48,7 +48,7 @@ impl Lists {
     }
 
     /// Returns whether a request is about lists that are not merged yet.
-    pub(super) fn concern(&self, asked: &Asked) -> bool {
+    pub(super) fn concern(&self, asked: &TrackedWrite) -> bool {
         asked.is_about_groups_of(&self.noted)
     }
 }

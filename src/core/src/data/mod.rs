@@ -1,18 +1,18 @@
 //! The documents: writes, their confirmation, and the exchange of changes between members.
 
-pub(crate) mod asked;
 mod compare;
+mod concurrent_writes;
 pub(crate) mod data_keys;
+mod duplicate_names;
 mod exchange;
+mod group_lists;
 mod handover;
-mod lists;
-pub(crate) mod machines;
-mod news;
-pub(crate) mod records;
+pub(crate) mod manager_records;
+pub(crate) mod node_states;
 mod refill;
 pub(crate) mod renamed;
-mod repeats;
-mod second_names;
+mod replays;
+pub(crate) mod tracked_writes;
 pub(crate) mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,15 +28,15 @@ use collective_types::time::Instant;
 
 use crate::context::{About, AfterSave, Context};
 use crate::data::compare::Comparisons;
+use crate::data::concurrent_writes::Arrivals;
 use crate::data::data_keys::Keys;
+use crate::data::duplicate_names::DuplicateNames;
 use crate::data::exchange::Exchange;
+use crate::data::group_lists::Lists;
 use crate::data::handover::Handover;
-use crate::data::lists::Lists;
-use crate::data::news::Arrivals;
 use crate::data::refill::Refill;
 use crate::data::renamed::Renamed;
-use crate::data::repeats::Repeats;
-use crate::data::second_names::SecondNames;
+use crate::data::replays::Replays;
 use crate::data::writes::Writes;
 use crate::peers::Peers;
 
@@ -62,10 +62,10 @@ pub(crate) struct Data {
     pub(crate) handover: Handover,
     exchanges: Vec<Exchange>,
     refill: Refill,
-    repeats: Repeats,
+    repeats: Replays,
     lists: Lists,
     pub(crate) renamed: Renamed,
-    second_names: SecondNames,
+    second_names: DuplicateNames,
     arrivals: Arrivals,
     /// The keys that seal secrets.
     keys: Keys,
@@ -80,7 +80,7 @@ impl Data {
         Self {
             lists: Lists::of(&documents),
             renamed: Renamed::of(&documents, now),
-            second_names: SecondNames::default(),
+            second_names: DuplicateNames::default(),
             arrivals: Arrivals::default(),
             documents,
             actor,
@@ -92,7 +92,7 @@ impl Data {
             handover: Handover::default(),
             exchanges: Vec::new(),
             refill: is_refilling.then(BTreeSet::new),
-            repeats: Repeats::default(),
+            repeats: Replays::default(),
             keys,
             written: ShardId::all().collect(),
             stored_whole: BTreeMap::new(),

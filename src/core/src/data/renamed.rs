@@ -13,13 +13,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_db::{
-    Ahead, ChangeId, Documents, Entity, FORMERLY, KeptRow, PRESENT, Put, RENAMED_FROM, RENAMED_TO, Touched, Values,
+    ChangeId, Documents, Entity, FORMERLY, KeptRow, PRESENT, PendingView, Put, RENAMED_FROM, RENAMED_TO, Touched,
+    Values,
 };
 use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::repeats::CHAIN_MAX;
+use crate::data::replays::CHAIN_MAX;
 
 /// How long a second name is left out. If it has not ended by then, no leader has quorum, and people must see both.
 const HIDDEN_FOR: Duration = Duration::from_secs(60);
@@ -100,10 +101,10 @@ impl Renamed {
     fn is_doubled(&self, values: &Values, new: &Entity) -> bool {
         let is_same = |other: &Entity| former(values, other).any(|one| former(values, new).any(|own| own == one));
         let is_rival = |other: &Entity| other != new && is_same(other);
-        let is_beside =
+        let is_concurrent =
             |old: Entity| self.old.contains_key(&old) || self.later.get(&old).is_some_and(|it| it.iter().any(is_rival));
         // A name that has ended too, but is still shown, has its former names in the row that was kept.
-        self.old.contains_key(new) || !not_ended(values, new).is_empty() || former_names(values, new).any(is_beside)
+        self.old.contains_key(new) || !not_ended(values, new).is_empty() || former_names(values, new).any(is_concurrent)
     }
 
     /// Forgets the names that are gone or stand alone, from time to time.
@@ -192,7 +193,7 @@ impl Data {
 }
 
 /// Returns the write that notes under a new name which definitions its renaming ends.
-pub(crate) fn note_of_renaming(stored: &Ahead<'_>, old: &Entity, new: &Entity) -> Put {
+pub(crate) fn note_of_renaming(stored: &PendingView<'_>, old: &Entity, new: &Entity) -> Put {
     let last = stored.definition(old).map(|definition| format!("{} {definition}", old.name()));
     let before = stored.get(old, FORMERLY).into_iter().flat_map(|names| names.split(','));
     let names: Vec<_> = last.as_deref().into_iter().chain(before).take(NAMES_MAX).collect();

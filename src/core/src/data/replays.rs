@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_db::{Ahead, Entity, MOVED, PRESENT, Put, RENAMED_FROM, RENAMED_TO, Touched};
+use collective_db::{Entity, MOVED, PRESENT, PendingView, Put, RENAMED_FROM, RENAMED_TO, Touched};
 use collective_nodes::attributes::{GROUPS, list_text, listed};
 use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
@@ -16,7 +16,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::second_names::without_repeats;
+use crate::data::duplicate_names::without_repeats;
 
 /// Maximum number of nodes whose edits are remembered for one write.
 const EDITS_MAX: usize = 20_000;
@@ -31,7 +31,7 @@ const REMOVED_FOR: u32 = 2;
 
 /// Own edits of lists of groups, and those that must be repeated.
 #[derive(Debug, Default)]
-pub(crate) struct Repeats {
+pub(crate) struct Replays {
     recent: BTreeMap<NodeName, Edit>,
     /// Nodes that may list a group that is gone.
     stale: BTreeSet<NodeName>,
@@ -63,7 +63,7 @@ impl Edit {
     }
 }
 
-impl Repeats {
+impl Replays {
     /// Returns another member's list of a node after this member's last edits; none if it made none lately.
     pub(super) fn made_again(&self, node: &Entity, list: &str) -> Option<String> {
         let Entity::Node(node) = node else { return None };
@@ -165,7 +165,7 @@ impl Data {
 
     /// Returns whether an edit may have to be repeated.
     pub(crate) fn has_stale_edits(&self) -> bool {
-        let Repeats { stale, leaving, renamed, superseded, doubled, .. } = &self.repeats;
+        let Replays { stale, leaving, renamed, superseded, doubled, .. } = &self.repeats;
         !(stale.is_empty() && leaving.is_empty() && [renamed, superseded, doubled].iter().all(|names| names.is_empty()))
     }
 
@@ -211,14 +211,14 @@ impl Data {
     }
 
     /// Returns the list of a node after an edit, with the present names of the groups; none if it is empty.
-    fn edited_list(&self, stored: &Ahead<'_>, node: &Entity, edit: &Edit) -> Option<String> {
+    fn edited_list(&self, stored: &PendingView<'_>, node: &Entity, edit: &Edit) -> Option<String> {
         let groups =
             edit.made_on(stored.get(node, GROUPS).unwrap_or_default(), |group| !self.is_removed(stored, group));
         list_text(&self.present_names(stored, node, groups))
     }
 
     /// Returns the names that the groups of a node have now.
-    fn present_names(&self, stored: &Ahead<'_>, node: &Entity, groups: Vec<GroupName>) -> Vec<GroupName> {
+    fn present_names(&self, stored: &PendingView<'_>, node: &Entity, groups: Vec<GroupName>) -> Vec<GroupName> {
         let values = self.documents.values();
         let new_name = |group: &GroupName| {
             let old = Some(Entity::Group(group.clone())).filter(|old| stored.get(old, PRESENT).is_none())?;
@@ -231,7 +231,7 @@ impl Data {
     }
 
     /// Returns whether a group was removed. The definition of any other one may still be on its way.
-    fn is_removed(&self, stored: &Ahead<'_>, group: &GroupName) -> bool {
+    fn is_removed(&self, stored: &PendingView<'_>, group: &GroupName) -> bool {
         let (group, values) = (Entity::Group(group.clone()), self.documents.values());
         stored.get(&group, PRESENT).is_none()
             && values.all(&group, RENAMED_TO).is_empty()
@@ -239,7 +239,7 @@ impl Data {
     }
 
     /// Returns the name that a node or group has after all its renamings; none if it is gone.
-    pub(crate) fn last_name(&self, stored: &Ahead<'_>, name: &Entity) -> Option<Entity> {
+    pub(crate) fn last_name(&self, stored: &PendingView<'_>, name: &Entity) -> Option<Entity> {
         let mut last = name.clone();
         for _ in 0..CHAIN_MAX {
             if stored.get(&last, PRESENT).is_some() {
@@ -251,7 +251,7 @@ impl Data {
     }
 
     /// Returns the writes that move own values to the new name of a node or group.
-    fn values_for_new_name(&self, stored: &Ahead<'_>, old: &Entity) -> Vec<Put> {
+    fn values_for_new_name(&self, stored: &PendingView<'_>, old: &Entity) -> Vec<Put> {
         let values = self.documents.values();
         let new = values.all(old, RENAMED_TO).first().and_then(|name| old.namesake(name));
         let is_there = |entity: &Entity| stored.get(entity, PRESENT).is_some();

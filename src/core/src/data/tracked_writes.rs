@@ -9,15 +9,15 @@ use collective_types::name::NodeName;
 
 /// A request that writes. Its nodes and groups are named, since a noderange may mean others once it has taken effect.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
-    pub(crate) what: Wish,
+pub(crate) struct TrackedWrite {
+    pub(crate) what: WriteIntent,
     /// Whether it was looked at again already.
     pub(crate) is_again: bool,
 }
 
 /// What a request wants to be so.
 #[derive(Clone, Debug)]
-pub(crate) enum Wish {
+pub(crate) enum WriteIntent {
     /// Nodes and groups have these attributes.
     Set(Vec<Owner>, Vec<Assignment>),
     /// They are there, with these attributes.
@@ -32,9 +32,9 @@ pub(crate) enum Wish {
     Import(Box<Inventory>),
 }
 
-impl Asked {
+impl TrackedWrite {
     /// Keeps what a new request asks for.
-    pub(crate) const fn new(what: Wish) -> Self {
+    pub(crate) const fn new(what: WriteIntent) -> Self {
         Self { what, is_again: false }
     }
 
@@ -43,13 +43,13 @@ impl Asked {
         let is_one = |node: &NodeName| nodes.contains_key(&Entity::Node(node.clone()));
         match &self.what {
             _ if nodes.is_empty() => false,
-            Wish::Set(owners, assignments) | Wish::Define(owners, assignments) => {
+            WriteIntent::Set(owners, assignments) | WriteIntent::Define(owners, assignments) => {
                 let sets = |name| assignments.iter().any(|assignment| assignment.is_about(name));
                 sets(NODES) || (sets(GROUPS) && owners.iter().any(|it| matches!(it, Owner::Node(node) if is_one(node))))
             }
-            Wish::Remove(owners) => owners.iter().any(|owner| matches!(owner, Owner::Group(_))),
-            Wish::Import(inventory) => inventory.nodes.keys().any(is_one),
-            Wish::Rename(..) | Wish::Settings(_) => false,
+            WriteIntent::Remove(owners) => owners.iter().any(|owner| matches!(owner, Owner::Group(_))),
+            WriteIntent::Import(inventory) => inventory.nodes.keys().any(is_one),
+            WriteIntent::Rename(..) | WriteIntent::Settings(_) => false,
         }
     }
 }

@@ -6,7 +6,7 @@
 //!      │                             └── the next turn, while few are under way           │
 //!      └── the request is looked at again if a voter knew more (`news.rs`) ───────────────┘
 //! ```
-//! The writes of one turn of the core share the Save, and peers report them together (`core/turn.rs`).
+//! The writes of one turn of the core share the Save, and peers report them together (`src/core/src/core/batch.rs`).
 //! All disks sync side by side. So other members may show a value before its author does, and keep it if the author dies
 //! before its disk has it.
 //!
@@ -29,9 +29,9 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::asked::Asked;
-use crate::data::lists::ListsBefore;
-use crate::data::records::record_ahead;
+use crate::data::group_lists::ListsBefore;
+use crate::data::manager_records::record_ahead;
+use crate::data::tracked_writes::TrackedWrite;
 use crate::election;
 use crate::event::RequestId;
 use crate::leases::Leases;
@@ -111,7 +111,7 @@ pub(crate) struct PendingWrite {
     /// The last change of each turn that is not known to be held yet.
     ahead: VecDeque<ChangeId>,
     /// The request, to look at it again if others knew more.
-    asked: Option<Asked>,
+    asked: Option<TrackedWrite>,
     /// Whether others may have written the same without knowing it.
     is_beside_others: bool,
     lists: ListsBefore,
@@ -146,7 +146,7 @@ pub(crate) struct NewWrite {
     /// The documents in which some of the requested values seem to be set already. `wait` applies to those values too.
     pub(crate) unchanged: BTreeSet<ShardId>,
     /// The request, to look at it again if others knew more.
-    pub(crate) asked: Option<Asked>,
+    pub(crate) asked: Option<TrackedWrite>,
     pub(crate) wait: Wait,
     pub(crate) within: Duration,
     pub(crate) then: OnConfirmed,
@@ -166,7 +166,7 @@ pub(crate) enum Ended {
 /// A request that must be looked at again.
 #[derive(Debug)]
 pub(crate) struct Outdated {
-    pub(crate) asked: Asked,
+    pub(crate) asked: TrackedWrite,
     pub(crate) wait: Wait,
     /// The time that is left for it.
     pub(crate) within: Duration,
@@ -183,7 +183,7 @@ impl PendingWrite {
     /// Returns whether the request must be looked at again. Once is enough: by then all is known that was acknowledged before
     /// the request came.
     fn is_outdated(&self) -> bool {
-        let is_due = |asked: &Asked| self.has_unmerged_lists || (self.is_beside_others && !asked.is_again);
+        let is_due = |asked: &TrackedWrite| self.has_unmerged_lists || (self.is_beside_others && !asked.is_again);
         self.wait != Wait::Local && self.asked.as_ref().is_some_and(is_due)
     }
 
@@ -242,7 +242,7 @@ pub(crate) enum OnConfirmed {
     Announce(u64),
     /// Continue the requests that wait for a key to seal secrets with.
     Seal,
-    /// Go on with this member's turn to rename or remove (`core/orders/name_lock.rs`).
+    /// Go on with this member's turn to rename or remove (`src/core/src/core/commands/name_lock.rs`).
     Flag,
     /// Do nothing: members act on the value when they read it.
     Nothing,

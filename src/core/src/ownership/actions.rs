@@ -6,13 +6,13 @@
 //!                 └───────── what was not begun, while the user waits ──────────┘
 //! ```
 
-mod early;
+mod audit;
 mod hand_over;
-mod receipts;
+mod partial_results;
 mod reserved;
 mod routing;
+mod running;
 mod starting;
-mod under_way;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -22,15 +22,15 @@ use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
-use crate::calls::words::{self, ActionOrder, OrderedBy, Task};
+use crate::calls::encoding::{self, ActionRequest, RequestedBy, Task};
 use crate::calls::{self, Asker, Call, Calls, Unsent};
 use crate::context::Context;
 use crate::data::Data;
 use crate::event::{Effect, JobId, RequestId};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
-use crate::ownership::actions::early::Early;
-use crate::ownership::actions::receipts::{Begun, Duty, Keeping, Receipt};
+use crate::ownership::actions::audit::{Begun, InternalJob, Keeping, Receipt};
+use crate::ownership::actions::partial_results::PartialResults;
 use crate::ownership::actions::routing::{Elsewhere, Strays};
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
 use crate::ownership::states::{Found, States};
@@ -47,7 +47,7 @@ pub(crate) struct Actions {
     /// The jobs that run here. They may outlive their batch.
     jobs: BTreeMap<JobId, Running>,
     /// The jobs that run here, but not on a node.
-    duties: BTreeMap<JobId, Duty>,
+    duties: BTreeMap<JobId, InternalJob>,
     /// The receipts of the jobs that run here, until their processes are gone.
     begun: BTreeMap<JobId, Begun>,
     /// What is still to be written down about actions that have ended.
@@ -79,7 +79,7 @@ pub(crate) struct ActionInputs<'a> {
 struct Batch {
     asker: Asker,
     task: Task,
-    by: OrderedBy,
+    by: RequestedBy,
     receipt: Receipt,
     lane: Lane,
     weight: Weight,
@@ -94,7 +94,7 @@ struct Batch {
     results: Vec<ActionResult>,
     until: Instant,
     /// How far the member that asked has the results.
-    early: Early,
+    early: PartialResults,
     /// The number by which an administrator finds the results so far.
     number: Option<u64>,
 }
@@ -118,14 +118,14 @@ impl Actions {
     }
 
     /// Runs an action on nodes for an administrator.
-    pub(crate) fn run(&mut self, cx: &mut Context, parts: ActionInputs<'_>, request: RequestId, order: ActionOrder) {
+    pub(crate) fn run(&mut self, cx: &mut Context, parts: ActionInputs<'_>, request: RequestId, order: ActionRequest) {
         let batch = self.open_batch(cx, Asker::Request(request), order);
         let nodes = self.batches.get(&batch).into_iter().flat_map(|batch| batch.open.iter().cloned()).collect();
         self.dispatch(cx, parts, batch, nodes);
     }
 
     /// Runs an action on nodes for another member, which believes that this one acts for them.
-    pub(crate) fn on_run_call(&mut self, cx: &mut Context, from: MemberId, id: u64, order: ActionOrder) {
+    pub(crate) fn on_run_call(&mut self, cx: &mut Context, from: MemberId, id: u64, order: ActionRequest) {
         let key = self.open_batch(cx, Asker::Call(from, id), order);
         if let Some(batch) = self.batches.get_mut(&key) {
             batch.queue = batch.open.iter().rev().cloned().collect();
@@ -144,7 +144,7 @@ impl Actions {
     ) {
         let task = Task::Run { action, arguments: Vec::new() };
         let key =
-            self.open_batch(cx, Asker::Request(id), ActionOrder { nodes, task, within, by: OrderedBy::default() });
+            self.open_batch(cx, Asker::Request(id), ActionRequest { nodes, task, within, by: RequestedBy::default() });
         if let Some(batch) = self.batches.get_mut(&key) {
             batch.queue = batch.open.iter().rev().cloned().collect();
             batch.lane = Lane::Monitors;
@@ -186,7 +186,7 @@ impl Actions {
             cx.out.push(Effect::Extend { id, until: cx.now.boot });
         }
         for Call { number, member, purpose, .. } in self.elsewhere.give_up(|call| call.purpose.batch == key) {
-            calls::tell(cx, member, words::stop(number, purpose.nodes.first().cloned()));
+            calls::tell(cx, member, encoding::stop(number, purpose.nodes.first().cloned()));
         }
     }
 
@@ -206,7 +206,7 @@ impl Actions {
         self.jobs.iter().filter(|(_, job)| job.batch == key).map(|(id, _)| *id).collect()
     }
 
-    fn open_batch(&mut self, cx: &mut Context, asker: Asker, order: ActionOrder) -> u64 {
+    fn open_batch(&mut self, cx: &mut Context, asker: Asker, order: ActionRequest) -> u64 {
         let key = cx.next_number();
         let is_console = matches!(&order.task, Task::Run { action, .. } if action == CONSOLE_ACTION);
         let batch = Batch {
@@ -223,7 +223,7 @@ impl Actions {
             strays: Strays::default(),
             results: Vec::new(),
             until: cx.now.boot + order.within,
-            early: Early::new(cx.now.boot),
+            early: PartialResults::new(cx.now.boot),
             number: None,
         };
         self.batches.insert(key, batch);

@@ -16,7 +16,7 @@ use collective_types::time::Instant;
 
 use crate::context::{Context, REFUSES_FOR};
 use crate::data::Data;
-use crate::data::records::record_of;
+use crate::data::manager_records::record_of;
 use crate::election::{self, Candidate, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
@@ -49,7 +49,7 @@ impl Ownership {
     pub(crate) fn update_available(&mut self, cx: &mut Context, peers: &Peers, leases: &Leases) {
         let look_at = std::mem::take(&mut cx.changed.members);
         let is_over = self.available_until.is_some_and(|until| until <= cx.now.boot);
-        if std::mem::take(&mut self.look_again) || is_over {
+        if std::mem::take(&mut self.replan) || is_over {
             self.available_until = None;
             let ids: Vec<_> = cx.roster.ids().collect();
             self.available.retain(|id| cx.roster.member(*id).is_some());

@@ -22,7 +22,7 @@ use rand_core::Rng;
 
 use crate::context::{About, Context};
 use crate::data::Data;
-use crate::data::records::{recorded, token_of};
+use crate::data::manager_records::{recorded, token_of};
 use crate::data::writes::OnConfirmed;
 use crate::election::By;
 use crate::event::Effect;

@@ -9,7 +9,7 @@ use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 
-use crate::data::records::record_of;
+use crate::data::manager_records::record_of;
 use crate::election::{Candidates, ElectionResult, Exclusion, Home, Ranked};
 
 /// How many expansions of candidates are kept. When there are more, all are forgotten.
@@ -52,7 +52,7 @@ impl Allowed {
 
 /// Who may manage the nodes that were elected since the members or the groups last changed.
 #[derive(Debug, Default)]
-pub(crate) struct Cover {
+pub(crate) struct Coverage {
     by_node: BTreeMap<NodeName, Arc<Allowed>>,
     counts: BTreeMap<Arc<Allowed>, usize>,
     by_expression: BTreeMap<Arc<str>, Arc<Allowed>>,
@@ -60,7 +60,7 @@ pub(crate) struct Cover {
     earlier: Option<Vec<Arc<Allowed>>>,
 }
 
-impl Cover {
+impl Coverage {
     /// Forgets the nodes, because all are to be elected again.
     pub(super) fn begin_anew(&mut self) {
         let earlier = self.earlier.take().unwrap_or_else(|| self.counts.keys().cloned().collect());

@@ -16,7 +16,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::records::record_ahead;
+use crate::data::manager_records::record_ahead;
 use crate::election::{Candidates, ElectionResult, Expressions, Reason};
 use crate::ownership::Ownership;
 use crate::ownership::balance::{BalancePlan, Place, Places};

@@ -11,7 +11,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::records::record_of;
+use crate::data::manager_records::record_of;
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::peers::Peers;

@@ -5,11 +5,11 @@ pub(crate) mod actions;
 pub(crate) mod balance;
 pub(crate) mod candidates;
 mod claims;
-pub(crate) mod cover;
+pub(crate) mod coverage;
 pub(crate) mod failback;
-mod keeping;
 pub(crate) mod managers;
-mod returning;
+mod quorum_regained;
+mod retention;
 mod services;
 pub(crate) mod states;
 
@@ -26,13 +26,13 @@ use rand_chacha::ChaCha8Rng;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::records::record_of;
+use crate::data::manager_records::record_of;
 use crate::election::{Candidates, Expressions};
 use crate::leases::Leases;
 use crate::ownership::claims::{ClaimState, Claims, claims_at_once};
-use crate::ownership::cover::{Allowed, Cover};
+use crate::ownership::coverage::{Allowed, Coverage};
 use crate::ownership::failback::FailBacks;
-use crate::ownership::returning::{Due, Returning};
+use crate::ownership::quorum_regained::{Due, Returning};
 use crate::ownership::services::Services;
 use crate::peers::Peers;
 
@@ -53,7 +53,7 @@ pub(crate) struct Ownership {
     busy: BTreeSet<NodeName>,
     /// The members that could manage nodes at the last check.
     available: BTreeSet<MemberId>,
-    look_again: bool,
+    replan: bool,
     /// Whether all nodes are left alone for a while, because quorum did not last.
     is_resting: bool,
     /// The candidates of the last election; none once something about them changed.
@@ -69,7 +69,7 @@ pub(crate) struct Ownership {
     /// Until when hooks may wait that were started by a takeover of nodes.
     hooks_until: Instant,
     fail_backs: FailBacks,
-    cover: Cover,
+    cover: Coverage,
     returning: Returning,
     services: Services,
     expressions: Expressions,
@@ -92,7 +92,7 @@ impl Ownership {
             new_records: BTreeSet::new(),
             busy: BTreeSet::new(),
             available: BTreeSet::new(),
-            look_again: false,
+            replan: false,
             is_resting: false,
             electorate: None,
             available_until: None,
@@ -102,7 +102,7 @@ impl Ownership {
             look_for_lapsed_at: Instant::ZERO,
             hooks_until: Instant::ZERO,
             fail_backs: FailBacks::default(),
-            cover: Cover::default(),
+            cover: Coverage::default(),
             returning: Returning::default(),
             services: Services::default(),
             expressions: Expressions::default(),
@@ -116,7 +116,7 @@ impl Ownership {
     /// Returns whether nodes wait for a review that is due.
     pub(crate) fn is_behind(&self) -> bool {
         let is_waiting = self.all_dirty || !self.dirty.is_empty() || !self.new_records.is_empty();
-        self.look_again || (is_waiting && !self.is_resting)
+        self.replan || (is_waiting && !self.is_resting)
     }
 
     /// Returns when to check for lapsed claims again. The check runs with the first event after that.
@@ -125,7 +125,7 @@ impl Ownership {
     }
 
     /// Returns who may manage the nodes that were elected so far; none if all are still to be elected again.
-    pub(crate) fn cover(&self) -> Option<&Cover> {
+    pub(crate) fn cover(&self) -> Option<&Coverage> {
         (!self.all_dirty).then_some(&self.cover)
     }
 
@@ -194,7 +194,7 @@ impl Ownership {
             self.electorate = None;
             self.all_dirty = true;
             self.cover.begin_anew();
-            self.look_again = true;
+            self.replan = true;
             self.fail_backs.on_news(cx.now.boot);
         }
         self.update_available(cx, peers, leases);

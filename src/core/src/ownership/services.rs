@@ -21,7 +21,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::machines::family;
+use crate::data::node_states::family;
 use crate::event::{Effect, JobId, Service, ServiceNews};
 use crate::leases::Leases;
 use crate::ownership::Ownership;

@@ -16,7 +16,7 @@ use collective_types::time::Instant;
 
 use crate::context::{About, Context};
 use crate::data::Data;
-use crate::data::machines::StateRecord;
+use crate::data::node_states::StateRecord;
 use crate::data::writes::OnConfirmed;
 use crate::ownership::Ownership;
 

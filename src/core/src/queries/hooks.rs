@@ -13,14 +13,14 @@ use collective_types::release;
 use collective_types::roster::Member;
 use collective_types::time::Instant;
 
-use crate::api::plans::PlannedWrite;
 use crate::hooks::{BATCH_DIR, SERVICE_DIR, Source, is_hook_file};
-use crate::parts::Parts;
+use crate::queries::plans::PlannedWrite;
+use crate::view::CoreView;
 
 /// How long a member waits to learn whether one before it is there. In a large collective, most seldom hear each other.
 const KNOWN_WITHIN: Duration = Duration::from_secs(30);
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the script of each shared hook, by its name.
     pub fn shared_hooks(&self) -> BTreeMap<&str, &str> {
         let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();

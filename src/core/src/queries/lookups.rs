@@ -1,11 +1,11 @@
-//! Read requests. Those about members are answered directly, those about nodes and groups from a [`Moment`].
+//! Read requests. Those about members are answered directly, those about nodes and groups from a [`ReadSnapshot`].
 
 mod balance;
 mod forecast;
 pub(crate) mod history;
-mod machines;
-mod moment;
-mod parts;
+mod node_states;
+mod snapshot;
+mod streaming;
 pub(crate) mod undo;
 
 use std::collections::BTreeSet;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use collective_api::{
     ErrorCode, ManagerStatus, Needs, Refusal, Request, Response, SecretKeys, ServedBy, Standing, Target, TokenText,
 };
-use collective_db::{Entity, Past, ShardId};
+use collective_db::{ChangeHistory, Entity, ShardId};
 use collective_nodes::attributes::{self, EVERYTHING, Nodes, Owner, Source};
 use collective_nodes::{noderange, schema};
 use collective_types::identity::MemberId;
@@ -22,12 +22,12 @@ use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::Now;
 
-use crate::api::lookups::history::former_names;
-use crate::api::refusals::refuse_range;
 use crate::election::{Candidates, Expressions};
-use crate::parts::Parts;
-use moment::Moment;
-pub use parts::{Answer, AnswerStream};
+use crate::queries::lookups::history::former_names;
+use crate::queries::refusals::refuse_range;
+use crate::view::CoreView;
+use snapshot::ReadSnapshot;
+pub use streaming::{Answer, AnswerStream};
 
 /// Returns the members that a noderange over the names of a roster selects, in its order.
 ///
@@ -40,7 +40,7 @@ pub fn members_of(roster: &Roster, expression: &str) -> Result<Vec<MemberName>, 
     Ok(found.iter().filter_map(|name| MemberName::new(name).ok()).collect())
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Answers a request that changes nothing.
     pub(crate) fn look_up(&self, request: &Request) -> Result<Response, Refusal> {
         Ok(match request {
@@ -99,7 +99,7 @@ impl Parts<'_> {
     ///
     /// Returns `None` if the core must handle the request itself: it is about something else, or it needs quorum and
     /// the check at this moment fails (R5).
-    pub fn moment_for(&self, request: &Request, now: Now) -> Option<Moment> {
+    pub fn moment_for(&self, request: &Request, now: Now) -> Option<ReadSnapshot> {
         let may_answer = request.needs() == Needs::Nothing
             || (self.is_quorate(now.boot)
                 && self.leases.standing == Standing::Seated
@@ -115,7 +115,7 @@ impl Parts<'_> {
         request.served_by() == ServedBy::Copy && self.leases.changing_over.is_some()
     }
 
-    fn moment(&self, request: &Request, now: Now) -> Moment {
+    fn moment(&self, request: &Request, now: Now) -> ReadSnapshot {
         let managers = match request {
             // Others may have taken over all nodes.
             _ if self.leases.standing == Standing::Isolated => Default::default(),
@@ -140,7 +140,7 @@ impl Parts<'_> {
             | Request::Rights { .. } => Default::default(),
             _ => self.ownership.managers(self.cx, self.peers, self.leases, self.data, None, now.boot),
         };
-        Moment {
+        ReadSnapshot {
             time: now.wall,
             past: self.past(request),
             keyring: matches!(request, Request::Reveal { .. }).then(|| self.data.keyring(self.cx.me)),
@@ -157,7 +157,7 @@ impl Parts<'_> {
     }
 
     /// Returns the documents that a request needs, because it is about the past or a backup; none for other requests.
-    fn past(&self, request: &Request) -> Option<Past> {
+    fn past(&self, request: &Request) -> Option<ChangeHistory> {
         let documents = &self.data.documents;
         let of_node = |name: &str| {
             let node = Entity::Node(NodeName::new(name).ok()?);
@@ -202,7 +202,7 @@ impl Parts<'_> {
     ) -> ManagerStatus {
         let verdict = self.ownership.verdict(self.cx, self.leases, self.data, node, electorate, expressions);
         let manager = self.manager_of(node).map(|id| self.cx.name_of(id));
-        moment::status_of(self.data.documents.values(), node, manager, why, verdict)
+        snapshot::status_of(self.data.documents.values(), node, manager, why, verdict)
     }
 
     pub(crate) fn owners(&self, target: &Target) -> Result<Vec<Owner>, Refusal> {

@@ -1,12 +1,12 @@
 //! Write requests: their changes are computed and checked as a whole before anything is stored.
 
 mod advice;
-pub(crate) mod again;
+mod group_membership;
 mod member_name;
-mod membership;
 pub(crate) mod names;
 mod overridden;
 pub(crate) mod rename;
+pub(crate) mod replan;
 mod reservations;
 mod restore;
 pub(crate) mod targets;
@@ -24,12 +24,12 @@ use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 use collective_types::quorum::majority;
 
-use crate::api::lookups::{place, unserved};
-use crate::api::refusals::refuse_attribute;
-use crate::data::asked::{Asked, Wish};
-use crate::data::records::{put_record, record_ahead};
+use crate::data::manager_records::{put_record, record_ahead};
+use crate::data::tracked_writes::{TrackedWrite, WriteIntent};
 use crate::ownership::candidates::DRAIN_NOW;
-use crate::parts::Parts;
+use crate::queries::lookups::{place, unserved};
+use crate::queries::refusals::refuse_attribute;
+use crate::view::CoreView;
 use advice::notes_on_change;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use overridden::notes_on_overrides;
@@ -43,14 +43,14 @@ pub(crate) struct PlannedWrite {
     pub(crate) message: String,
     pub(crate) notes: Vec<String>,
     /// The request, to look at it again if other members knew more.
-    pub(crate) asked: Option<Asked>,
+    pub(crate) asked: Option<TrackedWrite>,
     pub(crate) wait: Wait,
     pub(crate) dry_run: bool,
     /// Whether it brings back what was there before.
     pub(crate) is_undo: bool,
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Computes what a request would write.
     pub(crate) fn plan(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
         let (planned, dry_run) = match request {
@@ -158,7 +158,7 @@ impl Parts<'_> {
         plan.notes.extend(overrides);
         plan.notes.extend(notes_on_change(&ahead, target, &owners, &parsed));
         let unchanged = places_as_asked(&owners, &parsed, &plan.puts);
-        Ok(PlannedWrite { unchanged, asked: Some(Asked::new(Wish::Set(owners, parsed))), ..plan })
+        Ok(PlannedWrite { unchanged, asked: Some(TrackedWrite::new(WriteIntent::Set(owners, parsed))), ..plan })
     }
 
     fn plan_define(&self, names: &str, assignments: &[String], nodes: bool) -> Result<PlannedWrite, Refusal> {
@@ -179,7 +179,7 @@ impl Parts<'_> {
         plan.notes.extend(overrides);
         plan.notes.extend(note_on_dashes(names, &spelt));
         plan.notes.extend(note_on_case(&ahead, &owners));
-        plan.asked = Some(Asked::new(Wish::Define(owners, assignments)));
+        plan.asked = Some(TrackedWrite::new(WriteIntent::Define(owners, assignments)));
         Ok(plan)
     }
 
@@ -193,7 +193,7 @@ impl Parts<'_> {
         let mut plan = self.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
         plan.puts.extend(meant.nodes.iter().filter_map(|node| self.tombstone(node)));
         plan.notes.extend(self.notes_on_ended(&meant.nodes));
-        plan.asked = Some(Asked::new(Wish::Remove(owners)));
+        plan.asked = Some(TrackedWrite::new(WriteIntent::Remove(owners)));
         Ok(plan)
     }
 
@@ -202,7 +202,7 @@ impl Parts<'_> {
         let changes =
             attributes::plan_remove(&self.data.documents.ahead(), &owners).map_err(|error| refuse_attribute(&error))?;
         let plan = self.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))?;
-        Ok(PlannedWrite { asked: Some(Asked::new(Wish::Remove(owners))), ..plan })
+        Ok(PlannedWrite { asked: Some(TrackedWrite::new(WriteIntent::Remove(owners))), ..plan })
     }
 
     fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
@@ -229,7 +229,7 @@ impl Parts<'_> {
             let it = if ask.dry_run { "the nodes would move" } else { "its nodes move" };
             plan.notes.push(format!("{to} is down; {it} to it once it is back"));
         }
-        plan.asked = Some(Asked::new(Wish::Set(owners, assignments)));
+        plan.asked = Some(TrackedWrite::new(WriteIntent::Set(owners, assignments)));
         Ok(plan)
     }
 

@@ -12,11 +12,11 @@ use collective_nodes::secrets::Keyring;
 use collective_nodes::{attributes, noderange};
 use collective_types::name::{MemberName, NodeName};
 
-use crate::api::refusals::refuse_range;
 use crate::election::{Exclusion, Expressions};
 use crate::ownership::actions::attributes_for_job;
 use crate::ownership::candidates::ElectionSnapshot;
-use crate::parts::Parts;
+use crate::queries::refusals::refuse_range;
+use crate::view::CoreView;
 
 /// What a member without quorum knows about machines. It is used outside the core.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ pub struct OwnCopy {
     expressions: Expressions,
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the copy from which this member looks at machines; none if it has quorum, was removed, or stops.
     pub fn own_copy_without_quorum(&self) -> Option<OwnCopy> {
         let is_running = self.cx.removed.is_none() && self.cx.stopping.is_none();

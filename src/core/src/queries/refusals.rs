@@ -7,9 +7,9 @@ use collective_nodes::schema;
 use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, MemberName};
 
-use crate::parts::Parts;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Implements the table "Without quorum": a request that needs a seated member is refused before anything is
     /// stored.
     pub(crate) fn check_allowed(&self, request: &Request) -> Result<(), Refusal> {

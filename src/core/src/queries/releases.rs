@@ -8,7 +8,7 @@ use collective_nodes::schema::{CANDIDATES, MONITOR, SERVICE};
 use collective_types::name::{NAME_BYTES_MAX, NodeName};
 use collective_types::release;
 
-use crate::parts::Parts;
+use crate::view::CoreView;
 
 /// Returns whether a node's name is too long for the first release.
 pub(crate) fn is_long(node: &NodeName) -> bool {
@@ -23,7 +23,7 @@ fn is_plain(noderange: &str) -> bool {
         && noderange.chars().all(|c| c.is_ascii_alphanumeric() || c.is_whitespace() || ".,:_-[]".contains(c))
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Checks that every member supports a feature that is newer than the first release. `what` describes it, as in
     /// "follow ...".
     ///

@@ -17,7 +17,7 @@ use collective_nodes::attributes::{self, EVERYTHING, Source};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
-use crate::api::lookups::{fold, nodes_of, some_of};
+use crate::queries::lookups::{fold, nodes_of, some_of};
 
 /// One right of a group or user, for one noderange.
 #[derive(Clone, Debug)]

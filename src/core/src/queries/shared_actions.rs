@@ -7,10 +7,10 @@ use collective_db::internal_keys::ACTION_PREFIX;
 use collective_db::{Entity, Put};
 use collective_types::name::NodeName;
 
-use crate::api::plans::PlannedWrite;
-use crate::parts::Parts;
+use crate::queries::plans::PlannedWrite;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the text of each shared definition, by the name of its action.
     pub fn shared_actions(&self) -> BTreeMap<&str, &str> {
         let settings = self.data.documents.entity(&Entity::Settings).into_iter().flatten();

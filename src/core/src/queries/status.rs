@@ -2,8 +2,8 @@
 
 mod even_votes;
 mod health;
+mod imbalance;
 mod networks;
-mod spread;
 mod tolerance;
 
 use std::collections::BTreeSet;
@@ -23,10 +23,10 @@ use collective_types::time::{millis, time_text};
 
 use crate::leases::quorum::votes;
 use crate::ownership::candidates::is_draining;
-use crate::parts::Parts;
 use crate::peers::publish::state_of_letter;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     pub(crate) fn show(&self) -> Show {
         let leader = self.membership.leader.clone();
         let mut show = Show { quorum: self.is_quorate(self.cx.now.boot), leader: leader.clone(), ..Show::default() };

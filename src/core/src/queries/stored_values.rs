@@ -6,8 +6,8 @@ use collective_db::Values;
 use collective_nodes::attributes::{Lineage, Owner};
 use collective_nodes::secrets::Keyring;
 
-use crate::api::lookups::owners;
-use crate::parts::Parts;
+use crate::queries::lookups::owners;
+use crate::view::CoreView;
 
 /// The stored nodes and groups, with the keys of their secrets.
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ impl Stored {
     }
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns what is stored now.
     pub fn stored(&self) -> Stored {
         Stored { values: self.data.documents.values().clone(), keyring: self.data.keyring(self.cx.me) }

@@ -7,12 +7,12 @@ use collective_db::Put;
 use collective_db::internal_keys::{IDEAL_VOTERS, REPLACE_VOTER_AFTER};
 use collective_types::roster::Member;
 
-use crate::api::plans::PlannedWrite;
 use crate::elastic::VoterPolicy;
 use crate::membership::voters::VoterSettings;
-use crate::parts::Parts;
+use crate::queries::plans::PlannedWrite;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     pub(crate) fn plan_voters(&self, ideal: Option<usize>, replace_after_ms: Option<u64>) -> PlannedWrite {
         let mut puts = Vec::new();
         puts.extend(ideal.map(|ideal| Put::setting(IDEAL_VOTERS, (ideal > 0).then(|| ideal.to_string()))));

@@ -4,6 +4,7 @@
 //! a [`Job`], and the [`Runner`] runs it. No shell is involved: a command is a list of arguments, and attribute values
 //! are never split or interpreted.
 
+mod bmc_queue;
 mod clock;
 mod definition;
 mod guard;
@@ -20,7 +21,6 @@ mod stops;
 mod sweep;
 mod template;
 mod trust;
-mod turns;
 mod watchdog;
 
 use std::collections::BTreeMap;
@@ -34,6 +34,7 @@ use std::time::Duration;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 
+pub use bmc_queue::{Device, Queue};
 pub use clock::now;
 pub use definition::{Action, ActionError, Actions, Definitions, Problem, of_text};
 pub use guard::{GUARD_FLAG, keep_watch};
@@ -44,7 +45,6 @@ pub use runner::{Busy, Runner};
 pub use services::ServiceRunner;
 pub use sources::sources;
 pub use stops::{STOP_FLAG, Stops};
-pub use turns::{Device, Queue};
 pub use watchdog::{KILL_BEFORE, TERM_BEFORE};
 
 /// The default limit of a job's output in bytes.

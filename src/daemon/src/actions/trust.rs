@@ -13,10 +13,10 @@ pub(super) const EXECUTABLE: u32 = 0o111;
 const FIRST_LINE_BYTES_MAX: u64 = 256;
 
 /// Why a file is not trusted, as a phrase that follows its name.
-pub(super) type Distrust = String;
+pub(super) type UnsafeFile = String;
 
 /// Checks an executable and returns its real path, without symbolic links.
-pub(super) fn executable(path: &Path) -> Result<PathBuf, Distrust> {
+pub(super) fn executable(path: &Path) -> Result<PathBuf, UnsafeFile> {
     let path = file(path)?;
     let mode = std::fs::metadata(&path).map_err(|error| error.to_string())?.mode();
     if mode & EXECUTABLE == 0 {
@@ -29,7 +29,7 @@ pub(super) fn executable(path: &Path) -> Result<PathBuf, Distrust> {
 }
 
 /// Finds a program and checks it. A name without a directory is looked up in the daemon's PATH, and then beside the daemon.
-pub(super) fn program(name: &str) -> Result<String, Distrust> {
+pub(super) fn program(name: &str) -> Result<String, UnsafeFile> {
     let path = if name.contains('/') {
         PathBuf::from(name)
     } else {
@@ -44,7 +44,7 @@ pub(super) fn program(name: &str) -> Result<String, Distrust> {
 }
 
 /// Returns what is missing if a file is neither a program nor says which one reads it.
-pub(super) fn lacks_interpreter(path: &Path) -> Option<Distrust> {
+pub(super) fn lacks_interpreter(path: &Path) -> Option<UnsafeFile> {
     let line = first_line(path);
     let is_lacking = File::open(path).is_ok() && !line.starts_with(b"#!") && !line.starts_with(b"\x7fELF");
     is_lacking.then(|| "its first line is no #! line, such as #!/bin/sh".to_owned())
@@ -59,7 +59,7 @@ fn first_line(path: &Path) -> Vec<u8> {
 
 /// Returns why the kernel would not start a script with that first line. The kernel itself only reports "no such file",
 /// although the script exists.
-fn script_error(line: &[u8]) -> Option<Distrust> {
+fn script_error(line: &[u8]) -> Option<UnsafeFile> {
     if line.starts_with("\u{feff}#!".as_bytes()) {
         return Some("begins with a byte-order mark: save it as UTF-8 without one".to_owned());
     }
@@ -75,7 +75,7 @@ fn script_error(line: &[u8]) -> Option<Distrust> {
 /// Checks a file and every directory above it, and returns its real path, without symbolic links.
 ///
 /// A user who can write to a directory can replace the file that was checked.
-pub(super) fn file(path: &Path) -> Result<PathBuf, Distrust> {
+pub(super) fn file(path: &Path) -> Result<PathBuf, UnsafeFile> {
     if !path.is_absolute() {
         return Err("is not an absolute path".to_owned());
     }
@@ -94,7 +94,7 @@ pub(super) fn file(path: &Path) -> Result<PathBuf, Distrust> {
     Ok(path)
 }
 
-fn check(what: &str, metadata: &Metadata, writable: bool) -> Result<(), Distrust> {
+fn check(what: &str, metadata: &Metadata, writable: bool) -> Result<(), UnsafeFile> {
     let uid = rustix::process::geteuid().as_raw();
     if metadata.uid() != 0 && metadata.uid() != uid {
         return Err(format!("{what}belongs to user {}: chown it to root", metadata.uid()));

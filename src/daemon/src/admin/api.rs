@@ -46,7 +46,7 @@ pub(super) struct Api {
     pub(super) access: Access,
     pub(super) streams: Arc<Semaphore>,
     pub(super) counts: Arc<Counts>,
-    pub(super) latest_log: Arc<super::page::log::LatestLog>,
+    pub(super) latest_log: Arc<super::dashboard::log::LatestLog>,
 }
 
 impl Api {

@@ -102,12 +102,12 @@ pub(super) async fn page(
 
 /// `GET /page.css`.
 pub(super) async fn style() -> HttpResponse {
-    ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("page/page.css")).into_response()
+    ([(CONTENT_TYPE, "text/css; charset=utf-8")], include_str!("dashboard/page.css")).into_response()
 }
 
 /// `GET /page.js`.
 pub(super) async fn script() -> HttpResponse {
-    ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], include_str!("page/page.js")).into_response()
+    ([(CONTENT_TYPE, "text/javascript; charset=utf-8")], include_str!("dashboard/page.js")).into_response()
 }
 
 /// Returns what happened lately on all members that answer soon, the latest first.

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use super::api::{AbortOnDrop, Api};
 use super::caller::{Caller, Process};
-use super::pieces::json;
+use super::json_stream::json;
 use super::server::Stream;
 use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, status_of};
 

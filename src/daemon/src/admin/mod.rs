@@ -6,10 +6,10 @@
 
 mod api;
 mod caller;
+mod dashboard;
+mod fast_path;
+mod json_stream;
 mod metrics;
-mod page;
-mod pieces;
-mod plain;
 pub mod server;
 mod sockets;
 mod thread;

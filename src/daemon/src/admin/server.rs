@@ -29,9 +29,9 @@ use tokio_io_timeout::TimeoutStream;
 
 use super::api::{Access, Api, Handler, STREAMS_MAX};
 use super::caller::{Caller, PeerCredentials, Process};
-use super::pieces::{Pieces, json};
+use super::json_stream::{Pieces, json};
 use super::sockets::AdminSockets;
-use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, metrics, page, plain, status_of};
+use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, dashboard, fast_path, metrics, status_of};
 
 /// How many clients one socket serves at once. The next one waits in the kernel's queue.
 const CLIENTS_MAX: usize = 64;
@@ -51,13 +51,13 @@ pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
     let api = |access| Api::new(Arc::clone(&handler), access, Arc::clone(&sockets.counts));
     let (full, read_only) = (api(Access::Full), api(Access::ReadOnly));
     let plain = Some((full.clone(), sockets.plain.unwrap_or_else(Handle::current)));
-    let admin = UnixListener::from_std(sockets.admin).map(|listener| Door::Local(listener, plain));
-    let users = UnixListener::from_std(sockets.users).map(|listener| Door::Local(listener, None));
-    let status = UnixListener::from_std(sockets.status).map(|listener| Door::Local(listener, None));
+    let admin = UnixListener::from_std(sockets.admin).map(|listener| Endpoint::Local(listener, plain));
+    let users = UnixListener::from_std(sockets.users).map(|listener| Endpoint::Local(listener, None));
+    let status = UnixListener::from_std(sockets.status).map(|listener| Endpoint::Local(listener, None));
     let http = async {
         if let Some(listener) = sockets.http {
             let router = watching().with_state(api(Access::ReadOnly));
-            serve_socket(TcpListener::from_std(listener).map(Door::Network), router).await;
+            serve_socket(TcpListener::from_std(listener).map(Endpoint::Network), router).await;
         }
     };
     let users = serve_socket(users, routes(api(Access::Rights)));
@@ -65,7 +65,7 @@ pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
 }
 
 /// A socket that accepts clients.
-enum Door {
+enum Endpoint {
     /// With what answers plain requests, and where.
     Local(UnixListener, Option<(Api, Handle)>),
     Network(TcpListener),
@@ -76,7 +76,7 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-impl Door {
+impl Endpoint {
     /// Waits for the next client, and serves it in a task that keeps its place.
     async fn admit(&self, router: Router, place: OwnedSemaphorePermit, tasks: &mut JoinSet<()>) -> io::Result<()> {
         match self {
@@ -93,7 +93,7 @@ impl Door {
                 let (process, plain) = (Arc::new(Process::new(peer)), plain.clone());
                 tasks.spawn(async move {
                     let rest = match plain {
-                        Some((api, runtime)) => plain::serve(stream, api, Arc::clone(&process), &runtime).await,
+                        Some((api, runtime)) => fast_path::serve(stream, api, Arc::clone(&process), &runtime).await,
                         None => Some(Box::new(stream) as _),
                     };
                     if let Some(rest) = rest {
@@ -107,7 +107,7 @@ impl Door {
 }
 
 /// Accepts clients on one socket forever.
-async fn serve_socket(door: io::Result<Door>, router: Router) {
+async fn serve_socket(door: io::Result<Endpoint>, router: Router) {
     let door = match door {
         Ok(door) => door,
         Err(error) => {
@@ -163,9 +163,9 @@ pub(super) async fn serve_client(
 /// Creates the routes for people and programs that watch over the member, which anybody may read who reaches them.
 fn watching() -> Router<Api> {
     Router::new()
-        .route("/", get(page::page))
-        .route("/page.css", get(page::style))
-        .route("/page.js", get(page::script))
+        .route("/", get(dashboard::page))
+        .route("/page.css", get(dashboard::style))
+        .route("/page.js", get(dashboard::script))
         .route("/livez", get(|| async { "ok\n" }))
         .route("/readyz", get(readyz))
         .route("/metrics", get(metrics))

@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::Driver;
-use crate::handler::Asked;
+use crate::handler::PendingRequest;
 
 /// How long one turn may take before the log mentions it. The fastest profile renews leases every 167 ms.
 const BUSY: Duration = Duration::from_millis(150);
@@ -27,19 +27,19 @@ const HELD_FOR: Duration = Duration::from_millis(20);
 
 /// The turn that is open, and the writes that wait for a later one.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct Batching {
     /// The first event of the open turn, and its time.
     open: Option<(&'static str, Now)>,
-    writes: VecDeque<Asked>,
+    writes: VecDeque<PendingRequest>,
     /// When they begin, whatever the disk does; none if no write waits.
     pub(super) writes_due: Option<Instant>,
     /// The last save of each of the latest groups.
     groups: Vec<Ticket>,
 }
 
-impl Turns {
+impl Batching {
     /// Puts a write off until the reads that wait are answered, and the disk is ready for another group.
-    pub(super) fn hold(&mut self, write: Asked) {
+    pub(super) fn hold(&mut self, write: PendingRequest) {
         self.writes.push_back(write);
         self.writes_due.get_or_insert_with(|| Instant::now() + HELD_FOR);
     }
@@ -70,7 +70,7 @@ impl Driver {
     /// Adds what waits already to the open turn, and ends it. No turn stays open while other tasks run.
     ///
     /// Documents that wait follow each request. A client that always has the next one ready would keep them waiting for good.
-    pub(super) fn complete_turn(&mut self, requests: &mut mpsc::Receiver<Asked>, was_asked: bool) {
+    pub(super) fn complete_turn(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, was_asked: bool) {
         let may_write = self.may_write();
         if self.turns.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {
             return;

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use collective_api::{PastChanges, Request, Response};
 use collective_core::event::Event;
-use collective_db::{PastChange, ReadPast, ShardId, unpack};
+use collective_db::{PastChange, ReadHistory, ShardId, unpack};
 use collective_types::name::MemberName;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::{Driver, LoopEvent};
 use crate::admin::RequestOrigin;
-use crate::handler::Asked;
+use crate::handler::PendingRequest;
 
 /// How often a member looks whether it lacks something.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
@@ -25,7 +25,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// When this member looks next, and what it has copied.
 #[derive(Debug)]
-pub(super) struct PastWatch {
+pub(super) struct HistoryWatch {
     pub(super) due: tokio::time::Instant,
     /// When it may copy again, and how long it waits after that.
     copies_at: tokio::time::Instant,
@@ -39,7 +39,7 @@ pub(super) struct PastWatch {
 
 type Heard = Arc<Mutex<BTreeSet<(ShardId, MemberName)>>>;
 
-impl PastWatch {
+impl HistoryWatch {
     pub(super) fn new() -> Self {
         let now = tokio::time::Instant::now();
         Self {
@@ -82,7 +82,7 @@ fn lock(heard: &Heard) -> MutexGuard<'_, BTreeSet<(ShardId, MemberName)>> {
 
 /// Copies the past of documents in the background, one part after the other.
 struct Copying {
-    own: ReadPast,
+    own: ReadHistory,
     others: Vec<MemberName>,
     /// The losses that a whole copy makes good.
     lost: BTreeMap<ShardId, u64>,
@@ -177,7 +177,7 @@ impl Copying {
     async fn ask(&self, member: &MemberName, question: Request) -> Option<Response> {
         let (answer, answered) = oneshot::channel();
         let request = Request::At { member: member.clone(), question: Box::new(question) };
-        let asked = Asked { request, by: RequestOrigin::default(), within: ANSWERED_WITHIN, answer };
+        let asked = PendingRequest { request, by: RequestOrigin::default(), within: ANSWERED_WITHIN, answer };
         self.to_loop.send(LoopEvent::Asked(asked)).ok()?;
         answered.await.ok().map(|answer| answer.whole())
     }

@@ -11,12 +11,12 @@ use tokio::time::Instant;
 
 use super::{Driver, LoopEvent, internal};
 use crate::enrol::{self, ENROL_WITHIN, Enrolled};
-use crate::handler::Asked;
+use crate::handler::PendingRequest;
 use crate::state::{self, PendingJoin, State};
 
 impl Driver {
     /// Handles a request. `gencert` without `--rotate` leaves the key as it is.
-    pub(super) fn on_asked(&mut self, asked: Asked) {
+    pub(super) fn on_asked(&mut self, asked: PendingRequest) {
         let Some(asked) = self.within_rights(asked) else { return };
         match asked.request {
             Request::Gencert { rotate: false } => {

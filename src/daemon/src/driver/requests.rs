@@ -14,7 +14,7 @@ use super::{Driver, LoopEvent, internal};
 use crate::actions::check_script;
 use crate::admin::RequestOrigin;
 use crate::files::Found;
-use crate::handler::Asked;
+use crate::handler::PendingRequest;
 use crate::imports;
 use crate::machine::random;
 use crate::passwords;
@@ -28,7 +28,7 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 static TURN: Semaphore = Semaphore::const_new(1);
 
 impl Driver {
-    pub(super) fn on_request(&mut self, mut asked: Asked) {
+    pub(super) fn on_request(&mut self, mut asked: PendingRequest) {
         // What another member would answer for itself, this one answers for itself.
         if let Request::At { member, question } = &asked.request
             && question.is_about_member()
@@ -45,14 +45,14 @@ impl Driver {
         let mut effects = self.core.log_reveal(&asked.request, &by, self.machine.now());
         effects.extend(self.core.note_reveal(&asked.request, asked.by.requester.as_ref(), self.machine.now()));
         self.perform(effects);
-        let Some(Asked { request, by, within, answer }) = self.answer_beside(asked) else { return };
+        let Some(PendingRequest { request, by, within, answer }) = self.answer_beside(asked) else { return };
         match request {
             request if passwords::are_clear_in(&request) => {
                 let (to_loop, machine, stored) =
                     (self.to_loop.clone(), Arc::clone(&self.machine), self.core.parts().stored());
                 // Hashing takes long, and so does comparing the hashes of many nodes.
                 tokio::task::spawn_blocking(move || match passwords::hash_in(request, &stored, machine.as_ref()) {
-                    Ok(request) => drop(to_loop.send(LoopEvent::Asked(Asked { request, by, within, answer }))),
+                    Ok(request) => drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer }))),
                     Err(_) => drop(answer.send(internal("the system gives no random bytes").into())),
                 });
             }
@@ -67,7 +67,7 @@ impl Driver {
                     (self.to_loop.clone(), Arc::clone(&self.machine), self.core.parts().stored());
                 // Reading a large inventory takes longer than a lease may wait.
                 tokio::task::spawn_blocking(move || match imports::read(&import, &stored, machine.as_ref()) {
-                    Ok(request) => drop(to_loop.send(LoopEvent::Asked(Asked { request, by, within, answer }))),
+                    Ok(request) => drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer }))),
                     Err(refusal) => drop(answer.send(refusal.into())),
                 });
             }
@@ -80,14 +80,14 @@ impl Driver {
                     Ok(()) if dry_run => {
                         let _ = answer.send(Response::done(format!("the definition of {action} is correct")).into());
                     }
-                    Ok(()) => self.pass_on(Asked { request, by, within, answer }),
+                    Ok(()) => self.pass_on(PendingRequest { request, by, within, answer }),
                 }
             }
             Request::ShareHook { ref hook, script: Some(ref text) } => match check_script(hook, text) {
                 Err(reason) => {
                     drop(answer.send(Refusal::new(ErrorCode::BadData, reason, "nothing was changed").into()));
                 }
-                Ok(()) => self.pass_on(Asked { request, by, within, answer }),
+                Ok(()) => self.pass_on(PendingRequest { request, by, within, answer }),
             },
             Request::Actions => drop(answer.send(Response::Actions(self.jobs.actions()).into())),
             Request::Configuration => {
@@ -95,7 +95,7 @@ impl Driver {
                 let _ = answer.send(Response::Done(done).into());
             }
             Request::Console(_) | Request::ConsoleLog { .. } => self.look_at_console(request, answer),
-            Request::Undo { .. } => self.undo(Asked { request, by, within, answer }),
+            Request::Undo { .. } => self.undo(PendingRequest { request, by, within, answer }),
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {
                 self.list_actions(answer);
             }
@@ -103,10 +103,10 @@ impl Driver {
                 let copy = self.core.parts().own_copy_without_quorum();
                 match copy.and_then(|copy| Some((self.jobs.look(action, arguments)?, copy))) {
                     Some((look, copy)) => look.begin(copy, nodes.clone(), within, answer),
-                    None => self.pass_on(Asked { request, by, within, answer }),
+                    None => self.pass_on(PendingRequest { request, by, within, answer }),
                 }
             }
-            request => self.pass_on(Asked { request, by, within, answer }),
+            request => self.pass_on(PendingRequest { request, by, within, answer }),
         }
     }
 
@@ -114,7 +114,7 @@ impl Driver {
     pub(super) fn answer_member(&mut self, id: JobId, node: NodeName, question: Request, until: Instant) {
         let (answer, answered) = oneshot::channel();
         let within = until.since(self.machine.now().boot);
-        let asked = Asked { request: question, by: RequestOrigin::default(), within, answer };
+        let asked = PendingRequest { request: question, by: RequestOrigin::default(), within, answer };
         let _ = self.to_loop.send(LoopEvent::Asked(asked));
         let to_loop = self.to_loop.clone();
         tokio::spawn(async move {
@@ -146,8 +146,8 @@ impl Driver {
     }
 
     /// Passes a request to the core.
-    fn pass_on(&mut self, asked: Asked) {
-        let Asked { request, by, within, answer } = asked;
+    fn pass_on(&mut self, asked: PendingRequest) {
+        let PendingRequest { request, by, within, answer } = asked;
         self.last_request = self.last_request.next();
         let id = self.last_request;
         let answer = match &request {
@@ -165,9 +165,14 @@ impl Driver {
     }
 
     /// Serves a request once this member has all that was acknowledged: the last change may be one that it has not heard of.
-    pub(super) fn catch_up_first(&mut self, asked: Asked) {
+    pub(super) fn catch_up_first(&mut self, asked: PendingRequest) {
         let (answer, answered) = oneshot::channel();
-        self.pass_on(Asked { request: Request::CatchUp, by: RequestOrigin::default(), within: asked.within, answer });
+        self.pass_on(PendingRequest {
+            request: Request::CatchUp,
+            by: RequestOrigin::default(),
+            within: asked.within,
+            answer,
+        });
         let to_loop = self.to_loop.clone();
         tokio::spawn(async move {
             match answered.await.map(Answer::whole) {
@@ -179,7 +184,7 @@ impl Driver {
     }
 
     /// Finds out what undoes a change, outside the loop because that takes all documents, and lets the core write it.
-    fn undo(&mut self, asked: Asked) {
+    fn undo(&mut self, asked: PendingRequest) {
         let Request::Undo { change, nodes, dry_run } = asked.request.clone() else { return };
         // It is found in the same documents as its plan.
         let target = Target::Nodes(String::new());
@@ -193,7 +198,7 @@ impl Driver {
         tokio::task::spawn_blocking(move || match moment.takeback(&change, nodes.as_deref()) {
             Ok(inventory) => {
                 let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run };
-                drop(to_loop.send(LoopEvent::Asked(Asked { request, ..asked })));
+                drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, ..asked })));
             }
             Err(refusal) => drop(asked.answer.send(refusal.into())),
         });
@@ -201,20 +206,20 @@ impl Driver {
 
     /// Answers a query about nodes and groups, a large one outside the loop, so that no lease waits for it. Returns any
     /// other request.
-    fn answer_beside(&self, asked: Asked) -> Option<Asked> {
+    fn answer_beside(&self, asked: PendingRequest) -> Option<PendingRequest> {
         let now = self.machine.now();
         if self.core.parts().must_wait_for_grants(&asked.request) {
             let to_loop = self.to_loop.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(ASK_AGAIN).await;
-                let _ =
-                    to_loop.send(LoopEvent::Asked(Asked { within: asked.within.saturating_sub(ASK_AGAIN), ..asked }));
+                let _ = to_loop
+                    .send(LoopEvent::Asked(PendingRequest { within: asked.within.saturating_sub(ASK_AGAIN), ..asked }));
             });
             return None;
         }
         let Some(mut moment) = self.core.parts().moment_for(&asked.request, now) else { return Some(asked) };
         self.past.iter().for_each(|past| moment.remember(past.clone()));
-        let Asked { request, answer, .. } = asked;
+        let PendingRequest { request, answer, .. } = asked;
         if moment.is_quick(&request) {
             let _ = answer.send(moment.answer(&request).into());
             return None;

@@ -5,14 +5,14 @@ use collective_core::core::Answer;
 use tokio::sync::oneshot;
 
 use super::Driver;
-use crate::handler::Asked;
+use crate::handler::PendingRequest;
 
 /// What stands for the text of an action or a hook, which may contain passwords.
 const HIDDEN: &str = "# Only who has the right `programs` may read this.\n";
 
 impl Driver {
     /// Returns a request that its sender may make, and refuses any other.
-    pub(super) fn within_rights(&self, mut asked: Asked) -> Option<Asked> {
+    pub(super) fn within_rights(&self, mut asked: PendingRequest) -> Option<PendingRequest> {
         let Some(person) = asked.by.requester.as_ref().and_then(|by| by.limited.clone()) else { return Some(asked) };
         let parts = self.core.parts();
         if let Err(refusal) = parts.check_rights(&person, &asked.request) {

@@ -80,9 +80,9 @@ mod tests {
 
     /// A saver that only records what it is asked for.
     #[derive(Clone, Debug, Default)]
-    struct Asked(Arc<Mutex<Vec<Ticket>>>);
+    struct PendingRequest(Arc<Mutex<Vec<Ticket>>>);
 
-    impl Saver for Asked {
+    impl Saver for PendingRequest {
         fn submit(&self, ticket: Ticket, _: Vec<StoredRecord>) {
             self.0.lock().expect("one thread").push(ticket);
         }
@@ -105,7 +105,7 @@ mod tests {
         let machine: Arc<dyn Machine> = Arc::new(Host::default());
         let state = State::open(&config, machine.as_ref()).expect("a new member");
         let mut driver = Driver::begin(&config, machine, state, Joining::default()).await.expect("a new life");
-        let asked = Asked::default();
+        let asked = PendingRequest::default();
         let (home, _) = driver.storage.take().expect("a session has its storage");
         driver.storage = Some((home, Box::new(asked.clone())));
         driver.unsaved.clear();

@@ -9,8 +9,8 @@ use collective_types::roster::{Change, Roster, RosterError};
 use collective_types::time::WallTime;
 
 use super::unusable;
-use crate::machine::{Home, Host, Key, Machine};
-use crate::persist::{self, Kept};
+use crate::machine::{Host, Key, Machine, Storage};
+use crate::persist::{self, Restored};
 use crate::state;
 
 /// The damage in a state directory.
@@ -63,7 +63,7 @@ pub(super) fn repair(home: &mut StateDir, keep: &str, is_agreed: bool) -> Result
 }
 
 /// Finds out what is lost and what is left.
-fn look(home: &mut StateDir) -> Result<(Loss, Kept), Refusal> {
+fn look(home: &mut StateDir) -> Result<(Loss, Restored), Refusal> {
     let needs_key = match home.load_identity(Key::Current) {
         Ok(identity) => identity.is_none(),
         // An intact key stays, whatever is wrong with its permissions or its disk.

@@ -6,8 +6,8 @@ use anyhow::anyhow;
 use collective_store::{DATABASE_FILE, Loaded, OnDamage, Store, StoreError, StoredRecord};
 use collective_types::roster::Roster;
 
-use crate::machine::{Home, OpenedStore};
-use crate::persist::{self, Kept};
+use crate::machine::{OpenedStore, Storage};
+use crate::persist::{self, Restored};
 
 /// The setting that marks records as about to be replaced by a new enrolment. Empty if they were kept after all.
 const LEAVING: &str = "leaving";
@@ -16,7 +16,7 @@ const LEAVING: &str = "leaving";
 ///
 /// # Errors
 /// When records are lost that nobody else can restore. Nothing was changed then.
-pub(super) fn open_records(home: &mut dyn Home, has_key: bool, dir: &Path) -> anyhow::Result<Box<dyn Store>> {
+pub(super) fn open_records(home: &mut dyn Storage, has_key: bool, dir: &Path) -> anyhow::Result<Box<dyn Store>> {
     let error = match home.open_store(OnDamage::Refuse) {
         Ok(OpenedStore { store, .. }) => return Ok(store),
         Err(error) => error,
@@ -40,7 +40,7 @@ pub(super) fn open_records(home: &mut dyn Home, has_key: bool, dir: &Path) -> an
 ///
 /// # Errors
 /// When documents are missing and nobody can restore them.
-pub(super) fn check_documents(kept: &Kept, dir: &Path) -> anyhow::Result<()> {
+pub(super) fn check_documents(kept: &Restored, dir: &Path) -> anyhow::Result<()> {
     if !kept.lacks_documents || can_be_refilled(kept) {
         return Ok(());
     }
@@ -50,14 +50,14 @@ pub(super) fn check_documents(kept: &Kept, dir: &Path) -> anyhow::Result<()> {
 
 /// Returns whether others can restore what this member's disk lost. They can if one of them votes: this member needs
 /// that vote for quorum, so it gets no seat before it has compared its documents with theirs.
-fn can_be_refilled(kept: &Kept) -> bool {
+fn can_be_refilled(kept: &Restored) -> bool {
     // A removed member has no seat, whatever it holds, and reports its removal.
     let others_vote = |roster: &Roster| roster.voters().iter().any(|voter| Some(*voter) != kept.me);
     kept.removed.is_some() || kept.roster.as_ref().is_some_and(others_vote)
 }
 
 /// Describes what happened, why this member does not start, and the ways out.
-fn refusal(what: &str, known: Option<&Kept>, path: &Path) -> anyhow::Error {
+fn refusal(what: &str, known: Option<&Restored>, path: &Path) -> anyhow::Error {
     let dir = path.display();
     let why = match known.and_then(|kept| kept.roster.as_ref()) {
         Some(roster) if roster.len() == 1 => "No other member has its data",
@@ -79,7 +79,7 @@ fn refusal(what: &str, known: Option<&Kept>, path: &Path) -> anyhow::Error {
 }
 
 /// Returns the error for a key that is missing beside intact records.
-pub(super) fn no_key(known: &Kept, dir: &Path) -> anyhow::Error {
+pub(super) fn no_key(known: &Restored, dir: &Path) -> anyhow::Error {
     refusal(&format!("{} has a database, but identity.key is missing", dir.display()), Some(known), dir)
 }
 

@@ -7,9 +7,9 @@ use collective_nodes::attributes::{GROUPS, Owner};
 use collective_nodes::schema;
 use collective_nodes::secrets::HIDDEN;
 
-use super::{Intake, Weight, cut};
+use super::{InventoryBuilder, Severity, cut};
 use crate::fields::{self, NODE};
-use crate::reading::is_called;
+use crate::options::is_called;
 use crate::{InventoryError, refuse, secrets};
 
 /// How a column, key or variable was read.
@@ -46,7 +46,7 @@ pub(crate) struct Name {
     shown: RefCell<Vec<String>>,
 }
 
-impl Intake {
+impl InventoryBuilder {
     /// Returns what a name stands for.
     pub(crate) fn name(&mut self, name: &str) -> Rc<Name> {
         let name = name.trim();
@@ -131,7 +131,7 @@ impl Intake {
         let unused = unused.iter().map(|word| format!("no group is made of {word:?}: no node has such a value"));
         for message in told.map(absent).chain(unused).collect::<Vec<_>>() {
             self.plan.is_misnamed = true;
-            self.report(Weight::Misfit, "", message);
+            self.report(Severity::Misfit, "", message);
         }
         // A column is not left out because some of its values are.
         let is_kept = |name: &str| self.names.get(name).is_some_and(|known| known.shown.borrow().len() > 1);

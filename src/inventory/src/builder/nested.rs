@@ -6,7 +6,7 @@ use std::fmt::Display;
 use collective_nodes::attributes::Owner;
 use collective_nodes::schema::{self, CONTROLLER, Values};
 
-use super::Intake;
+use super::InventoryBuilder;
 use crate::secrets;
 use crate::tree::{Place, Tree, Value};
 
@@ -15,7 +15,7 @@ const VAULT: &str = "Ansible's vault encrypts it; decrypt the file first: ansibl
 /// Maximum depth of lists and maps in one value.
 const DEPTH_MAX: usize = 32;
 
-impl Intake {
+impl InventoryBuilder {
     /// Stores all variables of a node or group.
     pub(crate) fn variables(&mut self, owner: &Owner, variables: &Tree<'_>, place: &Place<'_>) {
         match &*variables.open() {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 /// Returns the path from a name back to itself. `next` returns the names on which a name depends.
-pub fn circle(start: &str, next: &dyn Fn(&str) -> Vec<String>) -> Option<Vec<String>> {
+pub fn find_cycle(start: &str, next: &dyn Fn(&str) -> Vec<String>) -> Option<Vec<String>> {
     let mut seen = BTreeSet::new();
     // All paths so far. The last one is extended next.
     let mut paths = vec![vec![start.to_owned()]];
@@ -37,8 +37,8 @@ mod tests {
             };
             others.iter().map(|name| (*name).to_owned()).collect()
         };
-        assert_eq!(circle("a", &next).expect("a circle"), ["a", "b", "c", "a"]);
-        assert_eq!(circle("d", &next), None, "it leads to a circle, but is in none");
-        assert_eq!(circle("x", &next), None);
+        assert_eq!(find_cycle("a", &next).expect("a circle"), ["a", "b", "c", "a"]);
+        assert_eq!(find_cycle("d", &next), None, "it leads to a circle, but is in none");
+        assert_eq!(find_cycle("x", &next), None);
     }
 }

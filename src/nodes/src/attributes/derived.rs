@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use collective_types::name::NodeName;
 
-use super::lineage::{Effective, Lineage, Origin, all_typed};
+use super::inheritance::{Effective, Lineage, Origin, all_typed};
 use super::{GROUPS, NODERANGE, Owner, Source};
 use crate::expression::{Expression, Failure, has_braces};
 use crate::schema::{self, Values};

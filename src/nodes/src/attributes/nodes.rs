@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use collective_types::name::{GroupName, NodeName};
 
 use super::derived::{Derivation, Texts};
-use super::lineage::{is_inherited, listed};
+use super::inheritance::{is_inherited, listed};
 use super::{EVERYTHING, GROUPS, NODERANGE, Row, Source};
 use crate::expression::has_braces;
 use crate::noderange::{self, Comparison, NoderangeError, NoderangeProblem, Universe};

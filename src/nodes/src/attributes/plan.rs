@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use collective_types::name::{AttributeName, GroupName, MemberName};
 
-use super::lineage::{list_text, listed};
+use super::inheritance::{list_text, listed};
 use super::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, NODES, Owner, PRESENT, Problem, Source, check_name, check_of_node,
 };

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
 use super::derived::{Derivation, Texts, may_be_derived};
-use super::lineage::is_inherited;
+use super::inheritance::is_inherited;
 use super::{EVERYTHING, Source};
 use crate::expression::{Expression, has_braces};
 use crate::schema;

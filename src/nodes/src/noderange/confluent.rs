@@ -10,7 +10,7 @@
 //! Some expressions are impossible there: patterns with parentheses, several pages, and names that do not exist yet.
 
 use super::evaluate::{ALL, EVERYTHING};
-use super::spelling::{Piece, count, each, range};
+use super::name_ranges::{Piece, count, each, range};
 use super::{Atom, Expression, Operator, Page, Selection};
 
 /// Returns whether a name exists.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_types::name::natural_cmp;
 
 use super::foreign::meant_as_range;
-use super::spelling::{count, each, range};
+use super::name_ranges::{count, each, range};
 use super::{
     Atom, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, Page, Selection, Step, Universe, WORK_MAX,
 };

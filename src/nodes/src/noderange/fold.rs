@@ -2,7 +2,7 @@
 
 use collective_types::name::natural_cmp;
 
-use super::spelling::{DIGITS_MAX, split_numbers};
+use super::name_ranges::{DIGITS_MAX, split_numbers};
 
 /// Returns the short noderange for these names: `n[1:3,5],r1u[01:10]`.
 ///

@@ -9,7 +9,7 @@ use winnow::prelude::*;
 use winnow::token::{any, take_till, take_while};
 
 use super::condition::{Comparison, Pattern};
-use super::spelling::{Choice, Piece, count, count_choices, item};
+use super::name_ranges::{Choice, Piece, count, count_choices, item};
 use super::{
     Atom, EXPRESSION_BYTES_MAX, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, PIECES_MAX, Page,
     Selection, Step, WORK_MAX, foreign,

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::vital::VITAL_FILE;
+use crate::metadata_copy::VITAL_FILE;
 
 /// Creates a state directory with a member's records and one change of a document.
 fn written() -> tempfile::TempDir {

@@ -5,7 +5,7 @@ use collective_testing::runs_apart;
 
 use super::damage::{loaded, small};
 use super::*;
-use crate::cuts::{cuts_during, fail_next_sync, put};
+use crate::power_loss::{cuts_during, fail_next_sync, put};
 
 #[test]
 fn a_new_store_outlives_a_power_cut_with_all_that_was_acknowledged_and_its_copy() {

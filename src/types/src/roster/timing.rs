@@ -21,7 +21,7 @@ pub struct Timing {
     /// The time limit of a direct probe, in milliseconds; less than the period.
     #[n(3)]
     pub probe_timeout_ms: u32,
-    /// The minimum time a suspect has to refute, in protocol periods (see `protocols/swim.rs`).
+    /// The minimum time a suspect has to refute, in protocol periods (see `src/protocols/src/swim.rs`).
     #[n(4)]
     pub suspicion_mult: u8,
     /// The gossip interval of chitchat, in milliseconds.

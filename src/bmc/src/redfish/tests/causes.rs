@@ -6,15 +6,15 @@ use serde_json::{Value, json};
 
 use super::fake::Fake;
 use super::machines::{link, put, put_all, set, status, verdict, well};
-use super::{PATIENCE, access, ask, ask_as, said, trouble};
-use crate::{Access, Patience};
+use super::{TIMEOUTS, access, ask, ask_as, said, trouble};
+use crate::{Access, Timeouts};
 
 fn in_chassis(fake: &Fake, place: &str, value: Value) {
     fake.state().edit("/redfish/v1/Chassis/1U", place, value);
 }
 
 fn hurried(fake: &Fake) -> Access {
-    Access { patience: Patience { extras: Duration::ZERO, ..PATIENCE }, ..access(fake) }
+    Access { timeouts: Timeouts { extras: Duration::ZERO, ..TIMEOUTS }, ..access(fake) }
 }
 
 fn broken(name: &str) -> Value {

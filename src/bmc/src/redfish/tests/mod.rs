@@ -13,11 +13,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::{Access, Answer, BmcError, Patience, perform};
+use crate::{Access, Answer, BmcError, Timeouts, perform};
 use fake::{Fake, PASSWORD, RESET, Reply, Request, SYSTEM, USER, status};
 
 /// Long enough for loopback, and short enough to wait for.
-const PATIENCE: Patience = Patience {
+const TIMEOUTS: Timeouts = Timeouts {
     answer: Duration::from_secs(5),
     recovery: Duration::from_millis(300),
     machine: Duration::from_millis(300),
@@ -37,7 +37,7 @@ fn access(fake: &Fake) -> Access {
         "BMC_PIN" => Some(fake.pin.clone()),
         _ => None,
     };
-    Access { patience: PATIENCE, ..Access::read(variable).expect("a good environment") }
+    Access { timeouts: TIMEOUTS, ..Access::read(variable).expect("a good environment") }
 }
 
 fn ask_as(access: &Access, line: &str) -> Result<Answer, BmcError> {
@@ -324,7 +324,7 @@ fn a_controller_that_starts_is_asked_again_but_gets_no_command_twice() {
 
     for answer in [503, 0] {
         let fake = Fake::start(move |request, _| if request.is("POST", RESET) { status(answer) } else { None });
-        let access = Access { patience: Patience { answer: Duration::from_secs(1), ..PATIENCE }, ..access(&fake) };
+        let access = Access { timeouts: Timeouts { answer: Duration::from_secs(1), ..TIMEOUTS }, ..access(&fake) };
         ask_as(&access, "power on").expect_err("nobody knows whether it was carried out");
         assert_eq!(resets(&fake), ["On"]);
     }
@@ -333,7 +333,7 @@ fn a_controller_that_starts_is_asked_again_but_gets_no_command_twice() {
 #[test]
 fn what_was_not_sent_dies_with_its_connection() {
     let fake = Fake::start(|request, _| if request.is("POST", RESET) { status(0) } else { None });
-    let access = Access { patience: Patience { answer: Duration::from_secs(1), ..PATIENCE }, ..access(&fake) };
+    let access = Access { timeouts: Timeouts { answer: Duration::from_secs(1), ..TIMEOUTS }, ..access(&fake) };
     assert_eq!(ask_as(&access, "power on"), Err(BmcError::unknown_outcome()));
     // The system drops what waits in a connection exactly if it resets it.
     assert_eq!(fake.state().ended, Some(ErrorKind::ConnectionReset));
@@ -346,7 +346,7 @@ fn a_controller_that_restarts_need_not_answer() {
             let is_it = request.method == method && request.path.starts_with("/redfish/v1/Managers");
             if is_it { status(0) } else { None }
         });
-        let access = Access { patience: Patience { answer: Duration::from_secs(1), ..PATIENCE }, ..access(&fake) };
+        let access = Access { timeouts: Timeouts { answer: Duration::from_secs(1), ..TIMEOUTS }, ..access(&fake) };
         assert_eq!(ask_as(&access, "restart"), answer);
     }
 }

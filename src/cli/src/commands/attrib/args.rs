@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use collective_api::Wait;
 
-use crate::history::{HistoryArgs, UndoArgs};
+use crate::commands::history::{HistoryArgs, UndoArgs};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]

@@ -18,11 +18,11 @@ use collective_nodes::secrets::Keyring;
 use collective_types::time::{WallTime, millis};
 
 use super::{BACKUP_BYTES_MAX, Backup, LONG_TIMEOUT};
+use crate::commands::export::confluent;
+use crate::commands::export::formats::{Group, Node, NodeValue, Site};
+use crate::commands::import::note_undo;
+use crate::commands::import::summary::{shorten, summary};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use crate::export::confluent;
-use crate::export::formats::{Group, Node, NodeValue, Site};
-use crate::import::note_undo;
-use crate::import::summary::{shorten, summary};
 use crate::shared::{MANY_TIMEOUT, is_attended};
 use crate::text::Text;
 

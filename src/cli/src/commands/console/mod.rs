@@ -17,10 +17,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::keyboard::{Key, Keys, RawTerminal};
-use super::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node, refuse, unexpected};
-use super::options::Format;
-use super::render::Form;
-use super::shared::own_number;
+use crate::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node, refuse, unexpected};
+use crate::options::Format;
+use crate::render::Form;
+use crate::shared::own_number;
 
 /// How long one request keeps a console open. Another one follows.
 const HOLD: Duration = Duration::from_secs(3_000);
@@ -53,7 +53,7 @@ for 2 s, or after --timeout.
 
 The node needs the address of its management controller and a user there, as for `collective power`.
 The console is reached over IPMI; for others, give an action of your own the name `console`.")]
-pub(super) struct ConsoleArgs {
+pub(crate) struct ConsoleArgs {
     /// Only watch
     #[arg(short, long, conflicts_with_all = ["take", "log"])]
     watch: bool,
@@ -74,7 +74,7 @@ pub(super) struct ConsoleArgs {
 }
 
 /// Connects with a console, or prints what was recorded of it.
-pub(super) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8, Failure> {
+pub(crate) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8, Failure> {
     let node = one_node(&args.node)?;
     if args.log {
         return print_log(cx, node, args.since.as_deref(), args.limit);
@@ -512,7 +512,7 @@ fn typed() -> mpsc::Receiver<Vec<u8>> {
 
 /// Waits for a signal to end, so that the terminal is restored.
 async fn signalled() {
-    let wait = || tokio::task::spawn_blocking(super::shared::interrupted);
+    let wait = || tokio::task::spawn_blocking(crate::shared::interrupted);
     if !matches!(wait().await, Ok(Some(_))) {
         std::future::pending::<()>().await;
     }

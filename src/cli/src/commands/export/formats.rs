@@ -108,7 +108,7 @@ pub(super) mod testing {
     use super::*;
 
     /// Two racks, and three nodes of which one is in both; values that need care.
-    pub(in crate::export) fn site() -> Site {
+    pub(in crate::commands::export) fn site() -> Site {
         let texts = |texts: &[(&str, &str)]| -> BTreeMap<String, String> {
             texts.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
         };
@@ -166,7 +166,7 @@ pub(super) mod testing {
 
     /// Imports an export, and returns each value as `owner attribute=value`, and the groups of each node.
     #[track_caller]
-    pub(in crate::export) fn read_back(text: &str, file: &str) -> Vec<String> {
+    pub(in crate::commands::export) fn read_back(text: &str, file: &str) -> Vec<String> {
         let reading = Reading { file: Some(file.to_owned()), strict: true, ..Reading::default() };
         let import = Import { format: ImportFormat::As(Box::new(reading)), document: text.to_owned(), dry_run: false };
         let plan = read(&import).unwrap_or_else(|error| panic!("{error}\n{text}"));
@@ -184,7 +184,7 @@ pub(super) mod testing {
     }
 
     /// Returns what an import must find in a format that keeps everything.
-    pub(in crate::export) fn everything() -> Vec<String> {
+    pub(in crate::commands::export) fn everything() -> Vec<String> {
         let mut expected = vec![
             "group big noderange=n2-n3".to_owned(),
             "group everything collective.failback=prefer".to_owned(),

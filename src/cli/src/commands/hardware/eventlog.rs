@@ -6,9 +6,9 @@ use clap::Args;
 use collective_api::{ActionResult, ErrorCode};
 
 use super::{MachineArgs, NOT_READ, keep_lines};
+use crate::commands::run::{Order, Run};
 use crate::context::{Context, Failure, refuse};
 use crate::options::duration;
-use crate::run::{Order, Run};
 
 /// Which events of which machines.
 #[derive(Debug, Args)]

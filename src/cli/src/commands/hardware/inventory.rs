@@ -7,16 +7,16 @@ use collective_api::{ActionResult, Ran};
 use serde_json::json;
 
 use super::{HELP, NOT_READ, listed, note_unread, store};
+use crate::commands::run::{Order, Run, RunOptions, trouble};
 use crate::context::{Context, Failure};
 use crate::options::Format;
-use crate::run::{Manner, Order, Run, trouble};
 
 /// What to learn of which machines.
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct InventoryArgs {
     #[command(flatten)]
-    manner: Manner,
+    manner: RunOptions,
     /// Which nodes
     noderange: String,
     /// Only these: model, serial, uuid, mac, firmware, or the first word of another line; default: all

@@ -6,10 +6,10 @@ use clap::Args;
 use collective_api::{ActionResult, Ran};
 
 use super::{HELP, NOT_READ, keep_lines, listed, note_unread};
+use crate::commands::export::formats::cell;
+use crate::commands::run::{Order, Run, RunOptions};
 use crate::context::{Context, Failure};
-use crate::export::formats::cell;
 use crate::options::Format;
-use crate::run::{Manner, Order, Run};
 use crate::text::shown;
 
 /// Which sensors of which machines.
@@ -17,7 +17,7 @@ use crate::text::shown;
 #[command(after_help = HELP)]
 pub(crate) struct SensorsArgs {
     #[command(flatten)]
-    manner: Manner,
+    manner: RunOptions,
     /// Which nodes
     noderange: String,
     /// Names of sensors, or kinds: temperature, fans, power, energy, voltage, current; default: all

@@ -10,9 +10,9 @@ use collective_api::{EntityAttributes, Request, Response, Target};
 
 use self::command::Command;
 pub(crate) use self::command::quoted;
+use crate::commands::run::{Order, Run, RunOptions, may_be_sent};
 use crate::context::{Context, Failure, unexpected};
 use crate::options::Format;
-use crate::run::{Manner, Order, Run, may_be_sent};
 use crate::shared::MANY_TIMEOUT;
 use crate::text::Text;
 
@@ -27,7 +27,7 @@ only reach the machines after --: collective shell n1 -- dnf --help
 shell. Other braces, such as those of awk and ${HOME}, stay as they are.")]
 pub(crate) struct ShellArgs {
     #[command(flatten)]
-    manner: Manner,
+    manner: RunOptions,
     /// Log in as this user
     #[arg(short, long, alias = "loginname", value_name = "NAME", default_value = "root")]
     login: String,

@@ -14,10 +14,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::inventory::facts;
+use crate::commands::run::trouble;
 use crate::context::{Context, Failure, unexpected};
 use crate::format::fold_for_people;
 use crate::options::Format;
-use crate::run::trouble;
 use crate::shared::MANY_TIMEOUT;
 use crate::text::Text;
 

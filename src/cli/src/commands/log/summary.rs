@@ -9,9 +9,9 @@ use collective_types::time::{WallTime, time_text};
 use serde::Serialize;
 
 use super::table::Table;
+use crate::commands::watch::judge;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use crate::text::Text;
-use crate::watch::judge;
 
 /// The states that the next shift should know of.
 const NOTABLE: [&str; 5] = ["off", "warning", "critical", "failed", STATE_UNKNOWN];

@@ -10,7 +10,7 @@ use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, R
 use collective_types::name::NodeName;
 use futures_util::{StreamExt, stream};
 
-use super::{Order, RUN_TIMEOUT, Run, takeover};
+use super::{Order, RUN_TIMEOUT, Run, failover};
 use crate::context::{Context, Failure, refuse};
 
 /// How many requests are under way at once. The daemon's socket serves 64 clients, and others need it, too.
@@ -32,12 +32,12 @@ impl Run {
     ) -> Result<Ran, Failure> {
         let at_once = at_once.into_iter().chain(self.manner.at_once).min();
         let mut ran = Ran::default();
-        takeover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
-        let late = takeover::late_nodes(cx, &ran, within(self.deadline, RUN_TIMEOUT));
+        failover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
+        let late = failover::late_nodes(cx, &ran, within(self.deadline, RUN_TIMEOUT));
         orders.retain(|(node, _)| late.contains(node));
         if !orders.is_empty() {
             sleep(within(self.deadline, self.manner.every.unwrap_or_default()));
-            takeover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
+            failover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
         }
         Ok(self.with_left_out(ran))
     }
@@ -90,7 +90,7 @@ impl Run {
         }
         let (dialer, deadline, limit) = (cx.dialer(), self.deadline, cx.timeout.unwrap_or(RUN_TIMEOUT));
         let with_request = |(arguments, nodes): (&[String], Vec<_>)| {
-            let folded = takeover::fold(nodes.iter().copied());
+            let folded = failover::fold(nodes.iter().copied());
             (self.request(&Order::new(&folded, action, arguments), folded, None), nodes)
         };
         let parts: Vec<_> = parts.into_iter().map(with_request).collect();

@@ -4,14 +4,18 @@ use collective_api::{ErrorCode, NODES_UNASKED_MAX};
 use collective_types::count::count;
 
 use super::preview::Preview;
-use super::{Manner, Order, known_actions};
+use super::{Order, RunOptions, known_actions};
+use crate::commands::data;
+use crate::commands::hardware::nodes_of;
 use crate::context::{Context, Failure, refuse};
-use crate::data;
-use crate::machines::nodes_of;
 use crate::shared::{ask_above, is_attended};
 
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
-pub(super) fn ask_first(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> Result<Option<Preview>, Failure> {
+pub(super) fn ask_first(
+    cx: &mut Context<'_, '_>,
+    order: &Order,
+    manner: &RunOptions,
+) -> Result<Option<Preview>, Failure> {
     if !manner.yes {
         if let Some(agreed) = ask_at_terminal(cx, order, manner)? {
             return Ok(Some(agreed));
@@ -25,7 +29,7 @@ pub(super) fn ask_first(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner
 }
 
 /// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.
-fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &Manner) -> Result<Option<Preview>, Failure> {
+fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &RunOptions) -> Result<Option<Preview>, Failure> {
     if !is_attended(cx) {
         return Ok(None);
     }

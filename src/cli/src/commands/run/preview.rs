@@ -11,11 +11,11 @@ use collective_types::count::count;
 use collective_types::name::{NodeName, natural_cmp};
 use serde::Serialize;
 
-use super::{Order, takeover, trouble};
+use super::{Order, failover, trouble};
+use crate::commands::hardware::nodes_of;
+use crate::commands::reserve::under_way;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::machines::nodes_of;
 use crate::render::{machines, shortened};
-use crate::reserve::under_way;
 use crate::text::Text;
 
 /// The attributes that say where a machine is, each with its word.
@@ -89,7 +89,7 @@ impl Preview {
     /// Returns whether the names still mean the same machines, as far as their places tell. With `anyway`, no reservation may
     /// have come since, either.
     pub(super) fn still_holds(&self, cx: &mut Context<'_, '_>, anyway: bool) -> Result<bool, Failure> {
-        let range = takeover::fold(&self.nodes);
+        let range = failover::fold(&self.nodes);
         let now = nodes_of(cx, &range)?;
         if now.iter().collect::<BTreeSet<_>>() != self.nodes.iter().collect() || places(cx, &self.nodes) != self.places
         {
@@ -175,7 +175,7 @@ fn refusals(cx: &mut Context<'_, '_>, reserved: &[ReservedNodes]) -> BTreeMap<No
 /// Counts the machines that are on and off, and those among them of which a monitor has said so.
 fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) -> (BTreeMap<String, usize>, usize) {
     let (mut power, mut unknown) = (BTreeMap::new(), nodes.iter().collect::<BTreeSet<_>>());
-    let request = Request::Machines { nodes: Some(takeover::fold(nodes)), each: true };
+    let request = Request::Machines { nodes: Some(failover::fold(nodes)), each: true };
     if let Some(Response::Machines(found)) = cx.ask_besides(&request, ANSWER_TIMEOUT) {
         let is_often = |every: &u64| (1..=MONITOR_TRUSTED_MS).contains(every);
         let watched =
@@ -190,7 +190,7 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
     let last_known = nodes.len().saturating_sub(unknown.len());
     // An own action may stand in the place of the shipped one, and switch with any word.
     let may_ask = known.iter().any(|known| known.action == POWER && known.reads.iter().any(|word| word == "status"));
-    let question = Request::run(takeover::fold(unknown.iter().copied()), POWER, vec!["status".to_owned()]);
+    let question = Request::run(failover::fold(unknown.iter().copied()), POWER, vec!["status".to_owned()]);
     if may_ask
         && !unknown.is_empty()
         && let Some(Response::Ran(ran)) = cx.ask_besides(&question, ASKED_WITHIN)
@@ -209,7 +209,7 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
 
 /// Counts the nodes in each place.
 fn places(cx: &mut Context<'_, '_>, nodes: &[NodeName]) -> BTreeMap<&'static str, BTreeMap<String, usize>> {
-    let (target, names) = (Target::Nodes(takeover::fold(nodes)), PLACES.map(|(name, _)| name.to_owned()).into());
+    let (target, names) = (Target::Nodes(failover::fold(nodes)), PLACES.map(|(name, _)| name.to_owned()).into());
     let request = Request::Attributes { target, names, blame: false, stale: false };
     let mut places: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
     let Some(Response::Attributes(found)) = cx.ask_besides(&request, ANSWER_TIMEOUT) else { return places };

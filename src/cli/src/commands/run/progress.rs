@@ -18,7 +18,7 @@ use crate::shared::own_number;
 const EVERY: Duration = Duration::from_millis(500);
 
 /// What was shown of a run.
-pub(super) struct SoFar {
+pub(super) struct Progress {
     number: u64,
     /// Whether results are printed as they come. Equal ones are printed once, when all are there.
     prints: bool,
@@ -31,7 +31,7 @@ pub(super) struct SoFar {
     printed: BTreeSet<NodeName>,
 }
 
-impl SoFar {
+impl Progress {
     /// Prepares to watch a run; none if nothing would be shown.
     pub(super) fn new(cx: &Context<'_, '_>, fold: bool) -> Option<Self> {
         let is_seen = cx.io.stdout_is_terminal && std::io::stderr().is_terminal();

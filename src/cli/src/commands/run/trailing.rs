@@ -2,9 +2,9 @@
 
 use collective_api::ErrorCode;
 
+use crate::commands::help;
 use crate::context::{Context, Failure, refuse};
 use crate::shared::is_attended;
-use crate::topics;
 
 const HELP: &str = "--help";
 const DRY_RUN: &str = "--dry-run";
@@ -18,7 +18,7 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
             && cx.typed.iter().find(|word| *word == option || *word == PASS_ON).is_some_and(|word| word == option)
     };
     if is_asked(HELP) {
-        topics::help(cx, &[command.to_owned()])?;
+        help::help(cx, &[command.to_owned()])?;
         // Also with --quiet: a script must not believe that it has run the command.
         writeln!(
             cx.io.stderr,

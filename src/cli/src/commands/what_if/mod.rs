@@ -11,11 +11,11 @@ use collective_api::{Forecast, Request, Response, Tolerance};
 use collective_types::count::count;
 use collective_types::name::MemberName;
 
-use super::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use super::format::fold_for_people;
-use super::options::Format;
-use super::render::{Form, shortened};
-use super::text::Text;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::format::fold_for_people;
+use crate::options::Format;
+use crate::render::{Form, shortened};
+use crate::text::Text;
 
 /// What `collective what-if` is told.
 #[derive(Debug, Args)]
@@ -39,7 +39,7 @@ Exit codes with --simulate: 0 nothing is lost; 1 for a while no server can write
 manager longer than a takeover; 3 a step did not hold; 2 or 4 the collective broke a promise; 65 the
 file has a mistake.")]
 #[group(required = true, multiple = false)]
-pub(super) struct WhatIfArgs {
+pub(crate) struct WhatIfArgs {
     /// The members, as in `collective members`
     #[arg(long, value_name = "MEMBERS")]
     lose: Option<String>,
@@ -49,7 +49,7 @@ pub(super) struct WhatIfArgs {
 }
 
 /// Prints what happens if members are lost. The exit code is 0 if writing goes on and every node keeps a manager.
-pub(super) fn what_if(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Failure> {
+pub(crate) fn what_if(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Failure> {
     if let Some(faults) = &args.simulate {
         return simulate::simulate(cx, faults);
     }
@@ -72,7 +72,7 @@ pub(super) fn what_if(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8,
 }
 
 /// Notes which nodes nobody can take over from a member, before it gives them up.
-pub(super) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
+pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
     // A member of an older release cannot tell.
     let Ok(forecast) = forecast(cx, vec![name.clone()]) else { return Ok(()) };
     stranded(&forecast).iter().try_for_each(|line| cx.note(line))

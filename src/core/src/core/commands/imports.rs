@@ -14,14 +14,14 @@ use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 use collective_types::time::Instant;
 
-use crate::api::plans::{PlannedWrite, describe};
-use crate::api::refusals::refuse_attribute;
-use crate::api::releases::is_long;
 use crate::core::Core;
-use crate::data::asked::{Asked, Wish};
-use crate::data::records::{put_record, record_ahead};
+use crate::data::manager_records::{put_record, record_ahead};
+use crate::data::tracked_writes::{TrackedWrite, WriteIntent};
 use crate::event::RequestId;
-use crate::parts::Parts;
+use crate::queries::plans::{PlannedWrite, describe};
+use crate::queries::refusals::refuse_attribute;
+use crate::queries::releases::is_long;
+use crate::view::CoreView;
 
 /// Maximum number of nodes that one turn processes. With twenty attributes each, that takes a few milliseconds.
 const TURN_NODES: usize = 200;
@@ -269,7 +269,7 @@ impl Core {
 
     fn finish_import(&mut self, import: Import) {
         let Import { id, mut plan, changes, unknown_managers, until, done, answer, .. } = import;
-        let asked = Asked { what: Wish::Import(Box::new(done)), is_again: answer.is_some() };
+        let asked = TrackedWrite { what: WriteIntent::Import(Box::new(done)), is_again: answer.is_some() };
         if let Some(answer) = answer {
             return self.write_again(id, answer, (plan.puts, plan.unchanged), asked, (Wait::Majority, until));
         }
@@ -317,7 +317,11 @@ impl Core {
 }
 
 /// Computes what one part would write.
-fn plan_part(parts: Parts<'_>, import: &mut Import, mut part: collective_inventory::Inventory) -> Result<(), Refusal> {
+fn plan_part(
+    parts: CoreView<'_>,
+    import: &mut Import,
+    mut part: collective_inventory::Inventory,
+) -> Result<(), Refusal> {
     if !import.strict {
         let members: BTreeSet<MemberName> = parts.cx.roster.members().map(|member| member.name.clone()).collect();
         for (value, owners) in part.remove_unknown_managers(&members) {
@@ -367,7 +371,7 @@ fn plan_part(parts: Parts<'_>, import: &mut Import, mut part: collective_invento
 }
 
 /// Leaves out nodes whose names a member of an older release could not read, so that the rest can be imported.
-fn leave_long_names_out(parts: Parts<'_>, inventory: &mut collective_inventory::Inventory) {
+fn leave_long_names_out(parts: CoreView<'_>, inventory: &mut collective_inventory::Inventory) {
     let long: Vec<_> = inventory.nodes.keys().filter(|node| is_long(node)).cloned().collect();
     if long.is_empty() {
         return;
@@ -382,7 +386,7 @@ fn leave_long_names_out(parts: Parts<'_>, inventory: &mut collective_inventory::
 
 /// Returns the first records of restored nodes that were never managed here. Another collective may have managed them,
 /// with fencing tokens that nobody remembers. The new ones start from the present time, as after a recovery (R11).
-fn records_of_restored(parts: Parts<'_>, puts: &[Put]) -> Vec<Put> {
+fn records_of_restored(parts: CoreView<'_>, puts: &[Put]) -> Vec<Put> {
     let record =
         ManagerRecord::of_nobody(FencingToken { generation: parts.cx.now.wall.0 / 1_000, ..FencingToken::default() });
     let is_new = |put: &&Put| {
@@ -396,7 +400,7 @@ fn records_of_restored(parts: Parts<'_>, puts: &[Put]) -> Vec<Put> {
 
 /// Adds a note for each name that both a node and a group have. Those within the inventory were reported when it
 /// was read.
-fn note_namesakes(parts: Parts<'_>, import: &mut Import, part: &collective_inventory::Inventory) {
+fn note_namesakes(parts: CoreView<'_>, import: &mut Import, part: &collective_inventory::Inventory) {
     let stored = parts.data.documents.ahead();
     let nodes = part.nodes.keys().filter(|node| {
         GroupName::new(node.as_str()).is_ok_and(|name| !import.groups.contains(&name) && stored.group_exists(&name))
@@ -411,6 +415,6 @@ fn note_namesakes(parts: Parts<'_>, import: &mut Import, part: &collective_inven
 }
 
 /// Returns when the next turn is due: at once, if there is an import and nothing to wait for.
-pub(crate) fn next_due(imports: &Imports, parts: Parts<'_>) -> Option<Instant> {
+pub(crate) fn next_due(imports: &Imports, parts: CoreView<'_>) -> Option<Instant> {
     imports.front().filter(|_| parts.leases.changing_over.is_none()).map(|_| parts.cx.now.boot)
 }

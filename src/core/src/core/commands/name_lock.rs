@@ -12,7 +12,7 @@
 //! lowers its own until the other is done. Clocks only decide who goes first.
 //!
 //! Nobody waits for the flag of a member that is down. But its disk may have a renaming that no other one has, so the two names
-//! in the flag stay as they are until it is back. Earlier releases raise no flag; `data/second_names.rs` mends what happens then.
+//! in the flag stay as they are until it is back. Earlier releases raise no flag; `src/core/src/data/duplicate_names.rs` mends what happens then.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,7 +26,7 @@ use super::Deferred;
 use crate::core::Core;
 use crate::data::writes::{NewWrite, OnConfirmed};
 use crate::event::RequestId;
-use crate::parts::Parts;
+use crate::view::CoreView;
 
 /// For how many leases others wait for a flag. Its member may be alive and yet unable to lower it.
 const AWAITED_FOR: u32 = 15;
@@ -126,7 +126,7 @@ impl NameLock {
 
 impl Core {
     /// Carries an order out, in this member's turn if it ends names.
-    pub(super) fn obey_in_turn(&mut self, order: Deferred) {
+    pub(super) fn execute_with_lock(&mut self, order: Deferred) {
         match Flag::of(&order.request, self.cx.now.wall.0) {
             Some(flag) if self.cx.roster.len() > 1 && may_raise_flag(self.parts()) => {
                 self.name_lock.waiting.push_back((order, flag));
@@ -293,7 +293,7 @@ impl Core {
 }
 
 /// Returns whether a flag can be written. Otherwise the order cannot be written either, and is refused.
-fn may_raise_flag(parts: Parts<'_>) -> bool {
+fn may_raise_flag(parts: CoreView<'_>) -> bool {
     parts.may_catch_up() && parts.check_others_store().is_ok()
 }
 

@@ -9,11 +9,11 @@ use collective_types::time::Instant;
 
 use super::{Deferred, secrets};
 use crate::core::Core;
-use crate::parts::Parts;
+use crate::view::CoreView;
 
 /// An order that waits for comparisons of documents.
 #[derive(Debug)]
-pub(crate) struct CatchingUp {
+pub(crate) struct ReadBarrier {
     pub(crate) order: Deferred,
     /// Only comparisons after this one tell what was there when the order came.
     after: u64,
@@ -27,16 +27,16 @@ impl Core {
         let depends_on_rights = self.cx.limited(order.id).is_some() && order.request.needs() == Needs::Seat;
         let depends = || depends_on_rights || depends_on_data(self.parts(), &order.request);
         if self.parts().may_catch_up() && !self.data.has_caught_up(&self.cx, after) && depends() {
-            self.catching_up.push(CatchingUp { order, after });
+            self.catching_up.push(ReadBarrier { order, after });
         } else {
-            self.obey(order);
+            self.execute(order);
         }
     }
 
     /// Carries out the orders that have waited for long enough, and goes on comparing for the others.
     pub(crate) fn continue_catching_up(&mut self) {
         let now = self.cx.now.boot;
-        for CatchingUp { order, after } in std::mem::take(&mut self.catching_up) {
+        for ReadBarrier { order, after } in std::mem::take(&mut self.catching_up) {
             if now >= order.until {
                 let message = "this member did not get the latest changes from a majority in time; nothing was done";
                 let hint = "look with `collective status`, then try again";
@@ -46,9 +46,9 @@ impl Core {
             } else if let Err(refusal) = self.parts().check_allowed(&order.request) {
                 self.cx.reply(order.id, refusal);
             } else if self.parts().may_catch_up() && !self.data.has_caught_up(&self.cx, after) {
-                self.catching_up.push(CatchingUp { order, after });
+                self.catching_up.push(ReadBarrier { order, after });
             } else {
-                self.obey(order);
+                self.execute(order);
             }
         }
         if let Some(last) = self.catching_up.last() {
@@ -58,7 +58,7 @@ impl Core {
 }
 
 /// Returns whether an order may mean something else on a member that lacks a write.
-fn depends_on_data(parts: Parts<'_>, order: &Request) -> bool {
+fn depends_on_data(parts: CoreView<'_>, order: &Request) -> bool {
     match order {
         Request::SetAttributes { wait: Wait::Local, .. } => false,
         // Only the sealed form shows that a secret seems to be set already.
@@ -89,6 +89,6 @@ fn depends_on_data(parts: Parts<'_>, order: &Request) -> bool {
 }
 
 /// Returns when the time of the first waiting order is over.
-pub(crate) fn next_due(orders: &[CatchingUp]) -> Option<Instant> {
+pub(crate) fn next_due(orders: &[ReadBarrier]) -> Option<Instant> {
     orders.iter().map(|waiting| waiting.order.until).min()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use collective_api::{ErrorCode, LogFilter, Ran, ReceiptQuery, Refusal, Request, Response};
 use collective_types::name::MemberName;
 
-use crate::calls::words::Question;
+use crate::calls::encoding::Question;
 use crate::core::Core;
 use crate::event::RequestId;
 

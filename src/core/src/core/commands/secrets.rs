@@ -7,7 +7,7 @@ use collective_types::time::Now;
 
 use crate::context::About;
 use crate::core::Core;
-use crate::core::orders::Deferred;
+use crate::core::commands::Deferred;
 use crate::data::writes::OnConfirmed;
 use crate::event::Effect;
 

@@ -7,13 +7,13 @@ use collective_api::{Done, Refusal, Response, Wait};
 use collective_db::{Entity, PRESENT, Put, RENAMED_FROM};
 use collective_nodes::schema;
 
-use crate::api::lookups::history::command_label;
-use crate::api::lookups::undo::as_typed;
-use crate::api::plans::{PlannedWrite, describe};
 use crate::core::Core;
-use crate::data::asked::{Asked, Wish};
+use crate::data::tracked_writes::{TrackedWrite, WriteIntent};
 use crate::data::writes::{NewWrite, OnConfirmed};
 use crate::event::RequestId;
+use crate::queries::lookups::history::command_label;
+use crate::queries::lookups::undo::as_typed;
+use crate::queries::plans::{PlannedWrite, describe};
 
 impl Core {
     /// Begins the write of a plan. Returns the answer if there is nothing to wait for.
@@ -56,7 +56,7 @@ impl Core {
         let response = Response::Done(Done { message, notes, change, ..Done::default() });
         let then = OnConfirmed::Reply(id, Box::new(response));
         let are_settings = !puts.is_empty() && puts.iter().all(|put| put.entity == Entity::Settings);
-        let asked = asked.or_else(|| are_settings.then(|| Asked::new(Wish::Settings(puts.clone()))));
+        let asked = asked.or_else(|| are_settings.then(|| TrackedWrite::new(WriteIntent::Settings(puts.clone()))));
         let write = NewWrite { puts, unchanged, asked, wait, within, then };
         self.data.begin_write(&mut self.cx, write).map_err(|failed| failed.0)?;
         self.log.on_write(&mut self.cx, id);

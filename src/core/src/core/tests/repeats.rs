@@ -8,7 +8,7 @@ use collective_types::manager_record::ManagerRecord;
 use collective_types::name::GroupName;
 
 use super::*;
-use crate::data::records::record_of;
+use crate::data::manager_records::record_of;
 use crate::data::renamed::note_of_renaming;
 
 /// Another member, which has everything that this one has.

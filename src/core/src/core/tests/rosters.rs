@@ -1,7 +1,7 @@
 //! What a member knows right after a change of the roster.
 
 use super::*;
-use crate::ownership::cover::Allowed;
+use crate::ownership::coverage::Allowed;
 
 #[test]
 fn the_choices_of_managers_stay_whole_while_all_nodes_are_elected_again() {

@@ -15,7 +15,7 @@ use collective_types::safeguards::RESERVATIONS_ARE_KNOWN;
 use collective_types::time::{Instant, time_text};
 
 use super::{ActionInputs, Actions, Batch, Lane, Weight};
-use crate::calls::words::{self, Task};
+use crate::calls::encoding::{self, Task};
 use crate::calls::{self, Arrived};
 use crate::context::Context;
 use crate::event::{JobId, Work};
@@ -58,9 +58,9 @@ pub(super) enum Receipt {
 
 /// What a job is for that does not run on a node.
 #[derive(Debug)]
-pub(super) enum Duty {
+pub(super) enum InternalJob {
     /// Finds out whether the action of a batch changes machines, and whether it is urgent.
-    Weigh(u64),
+    Classify(u64),
     /// Writes this member's copy of a batch's receipt.
     Keep(u64),
     /// Writes down how actions ended. Nobody waits for it.
@@ -87,7 +87,7 @@ pub(super) struct Begun {
 
 impl Actions {
     /// Begins with a job that does not run on a node.
-    fn begin_duty(&mut self, cx: &mut Context, duty: Duty, work: Work, until: Instant) {
+    fn begin_duty(&mut self, cx: &mut Context, duty: InternalJob, work: Work, until: Instant) {
         self.duties.insert(calls::begin_own_job(cx, work, until), duty);
     }
 
@@ -100,7 +100,7 @@ impl Actions {
         lines: Vec<String>,
         within: Duration,
     ) {
-        self.begin_duty(cx, Duty::Call(from, id), Work::Keep { lines }, cx.now.boot + within);
+        self.begin_duty(cx, InternalJob::Call(from, id), Work::Keep { lines }, cx.now.boot + within);
     }
 
     /// Takes in a response, if it says whether a member has written down a line. Its disk may be full.
@@ -113,10 +113,10 @@ impl Actions {
     }
 
     /// Handles the end of such a job.
-    pub(super) fn on_duty_done(&mut self, cx: &mut Context, duty: Duty, result: ActionResult) {
+    pub(super) fn on_duty_done(&mut self, cx: &mut Context, duty: InternalJob, result: ActionResult) {
         let succeeded = result.status == Some(0);
         match duty {
-            Duty::Weigh(key) => {
+            InternalJob::Classify(key) => {
                 if let Some(batch) = self.batches.get_mut(&key) {
                     batch.receipt = if succeeded { Receipt::Unneeded } else { Receipt::Needed };
                     let is = |word| result.output.iter().any(|line| line == word);
@@ -132,10 +132,10 @@ impl Actions {
                     }
                 }
             }
-            Duty::Keep(key) if succeeded => self.on_line_kept(key, cx.me),
+            InternalJob::Keep(key) if succeeded => self.on_line_kept(key, cx.me),
             // If this member's disk fails, the others may still be a majority.
-            Duty::Keep(_) | Duty::KeepEnds => {}
-            Duty::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
+            InternalJob::Keep(_) | InternalJob::KeepEnds => {}
+            InternalJob::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
         }
     }
 
@@ -157,9 +157,9 @@ impl Actions {
             Receipt::Kept(_) | Receipt::Unneeded => true,
             _ if queue.is_empty() => false,
             Receipt::Open => {
-                let work = Work::Weigh { action: action.clone(), arguments: arguments.clone() };
+                let work = Work::Classify { action: action.clone(), arguments: arguments.clone() };
                 *receipt = Receipt::Asked;
-                self.begin_duty(cx, Duty::Weigh(key), work, until);
+                self.begin_duty(cx, InternalJob::Classify(key), work, until);
                 false
             }
             Receipt::Needed => {
@@ -218,9 +218,9 @@ impl Actions {
         batch.receipt = Receipt::Writing { id, missing, after: inputs.data.comparisons.round, until };
         let others: Vec<_> = voters.into_iter().filter(|id| *id != cx.me && cx.links.contains_key(id)).collect();
         for line in lines {
-            self.begin_duty(cx, Duty::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
+            self.begin_duty(cx, InternalJob::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
             for voter in &others {
-                let what = words::keep(&cx.name_of(*voter), vec![line.clone()], WRITTEN_WITHIN);
+                let what = encoding::keep(&cx.name_of(*voter), vec![line.clone()], WRITTEN_WITHIN);
                 self.keeping.begin(cx, *voter, what, Keeping { batch: key, until });
             }
         }
@@ -292,10 +292,10 @@ impl Actions {
         let voters: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
         for voter in voters {
             for lines in lines.chunks(ENDS_A_CALL) {
-                calls::tell(cx, voter, words::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
+                calls::tell(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
             }
         }
-        self.begin_duty(cx, Duty::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
+        self.begin_duty(cx, InternalJob::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
     }
 }
 

@@ -5,7 +5,7 @@ use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_types::name::NodeName;
 
 use super::Actions;
-use crate::calls::words::Task;
+use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::data::Data;
 use crate::election::Expressions;

@@ -20,14 +20,14 @@ const EVERY: Duration = Duration::from_millis(500);
 
 /// How far another member has the results of a batch.
 #[derive(Debug)]
-pub(super) struct Early {
+pub(super) struct PartialResults {
     /// Whether it waits for a part.
     is_awaited: bool,
     /// When it may get one that is not the last.
     at: Instant,
 }
 
-impl Early {
+impl PartialResults {
     pub(super) fn new(now: Instant) -> Self {
         Self { is_awaited: true, at: now + EVERY }
     }
@@ -57,7 +57,7 @@ impl Actions {
         let mut results = VecDeque::from(std::mem::take(&mut batch.results));
         calls::send_part(cx, (from, id), &mut results, batch.open.len());
         batch.results = results.into();
-        batch.early = Early { is_awaited: false, at: cx.now.boot + EVERY };
+        batch.early = PartialResults { is_awaited: false, at: cx.now.boot + EVERY };
     }
 
     /// Notes that another member waits for the next results of a batch. Returns false if the batch has ended.

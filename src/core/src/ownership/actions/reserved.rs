@@ -13,7 +13,7 @@ use collective_types::safeguards::ONE_CHANGE;
 use super::{Actions, Batch, Receipt};
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::machines::reservation_of;
+use crate::data::node_states::reservation_of;
 
 impl Batch {
     /// Returns whether reservations apply to it. Consoles stay open while machines are switched.

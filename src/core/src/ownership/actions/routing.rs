@@ -13,8 +13,8 @@ use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
 use super::{ActionInputs, Actions, Batch, Lane, Receipt, SEE_HOW_FAR};
-use crate::calls::words::{ActionOrder, Task};
-use crate::calls::{self, Arrived, Asker, Call, pieces};
+use crate::calls::encoding::{ActionRequest, Task};
+use crate::calls::{self, Arrived, Asker, Call, chunks};
 use crate::context::Context;
 
 /// For how many leases a node waits for its next manager. A takeover takes one.
@@ -95,7 +95,7 @@ impl Actions {
             if is_listed { &mut batch.unlisted } else { &mut batch.queue }.extend(nodes.into_iter().rev());
         }
         for (member, nodes) in by_manager {
-            for nodes in pieces::split_nodes(nodes) {
+            for nodes in chunks::split_nodes(nodes) {
                 self.send_elsewhere(cx, key, member, nodes);
             }
         }
@@ -105,7 +105,7 @@ impl Actions {
         let Some(batch) = self.batches.get(&key) else { return };
         let (task, within, by) = (batch.task.clone(), calls::time_for_call(cx, batch.until), batch.by.clone());
         let permitted = batch.asks_first(cx, member).then(BTreeSet::new);
-        let what = ActionOrder { nodes: nodes.clone(), task, within, by }.into_command();
+        let what = ActionRequest { nodes: nodes.clone(), task, within, by }.into_command();
         self.elsewhere.begin(cx, member, what, Elsewhere { batch: key, nodes, permitted });
     }
 

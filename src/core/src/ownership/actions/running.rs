@@ -6,7 +6,7 @@ use collective_api::ActionResult;
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
-use crate::calls::words::Task;
+use crate::calls::encoding::Task;
 use crate::context::Context;
 use crate::ownership::actions::{Actions, Lane};
 

@@ -14,7 +14,7 @@ use collective_types::safeguards::ASK_EACH_TIME;
 use collective_types::time::Instant;
 
 use super::{ActionInputs, Actions, Batch};
-use crate::calls::words::{self, Task};
+use crate::calls::encoding::{self, Task};
 use crate::calls::{Arrived, Asker};
 use crate::context::Context;
 use crate::event::{Effect, Job, JobId, Work};
@@ -177,7 +177,7 @@ impl Actions {
             self.batches.get_mut(&key)
         {
             *permission = Permission::Asked(nodes.iter().cloned().collect());
-            self.permissions.begin(cx, *from, words::may_begin(*call, nodes), key);
+            self.permissions.begin(cx, *from, encoding::may_begin(*call, nodes), key);
         }
     }
 

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 
 use collective_api::{Balance, MemberLoad, NodeMoves, Refusal};
 
-use crate::api::lookups::fold;
-use crate::api::lookups::moment::Moment;
 use crate::election::{Expressions, Home};
 use crate::ownership::balance::{Place, Places};
+use crate::queries::lookups::fold;
+use crate::queries::lookups::snapshot::ReadSnapshot;
 
-impl Moment {
+impl ReadSnapshot {
     /// Returns the fewest moves that spread the selected nodes evenly, in view of all nodes.
     pub(super) fn balance(&self, nodes: Option<&str>) -> Result<Balance, Refusal> {
         let selected: Option<BTreeSet<_>> =

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, StrandedNodes};
 use collective_types::name::{MemberName, NodeName};
 
-use crate::api::lookups::fold;
-use crate::api::lookups::moment::Moment;
 use crate::election::{Exclusion, Expressions, Ranked};
+use crate::queries::lookups::fold;
+use crate::queries::lookups::snapshot::ReadSnapshot;
 
 /// How a node's candidates are shown if it has none.
 const NOBODY: &str = "no member";
 
-impl Moment {
+impl ReadSnapshot {
     /// Returns which nodes would move, and which would have no manager.
     pub(super) fn forecast(&self, lost: &[MemberName]) -> Result<Forecast, Refusal> {
         let mut election = self.election.clone();

@@ -6,12 +6,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, ListEdit, Refusal, Target};
-use collective_db::{Actor, ChangeId, Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Summary, Values, Writing};
+use collective_db::{
+    Actor, ChangeHistory, ChangeId, Entity, PRESENT, RENAMED_FROM, RENAMED_TO, Summary, Values, Writing,
+};
 use collective_nodes::attributes::{GROUPS, NODES, listed};
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 
-use crate::api::lookups::fold;
+use crate::queries::lookups::fold;
 
 /// Everything that was written to one node or group. Entries come after those that their author had seen.
 pub(super) struct EntityHistory {
@@ -122,7 +124,7 @@ impl EntityHistory {
     ///
     /// # Errors
     /// A refusal if the target is not a group or a single node, or if nothing was ever written to it.
-    pub(super) fn find(past: Past, target: &Target, now: &Values) -> Result<Self, Refusal> {
+    pub(super) fn find(past: ChangeHistory, target: &Target, now: &Values) -> Result<Self, Refusal> {
         let (entity, name) = match target {
             Target::Group(group) => (Entity::Group(group.clone()), group.to_string()),
             Target::Nodes(name) => {

@@ -12,14 +12,14 @@ use collective_types::name::NodeName;
 use collective_types::time::{WallTime, millis, time_text};
 
 use super::fold;
-use super::moment::Moment;
-use crate::data::machines::reservation_of;
-use crate::data::machines::{StateRecord, family};
+use super::snapshot::ReadSnapshot;
+use crate::data::node_states::reservation_of;
+use crate::data::node_states::{StateRecord, family};
 
 /// For how many machines in one state the summary has the details.
 const DETAILS_MAX: usize = 3;
 
-impl Moment {
+impl ReadSnapshot {
     /// Answers [`Request::Machines`](collective_api::Request::Machines).
     pub(super) fn machines(&self, nodes: Option<&str>, each: bool) -> Result<Machines, Refusal> {
         let nodes: Vec<_> = self.nodes_or_all(nodes)?.into_iter().filter_map(|node| self.machine(node)).collect();

@@ -12,7 +12,7 @@ use collective_api::{
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, Response, Rights, RuledOut,
     SavedDocuments, Standing, Target, UndoPlan, Votes,
 };
-use collective_db::{Actor, Entity, PRESENT, Past, ReadPast, Values, are_same_groups};
+use collective_db::{Actor, ChangeHistory, Entity, PRESENT, ReadHistory, Values, are_same_groups};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
 use collective_nodes::secrets::{self, Keyring};
@@ -21,31 +21,31 @@ use collective_types::identity::MemberId;
 use collective_types::name::{AttributeName, MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
-use crate::api::lookups::history::{EntityHistory, Entry, label_of};
-use crate::api::lookups::parts::{Answer, AnswerStream};
-use crate::api::lookups::undo::Undo;
-use crate::api::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
-use crate::api::refusals::refuse_attribute;
-use crate::api::rights;
 use crate::context::unknown_member;
-use crate::data::records::record_of;
+use crate::data::manager_records::record_of;
 use crate::election::{ElectionResult, Expressions, Ranked, Reason};
 use crate::ownership::candidates::ElectionSnapshot;
 use crate::ownership::managers::KnownManagers;
+use crate::queries::lookups::history::{EntityHistory, Entry, label_of};
+use crate::queries::lookups::streaming::{Answer, AnswerStream};
+use crate::queries::lookups::undo::Undo;
+use crate::queries::lookups::{fold, nodes_of, owner_name, owners, place, unserved};
+use crate::queries::refusals::refuse_attribute;
+use crate::queries::rights;
 
 /// Up to this many nodes, reading all attributes takes a negligible time.
 const FEW_NODES: usize = 200;
 
 /// A snapshot of a member's state.
 #[derive(Clone, Debug)]
-pub struct Moment {
+pub struct ReadSnapshot {
     /// The time of the snapshot.
     pub(crate) time: WallTime,
     pub(crate) values: Values,
     /// Opens secrets; none unless the request asks for them in clear.
     pub(crate) keyring: Option<Keyring>,
     /// The documents from which requests about the past and backups are answered.
-    pub(crate) past: Option<Past>,
+    pub(crate) past: Option<ChangeHistory>,
     pub(crate) standing: Standing,
     /// How long quorum has been missing.
     pub(crate) stale_for: Option<Duration>,
@@ -56,7 +56,7 @@ pub struct Moment {
     pub(crate) votes_then: Option<Votes>,
 }
 
-impl Moment {
+impl ReadSnapshot {
     /// Returns whether answering a request takes no longer than handing it to another thread.
     pub fn is_quick(&self, request: &Request) -> bool {
         let is_node = |name| NodeName::new(name).is_ok_and(|node| self.values.entity(&Entity::Node(node)).is_some());
@@ -65,13 +65,13 @@ impl Moment {
     }
 
     /// Lets a request about the past read old changes on disk.
-    pub fn remember(&mut self, read: ReadPast) {
+    pub fn remember(&mut self, read: ReadHistory) {
         if let Some(past) = &mut self.past {
             past.remember(read);
         }
     }
 
-    /// Answers the request for which [`Parts::moment_for`](crate::parts::Parts::moment_for) took this snapshot.
+    /// Answers the request for which [`CoreView::moment_for`](crate::view::CoreView::moment_for) took this snapshot.
     pub fn answer(self, request: &Request) -> Response {
         self.answer_in_parts(request).whole()
     }
@@ -247,7 +247,13 @@ impl Moment {
     }
 
     /// Plans how to undo a change: of one node or group, or else everything that it wrote, or its part on some nodes.
-    fn undo(&self, past: Past, target: &Target, names: &[String], change: Option<&str>) -> Result<UndoPlan, Refusal> {
+    fn undo(
+        &self,
+        past: ChangeHistory,
+        target: &Target,
+        names: &[String],
+        change: Option<&str>,
+    ) -> Result<UndoPlan, Refusal> {
         let undo = Undo { now: &self.values, returning: BTreeSet::new() };
         let (Target::Nodes(nodes), Some(change)) = (target, change) else {
             return undo.plan(past, target, names, change);
@@ -286,7 +292,7 @@ impl Moment {
     }
 
     /// Returns everything that was written to one node or group, as far as it is known.
-    fn history(&self, past: Past, target: &Target, names: &[String]) -> Result<Response, Refusal> {
+    fn history(&self, past: ChangeHistory, target: &Target, names: &[String]) -> Result<Response, Refusal> {
         let chosen = Chosen::new(names, true)?;
         let history = EntityHistory::find(past, target, &self.values)?;
         let mut authors = Authors { contestants: &self.election, known: BTreeMap::new() };
@@ -412,7 +418,7 @@ impl Moment {
 }
 
 /// Answers [`Request::PastChanges`].
-fn past_changes(past: &Past, after: u64, if_whole: bool) -> Response {
+fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
     let lacks_some = !past.is_whole();
     if if_whole && lacks_some {
         return Refusal::new(ErrorCode::NotFound, "this member lacks some changes, too", "ask another one").into();

@@ -2,11 +2,11 @@
 //! nodes is never in memory as a whole.
 
 use collective_api::{Refusal, Response, SavedDocument, SavedDocuments};
-use collective_db::Past;
+use collective_db::ChangeHistory;
 use collective_types::name::NodeName;
 use data_encoding::BASE64;
 
-use crate::api::lookups::moment::{Moment, Question};
+use crate::queries::lookups::snapshot::{Question, ReadSnapshot};
 
 /// Maximum number of nodes that one part covers. Creating a part takes about a millisecond.
 const PART_NODES: usize = 100;
@@ -51,19 +51,19 @@ pub struct AnswerStream(Entries);
 #[derive(Clone, Debug)]
 enum Entries {
     /// Nodes. `done` of them were covered.
-    Nodes { moment: Box<Moment>, question: Question, nodes: Vec<NodeName>, done: usize },
+    Nodes { moment: Box<ReadSnapshot>, question: Question, nodes: Vec<NodeName>, done: usize },
     /// Documents, each of which is an entry. `frame` is the answer without them.
-    Documents { frame: SavedDocuments, past: Past },
+    Documents { frame: SavedDocuments, past: ChangeHistory },
 }
 
 impl AnswerStream {
     /// Creates an answer with an entry for each node or conflict.
-    pub(super) fn of_nodes(moment: Moment, question: Question, nodes: Vec<NodeName>) -> Self {
+    pub(super) fn of_nodes(moment: ReadSnapshot, question: Question, nodes: Vec<NodeName>) -> Self {
         Self(Entries::Nodes { moment: Box::new(moment), question, nodes, done: 0 })
     }
 
     /// Creates an answer with an entry for each document.
-    pub(super) fn of_documents(frame: SavedDocuments, past: Past) -> Self {
+    pub(super) fn of_documents(frame: SavedDocuments, past: ChangeHistory) -> Self {
         Self(Entries::Documents { frame, past })
     }
 
@@ -108,7 +108,7 @@ impl Iterator for AnswerStream {
 }
 
 /// Takes the next document for a backup.
-fn saved_document(past: &mut Past) -> Option<SavedDocument> {
+fn saved_document(past: &mut ChangeHistory) -> Option<SavedDocument> {
     let saved = past.take_first()?;
     Some(SavedDocument {
         document: saved.shard.number(),

@@ -1,22 +1,22 @@
 //! Undoing a change of a node or group restores what was in force before it. Values that were written since are kept.
 
-mod undone;
-mod whole;
+mod summary;
+mod whole_command;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
-use collective_db::{ChangeId, Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Values, Writing};
+use collective_db::{ChangeHistory, ChangeId, Entity, PRESENT, RENAMED_FROM, RENAMED_TO, Values, Writing};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
 use collective_nodes::schema::{self, CANDIDATES, MANAGER};
 use collective_nodes::secrets::{self, sealed_with};
 use collective_types::name::{GroupName, NodeName};
 
-use self::undone::Told;
-use crate::api::lookups::history::{EntityHistory, Entry, MovedNode, UNDO, full_label, label, label_of, lists};
-use crate::api::lookups::moment::Chosen;
-use crate::api::lookups::{fold, owner_of};
-use crate::api::plans::names::spelt_names;
+use self::summary::UndoSummary;
+use crate::queries::lookups::history::{EntityHistory, Entry, MovedNode, UNDO, full_label, label, label_of, lists};
+use crate::queries::lookups::snapshot::Chosen;
+use crate::queries::lookups::{fold, owner_of};
+use crate::queries::plans::names::spelt_names;
 
 /// The command that renames a member.
 const RENAME_MEMBER: &str = "rename";
@@ -146,7 +146,7 @@ impl Undo<'_> {
     /// A refusal that states why the change cannot be undone, or what to do instead.
     pub(super) fn plan(
         &self,
-        past: Past,
+        past: ChangeHistory,
         target: &Target,
         names: &[String],
         change: Option<&str>,
@@ -185,7 +185,7 @@ impl Undo<'_> {
             undoes: of_change().next().map_or_else(|| full_label(wanted), label_of),
             ..UndoPlan::default()
         };
-        let mut told = Told::default();
+        let mut told = UndoSummary::default();
         of_change().filter(|writing| writing.attribute == PRESENT).for_each(|writing| told.add(writing));
         plan.undone = told.undone(false);
         if presence.is_some()

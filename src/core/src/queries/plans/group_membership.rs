@@ -7,9 +7,9 @@ use collective_db::{Entity, MOVED, PRESENT, Put};
 use collective_nodes::attributes::{GROUPS, Source, list_text, listed};
 use collective_types::name::GroupName;
 
-use crate::parts::Parts;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Marks the groups that existing nodes join or leave, and those that are removed. Only the marks tell when that
     /// happened among the other changes of a group: clocks may be wrong.
     pub(super) fn mark_groups(&self, puts: &mut Vec<Put>) {

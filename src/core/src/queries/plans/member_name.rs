@@ -8,10 +8,10 @@ use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::MemberName;
 
-use crate::data::records::record_ahead;
-use crate::parts::Parts;
+use crate::data::manager_records::record_ahead;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the puts that replace a member's old name, and the nodes and groups whose ranges include the old name.
     pub(crate) fn named_anew(&self, from: &MemberName, to: &MemberName) -> (Vec<Put>, Vec<String>) {
         let mut puts = Vec::new();

@@ -5,7 +5,7 @@ use collective_nodes::attributes::{Owner, Source, group_exists};
 use collective_nodes::noderange;
 use collective_types::name::{GroupName, NameError, NodeName};
 
-use crate::api::refusals::refuse_range;
+use crate::queries::refusals::refuse_range;
 
 /// Maximum number of names that one refusal lists.
 const LISTED_MAX: usize = 20;

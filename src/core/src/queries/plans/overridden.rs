@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_nodes::attributes::lineage::is_inherited;
+use collective_nodes::attributes::inheritance::is_inherited;
 use collective_nodes::attributes::{
     Assignment, Change, EVERYTHING, Effective, GROUPS, NODES, Origin, Owner, Row, Source, effective, listed,
 };

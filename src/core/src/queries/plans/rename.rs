@@ -3,23 +3,23 @@
 use std::collections::BTreeSet;
 
 use collective_api::{ErrorCode, Refusal, Target};
-use collective_db::{Ahead, EDITS, Entity, FORMERLY, Put, RENAMED_FROM, RENAMED_TO};
+use collective_db::{EDITS, Entity, FORMERLY, PendingView, Put, RENAMED_FROM, RENAMED_TO};
 use collective_nodes::attributes::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, Problem, Source, group_exists, list_text, listed,
 };
 use collective_nodes::{noderange, schema};
 use collective_types::name::{GroupName, NodeName};
 
-use crate::api::lookups::owners;
-use crate::api::plans::names::{note_on_case, refuse_shared_name};
-use crate::api::plans::{ManagerRecord, PlannedWrite};
-use crate::api::refusals::refuse_attribute;
-use crate::data::asked::{Asked, Wish};
-use crate::data::records::{put_record, record_ahead};
+use crate::data::manager_records::{put_record, record_ahead};
 use crate::data::renamed::note_of_renaming;
-use crate::parts::Parts;
+use crate::data::tracked_writes::{TrackedWrite, WriteIntent};
+use crate::queries::lookups::owners;
+use crate::queries::plans::names::{note_on_case, refuse_shared_name};
+use crate::queries::plans::{ManagerRecord, PlannedWrite};
+use crate::queries::refusals::refuse_attribute;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Plans the renaming of a node. What is stored under the old name is written under the new one, and both documents
     /// are saved together.
     pub(crate) fn plan_rename(&self, node: &NodeName, to: &NodeName) -> Result<PlannedWrite, Refusal> {
@@ -63,7 +63,7 @@ impl Parts<'_> {
             puts,
             unchanged: BTreeSet::new(),
             message: format!("{node} is now called {to}"),
-            asked: Some(Asked::new(Wish::Rename(old, new))),
+            asked: Some(TrackedWrite::new(WriteIntent::Rename(old, new))),
             ..PlannedWrite::default()
         })
     }
@@ -108,9 +108,9 @@ impl Parts<'_> {
         }
         self.check_readable(&puts)?;
         self.clear_old_attributes(&mut puts);
-        let wish = Wish::Rename(Entity::Group(group.clone()), Entity::Group(to.clone()));
+        let wish = WriteIntent::Rename(Entity::Group(group.clone()), Entity::Group(to.clone()));
         Ok(PlannedWrite {
-            asked: Some(Asked::new(wish)),
+            asked: Some(TrackedWrite::new(wish)),
             notes: notes_on_noderanges(&ahead, group, to),
             puts,
             message: format!("{group} is now called {to}"),
@@ -133,13 +133,13 @@ fn put(entity: &Entity, attribute: &str, value: Option<String>) -> Put {
 }
 
 /// Returns the group, if it is still there, that a node left when it joined another one.
-fn left_for(source: &Ahead<'_>, node: &NodeName, joined: &GroupName) -> Option<GroupName> {
+fn left_for(source: &PendingView<'_>, node: &NodeName, joined: &GroupName) -> Option<GroupName> {
     let list = source.list(&Entity::Node(node.clone()));
     list.left_for(joined.as_str()).filter_map(|left| GroupName::new(left).ok()).find(|left| group_exists(source, left))
 }
 
 /// Returns the writes that store under a new name what is stored under the old one, except the record of the manager.
-fn moved(source: &Ahead<'_>, old: &Entity, new: &Entity) -> Vec<Put> {
+fn moved(source: &PendingView<'_>, old: &Entity, new: &Entity) -> Vec<Put> {
     let mut puts = Vec::new();
     for (attribute, value) in source.entity(old).into_iter().flatten() {
         // The chain of names leads through the old one, whose fencing tokens must rise if it is used again.

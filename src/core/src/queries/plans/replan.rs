@@ -4,16 +4,16 @@ use collective_api::{ErrorCode, Refusal, Response};
 use collective_db::{Put, RENAMED_FROM, RENAMED_TO, are_same_groups};
 use collective_nodes::attributes::{self, GROUPS, Owner};
 
-use crate::api::lookups::{owner_of, place};
-use crate::api::refusals::refuse_attribute;
-use crate::data::asked::Wish;
-use crate::parts::Parts;
+use crate::data::tracked_writes::WriteIntent;
+use crate::queries::lookups::{owner_of, place};
+use crate::queries::refusals::refuse_attribute;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Sets values under the new names of nodes and groups that others renamed: what is written already goes there anyway
-    /// (`data/repeats.rs`). Returns whether there was any.
-    pub(crate) fn follow_names(&self, what: &mut Wish, response: &mut Response) -> bool {
-        let Wish::Set(owners, _) = what else { return false };
+    /// (`src/core/src/data/replays.rs`). Returns whether there was any.
+    pub(crate) fn follow_names(&self, what: &mut WriteIntent, response: &mut Response) -> bool {
+        let WriteIntent::Set(owners, _) = what else { return false };
         let ahead = self.data.documents.ahead();
         let mut renamed = Vec::new();
         for owner in owners.iter_mut().filter(|owner| !owner.exists(&ahead)) {
@@ -31,33 +31,37 @@ impl Parts<'_> {
     ///
     /// # Errors
     /// A refusal when all of them are gone: nobody will see what was written.
-    pub(crate) fn plan_again(&self, what: &Wish, response: &mut Response) -> Result<(Vec<Put>, Vec<Owner>), Refusal> {
+    pub(crate) fn plan_again(
+        &self,
+        what: &WriteIntent,
+        response: &mut Response,
+    ) -> Result<(Vec<Put>, Vec<Owner>), Refusal> {
         let ahead = self.data.documents.ahead();
         let present =
             |owners: &[Owner]| -> Vec<Owner> { owners.iter().filter(|it| it.exists(&ahead)).cloned().collect() };
         let (changes, owners) = match what {
-            Wish::Set(owners, assignments) => {
+            WriteIntent::Set(owners, assignments) => {
                 let there = present(owners);
                 let planned = if there.is_empty() { owners } else { &there };
                 let changes = attributes::plan(&ahead, planned, assignments);
                 note_gone(response, owners, &there);
                 (changes, there)
             }
-            Wish::Define(owners, assignments) => {
+            WriteIntent::Define(owners, assignments) => {
                 (attributes::plan_complete(&ahead, owners, assignments), owners.clone())
             }
-            Wish::Remove(owners) => {
+            WriteIntent::Remove(owners) => {
                 let there = present(owners);
                 (attributes::plan_remove(&ahead, &there), there)
             }
-            Wish::Rename(from, to) if ahead.get(to, RENAMED_FROM).is_some_and(|other| other != from.name()) => {
+            WriteIntent::Rename(from, to) if ahead.get(to, RENAMED_FROM).is_some_and(|other| other != from.name()) => {
                 let message =
                     format!("written, but another one got the name {} at this moment (indeterminate)", to.name());
                 let hint = format!("{from} gets its name back; choose another one then");
                 return Err(Refusal::new(ErrorCode::Indeterminate, message, hint));
             }
-            Wish::Rename(from, to) => {
-                // Of two new names one stays (`data/second_names.rs`). This one is stored until then, and stays if
+            WriteIntent::Rename(from, to) => {
+                // Of two new names one stays (`src/core/src/data/duplicate_names.rs`). This one is stored until then, and stays if
                 // somebody builds on it.
                 let names = self.data.documents.values().all(from, RENAMED_TO);
                 let Some(name) = names.first().filter(|name| *name != to.name()) else {
@@ -68,8 +72,8 @@ impl Parts<'_> {
                 let hint = format!("one name stays, most likely {name}; rename it once more if you want another one");
                 return Err(Refusal::new(ErrorCode::Indeterminate, message, hint));
             }
-            Wish::Settings(puts) => return Ok((puts.clone(), Vec::new())),
-            Wish::Import(_) => return Ok((Vec::new(), Vec::new())),
+            WriteIntent::Settings(puts) => return Ok((puts.clone(), Vec::new())),
+            WriteIntent::Import(_) => return Ok((Vec::new(), Vec::new())),
         };
         // An added group that is there already stays at its place. Each new list would meet those of others again.
         let has_same = |put: &Put| {

@@ -8,16 +8,16 @@ use collective_types::count::count;
 use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
-use crate::api::lookups::some_of;
-use crate::api::plans::PlannedWrite;
-use crate::parts::Parts;
+use crate::queries::lookups::some_of;
+use crate::queries::plans::PlannedWrite;
+use crate::view::CoreView;
 
 /// How long a reservation may last, in milliseconds: a year.
 const FOR_MS_MAX: u64 = 366 * 86_400_000;
 /// How many characters its reason may have. It is stored with each node.
 const REASON_CHARS_MAX: usize = 200;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Computes what reserves nodes for a user. It replaces the reservations that the user has there.
     pub(crate) fn plan_reserve(
         &self,

@@ -8,14 +8,14 @@ use collective_db::{Entity, Put};
 use collective_types::count::count;
 
 use super::PlannedWrite;
-use crate::parts::Parts;
+use crate::view::CoreView;
 
 /// Returns what people call a setting of these kinds: `action fans`.
 pub(super) fn called(name: &str) -> Option<String> {
     kind_of(name).map(|(kind, rest)| format!("{} {rest}", kind.word))
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Computes what gives settings the values that they have in a backup.
     pub(super) fn plan_restore_settings(
         &self,

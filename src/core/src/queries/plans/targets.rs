@@ -8,9 +8,9 @@ use collective_nodes::attributes::{self, Assignment, EVERYTHING, GROUPS, NODES, 
 use collective_nodes::noderange::{self, Meaning};
 use collective_types::name::{GroupName, NodeName};
 
-use crate::api::plans::count;
-use crate::api::refusals::refuse_range;
-use crate::parts::Parts;
+use crate::queries::plans::count;
+use crate::queries::refusals::refuse_range;
+use crate::view::CoreView;
 
 /// Maximum number of names that a request for confirmation lists.
 const LISTED_MAX: usize = 5;
@@ -24,7 +24,7 @@ pub(crate) struct Selection {
     groups: BTreeSet<String>,
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the nodes that a change affects.
     ///
     /// A repeated command must not affect other nodes than the first time. A word is therefore refused if it was the

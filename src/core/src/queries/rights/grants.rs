@@ -11,14 +11,14 @@ use collective_types::count::count;
 use collective_types::name::ATTRIBUTE_NAME_BYTES_MAX;
 
 use super::{Grant, all_grants, covered, setting, stored};
-use crate::api::lookups::nodes_of;
-use crate::api::plans::PlannedWrite;
-use crate::parts::Parts;
+use crate::queries::lookups::nodes_of;
+use crate::queries::plans::PlannedWrite;
+use crate::view::CoreView;
 
 /// How many bytes the noderanges of one right may have together.
 const NODERANGES_BYTES_MAX: usize = 16 << 10;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Computes what adds rights. Noderanges that were granted before stay.
     pub(crate) fn plan_grant(
         &self,

@@ -5,9 +5,9 @@ use collective_db::Values;
 use collective_nodes::{attributes, schema};
 
 use super::Held;
-use crate::parts::Parts;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Checks that a person who is no administrator may send a request.
     ///
     /// # Errors

@@ -13,8 +13,8 @@ use collective_nodes::schema::{self, CONTROLLER, MONITOR, SERVICE};
 use collective_types::name::NodeName;
 
 use super::Held;
-use crate::api::lookups::{nodes_of, owner_of, some_of};
-use crate::parts::Parts;
+use crate::queries::lookups::{nodes_of, owner_of, some_of};
+use crate::view::CoreView;
 
 /// The password of a node's controller.
 const PASSWORD: &str = "secret.hardwaremanagementpassword";
@@ -27,7 +27,7 @@ const DESTINATION: [&str; 5] = [
     "pubkeys.tls_hardwaremanager",
 ];
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Checks that a person who is no administrator may write these puts. `is_undo` says that what they define existed before.
     pub(crate) fn check_writes(&self, person: &Person, puts: &[Put], is_undo: bool) -> Result<(), Refusal> {
         let values = self.data.documents.values();

@@ -9,10 +9,10 @@ use collective_types::roster::{Member, Role};
 use super::health::{INFO, finding};
 use super::tolerance::folded;
 use crate::membership::voters::VoterSettings;
-use crate::ownership::cover::Allowed;
-use crate::parts::Parts;
+use crate::ownership::coverage::Allowed;
+use crate::view::CoreView;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the finding for the votes that there will be once these members are gone for good, and once those that
     /// wait for a vote have it.
     pub(crate) fn even_votes(&self, gone: &BTreeSet<MemberId>) -> Option<Health> {

@@ -13,8 +13,8 @@ use collective_types::roster::Member;
 use collective_types::time::{WallTime, millis, time_text};
 
 use crate::ownership::candidates::can_store;
-use crate::parts::Parts;
 use crate::peers::publish::state_of_letter;
+use crate::view::CoreView;
 
 /// How long the documents of two members may differ before that is reported. A large import takes time.
 const DIFFERS_FOR: Duration = Duration::from_secs(15);
@@ -29,7 +29,7 @@ pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hi
     Health { code: code.into(), severity: severity.into(), message: message.into(), hint: hint.into() }
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns all findings, the worst first. `unmanaged` is that about nodes without a manager.
     pub(crate) fn health(&self, members: &[MemberStatus], unmanaged: Option<Health>) -> Vec<Health> {
         if let Some(removed) = self.removal() {
@@ -325,7 +325,7 @@ impl Parts<'_> {
     }
 }
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the finding that members have other hooks or actions than most. Those that say nothing do not count.
     fn other_files(&self) -> Option<Health> {
         let files_of = |member: &Member| {

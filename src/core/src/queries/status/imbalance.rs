@@ -6,12 +6,12 @@ use collective_types::count::count;
 
 use super::health::{INFO, finding};
 use crate::ownership::failback::STABLE_FOR;
-use crate::parts::Parts;
+use crate::view::CoreView;
 
 /// A smaller difference is not worth a word: chance alone spreads a few nodes as unevenly.
 const DIFFERENCE_MIN: usize = 4;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the finding for the member that would gain or lose the most nodes if they were spread evenly, provided
     /// that this is at least half of the nodes that it has or would have.
     pub(super) fn uneven_spread(&self) -> Option<Health> {

@@ -10,13 +10,13 @@ use collective_types::roster::Member;
 use collective_types::time::millis;
 
 use super::health::{WARNING, finding};
-use crate::parts::Parts;
 use crate::peers::networks::Outage;
+use crate::view::CoreView;
 
 /// Maximum number of nodes whose controllers are looked at. The cost of a status request must not grow with the database.
 const CONTROLLERS_LOOKED_AT: usize = 500;
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns the address to which the packets for a member go; none without a link.
     pub(super) fn address_in_use(&self, id: MemberId) -> Option<SocketAddr> {
         let link = self.cx.links.get(&id)?;

@@ -14,15 +14,15 @@ use collective_types::name::{MemberName, NodeName};
 use super::health::{CRITICAL, WARNING, finding};
 use crate::election::Expressions;
 use crate::ownership::candidates::is_draining;
-use crate::ownership::cover::Allowed;
-use crate::parts::Parts;
+use crate::ownership::coverage::Allowed;
+use crate::view::CoreView;
 
 /// How many sets of members are named whose loss hurts.
 const WEAK_NAMED: usize = 3;
 /// How long a takeover may last. It usually takes one or two leases.
 const TAKEOVER_WITHIN: Duration = Duration::from_secs(30);
 
-impl Parts<'_> {
+impl CoreView<'_> {
     /// Returns whether this member elects, and so knows who can manage nodes.
     fn elects(&self) -> bool {
         self.leases.standing == Standing::Seated && self.is_quorate(self.cx.now.boot)

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use collective_api::{EntityAttributes, MachineStatus, ManagerStatus, Managers, Request, Response, Target};
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, CONTROLLER};
-use collective_nodes::sought::Sought;
+use collective_nodes::search_key::SearchKey;
 use collective_types::name::NodeName;
 
 use crate::admin::api::Api;
@@ -101,7 +101,7 @@ impl Search<'_> {
         {
             return Ok(("group".to_owned(), found.nodes));
         }
-        let (wanted, mut words, mut nodes) = (Sought::of(text), BTreeSet::new(), Vec::new());
+        let (wanted, mut words, mut nodes) = (SearchKey::of(text), BTreeSet::new(), Vec::new());
         for node in self.attributes("@everything".to_owned(), SEARCHED.map(|(name, _)| name).into()).await? {
             let matching = node
                 .attributes

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use collective_types::name::GroupName;
 
-use super::super::circle::circle;
+use super::super::cycles::find_cycle;
 use super::super::derived::may_be_derived;
-use super::super::lineage::listed;
+use super::super::inheritance::listed;
 use super::super::{AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, Problem, Source};
 use super::{Draft, excerpt};
 use crate::expression::{Expression, has_braces};
@@ -95,7 +95,7 @@ impl<S: Source> Draft<'_, S> {
                 let other = text.and_then(|text| Expression::parse(text).ok().flatten());
                 other.map_or_else(Vec::new, |other| other.attributes().into_iter().map(str::to_owned).collect())
             };
-            if let Some(names) = circle(attribute, &next) {
+            if let Some(names) = find_cycle(attribute, &next) {
                 return Err(AttributeError::at(entity, attribute, Problem::Loop(names)));
             }
         }
@@ -107,7 +107,7 @@ impl<S: Source> Draft<'_, S> {
         let changed = self.changed.iter().filter(|(_, attributes)| attributes.contains_key(NODERANGE));
         for (entity, _) in changed {
             if let Owner::Group(group) = entity
-                && let Some(names) = circle(group.as_str(), &next)
+                && let Some(names) = find_cycle(group.as_str(), &next)
             {
                 return Err(AttributeError::at(entity, NODERANGE, Problem::Loop(names)));
             }

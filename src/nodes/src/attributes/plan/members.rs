@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use collective_types::name::{GroupName, NodeName};
 
-use super::super::lineage::listed;
+use super::super::inheritance::listed;
 use super::super::{AttributeError, EVERYTHING, GROUPS, NODES, Nodes, Owner, Problem, Source};
 use super::{Assignment, Draft, check_of_node};
 use crate::noderange;

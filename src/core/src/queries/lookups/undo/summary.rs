@@ -15,7 +15,7 @@ const VALUE_CHARS_MAX: usize = 100;
 
 /// The writings of a change that are taken back.
 #[derive(Debug, Default)]
-pub(super) struct Told {
+pub(super) struct UndoSummary {
     first: Option<Undone>,
     defined: BTreeSet<Entity>,
     removed: BTreeSet<Entity>,
@@ -24,7 +24,7 @@ pub(super) struct Told {
     values: BTreeMap<String, Option<String>>,
 }
 
-impl Told {
+impl UndoSummary {
     pub(super) fn add(&mut self, writing: &Writing) {
         self.add_edit(writing, None);
     }

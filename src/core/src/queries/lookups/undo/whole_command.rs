@@ -4,20 +4,20 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Refusal, Request, UndoPlan};
-use collective_db::{Entity, PRESENT, Past, RENAMED_FROM, RENAMED_TO, Summary, Writing};
+use collective_db::{ChangeHistory, Entity, PRESENT, RENAMED_FROM, RENAMED_TO, Summary, Writing};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{self, Assignment, EVERYTHING, Owner};
 use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use super::{Restoration, Reverted, Told, Undo, check_kept, is_by_member};
-use crate::api::lookups::fold;
-use crate::api::lookups::history::{CommandId, Entry, command_of, command_of_change, label_of_change, names_of};
+use super::{Restoration, Reverted, Undo, UndoSummary, check_kept, is_by_member};
+use crate::queries::lookups::fold;
+use crate::queries::lookups::history::{CommandId, Entry, command_of, command_of_change, label_of_change, names_of};
 
 /// What has to be written to undo a change.
 #[derive(Debug, Default)]
-pub(crate) struct Takeback {
+pub(crate) struct CommandUndo {
     /// The values to restore, and the nodes and groups to define again.
     pub(crate) inventory: Inventory,
     /// Nodes and groups that the change defined.
@@ -29,7 +29,7 @@ pub(crate) struct Takeback {
     notes: Vec<String>,
     /// Groups that nodes were in, and that no longer exist.
     gone_groups: BTreeSet<String>,
-    told: Told,
+    told: UndoSummary,
 }
 
 impl Undo<'_> {
@@ -39,10 +39,10 @@ impl Undo<'_> {
     /// A refusal if there is no such change, or if nothing of it is left to undo.
     pub(crate) fn takeback(
         &self,
-        past: &Past,
+        past: &ChangeHistory,
         change: &str,
         only: Option<&BTreeSet<NodeName>>,
-    ) -> Result<Takeback, Refusal> {
+    ) -> Result<CommandUndo, Refusal> {
         let no_such = || {
             let message = format!("there is no change {change}");
             Refusal::new(ErrorCode::NotFound, message, "collective attrib history NODE")
@@ -57,7 +57,7 @@ impl Undo<'_> {
             return Err(no_such());
         };
         let command = command_of_change(&named);
-        let mut takeback = Takeback { label: label_of_change(&named), ..Takeback::default() };
+        let mut takeback = CommandUndo { label: label_of_change(&named), ..CommandUndo::default() };
         let is_meant = |entity: &Entity| match entity {
             Entity::Node(node) => only.is_none_or(|only| only.contains(node)),
             Entity::Group(_) => only.is_none(),
@@ -124,7 +124,7 @@ impl Undo<'_> {
                 format!("! the nodes are not in {group} again, as that group was removed; undo the later change first");
             takeback.notes.push(note);
         }
-        let Takeback { defined: (nodes, groups), restored, label, notes, .. } = &takeback;
+        let CommandUndo { defined: (nodes, groups), restored, label, notes, .. } = &takeback;
         if restored.is_empty() && nodes.is_empty() && groups.is_empty() {
             let why = notes.first().map_or_else(|| "it changed nothing that is still there".to_owned(), Clone::clone);
             let message = format!("nothing of the change {label} is left to undo: {why}");
@@ -137,7 +137,7 @@ impl Undo<'_> {
     /// Adds what undoes a command on one node or group, given what was written to it since. Returns what is left as it is.
     fn take_back(
         &self,
-        takeback: &mut Takeback,
+        takeback: &mut CommandUndo,
         entity: &Entity,
         entries: &[Entry],
         command: CommandId,
@@ -206,7 +206,7 @@ fn check_undoable<'a>(entity: &Entity, mut of_command: impl Iterator<Item = &'a 
     })
 }
 
-impl Takeback {
+impl CommandUndo {
     /// Returns the plan that an administrator sees before anything is written.
     pub(crate) fn into_plan(self, change: &str, nodes: Option<String>) -> UndoPlan {
         let Self { defined: (nodes_defined, groups_defined), restored, label, notes, .. } = &self;
