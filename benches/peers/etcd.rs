@@ -71,11 +71,10 @@ impl Etcd {
         let mut leader = 0;
         for member in 0..3 {
             let status = Client::connect(member).await?.call("/etcdserverpb.Maintenance/Status", &[]).await?;
-            let header = fields(&status).find_map(|(number, field)| field.bytes().filter(|_| number == 1));
-            let id =
-                header.and_then(|header| fields(header).find_map(|(number, id)| id.number().filter(|_| number == 2)));
+            let header = find_field(&status, 1).and_then(|field| field.bytes());
+            let id = header.and_then(|header| find_field(header, 2)?.number());
             ids.push(id.unwrap_or_default());
-            leader = fields(&status).find_map(|(number, id)| id.number().filter(|_| number == 4)).unwrap_or_default();
+            leader = find_field(&status, 4).and_then(|id| id.number()).unwrap_or_default();
         }
         ids.iter().position(|id| *id == leader).context("etcd has no leader")
     }
@@ -131,9 +130,8 @@ impl Client {
         const SERIALIZABLE: [u8; 2] = [7 << 3, 1];
         let answer =
             self.call("/etcdserverpb.KV/Range", &[&field(1, key.as_bytes())[..], &SERIALIZABLE].concat()).await?;
-        let pair = fields(&answer).find_map(|(number, pair)| pair.bytes().filter(|_| number == 2));
-        let value =
-            pair.and_then(|pair| fields(pair).find_map(|(number, value)| value.bytes().filter(|_| number == 5)));
+        let pair = find_field(&answer, 2).and_then(|pair| pair.bytes());
+        let value = pair.and_then(|pair| find_field(pair, 5)?.bytes());
         Ok(value.map(|value| String::from_utf8_lossy(value).into_owned()))
     }
 
@@ -196,6 +194,11 @@ fn field(number: u8, bytes: &[u8]) -> Vec<u8> {
     varint(bytes.len(), &mut out);
     out.extend_from_slice(bytes);
     out
+}
+
+/// Returns the first field of a message that has this number.
+fn find_field(message: &[u8], wanted: u64) -> Option<Value<'_>> {
+    fields(message).find(|(number, _)| *number == wanted).map(|(_, value)| value)
 }
 
 /// Returns the fields of a message with their numbers, up to the first of a kind that etcd's answers do not have.

@@ -156,7 +156,9 @@ impl Checker {
     pub(crate) fn token(&mut self, at: u64, node: &str, member: usize, token: [u64; 3]) {
         let last = self.tokens.get(node).copied();
         let is_stale = last.is_some_and(|(last, by)| token < last || (token == last && by != member));
-        if let Some((last, by)) = last.filter(|_| is_stale) {
+        if let Some((last, by)) = last
+            && is_stale
+        {
             let what = format!("member {member} acts for {node} by token {token:?}, after member {by} by {last:?}");
             self.violate(at, Rule::OneManager, what);
         }

@@ -307,7 +307,7 @@ fn absence_seen(world: &mut World) -> Option<u64> {
     world.everybody().into_iter().for_each(|at| world.die(at, Death::Killed));
     others.iter().for_each(|at| world.boot(*at));
     let took = world.until(GIVE_UP, |world| world.all_believe(&others, &[gone], GONE));
-    took.filter(|_| world.all_believe(&others, &others, &[Liveness::Alive]))
+    if world.all_believe(&others, &others, &[Liveness::Alive]) { took } else { None }
 }
 
 /// All members were down, and start eight seconds apart.

@@ -342,7 +342,9 @@ impl<'a> Floors<'a> {
                         let Some(past) = pasts.get(register) else { continue };
                         // What was not acknowledged yet may still give way to a write that it overlapped.
                         let until = past.last_of(value, read.span.to).map(|until| until.saturating_add(self.patience));
-                        if let Some(first) = past.first_of(value).filter(|_| until.is_some_and(|until| until < now)) {
+                        if let Some(first) = past.first_of(value)
+                            && until.is_some_and(|until| until < now)
+                        {
                             self.raise(read.member, register, first);
                         }
                     }

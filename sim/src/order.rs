@@ -39,7 +39,9 @@ impl History {
 
     /// Records the answer to a write.
     pub(crate) fn end(&mut self, at: ReadSnapshot, number: usize, outcome: &Outcome) {
-        if let Some(attempt) = self.0.get_mut(number).filter(|_| *outcome != Outcome::Unknown) {
+        if let Some(attempt) = self.0.get_mut(number)
+            && *outcome != Outcome::Unknown
+        {
             (attempt.ended, attempt.outcome) = (at, outcome.clone());
         }
     }

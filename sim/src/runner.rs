@@ -253,13 +253,15 @@ impl<P: Platform> Runner<P> {
     /// Returns what did not happen in time.
     pub(crate) async fn assemble(&self, joined: usize, restored: Option<usize>) -> Result<(), String> {
         (0..joined).for_each(|member| self.boot(member));
-        for joiner in (1..joined).filter(|_| restored.is_none()) {
-            if !self.wait(60, |state| state.is_seated(0)).await {
-                return Err("the founder is not seated within 60 s".into());
-            }
-            self.enrol(joiner, 0).await.map_err(|why| format!("m{joiner} did not join: {why}"))?;
-            if !self.wait(60, |state| state.is_seated(joiner)).await {
-                return Err(format!("m{joiner} is not seated 60 s after its join"));
+        if restored.is_none() {
+            for joiner in (1..joined) {
+                if !self.wait(60, |state| state.is_seated(0)).await {
+                    return Err("the founder is not seated within 60 s".into());
+                }
+                self.enrol(joiner, 0).await.map_err(|why| format!("m{joiner} did not join: {why}"))?;
+                if !self.wait(60, |state| state.is_seated(joiner)).await {
+                    return Err(format!("m{joiner} is not seated 60 s after its join"));
+                }
             }
         }
         let voters = restored.unwrap_or(joined);

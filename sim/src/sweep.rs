@@ -153,8 +153,10 @@ pub(crate) fn sweep(scenario: &Scenario, sweep: &Sweep, json: bool) -> anyhow::R
         }
         report::print_coverage(&coverage);
     }
-    for report in failed.iter().filter(|_| sweep.out.is_some() && sweep.apart.is_none()) {
-        keep(scenario, report, sweep)?;
+    if sweep.out.is_some() && sweep.apart.is_none() {
+        for report in failed.iter() {
+            keep(scenario, report, sweep)?;
+        }
     }
     if let Some(first) = failed.first() {
         // Only JSON may go to stdout then.
@@ -181,7 +183,10 @@ fn again(scenario: &Scenario, first: &Report, sweep: &Sweep) -> anyhow::Result<S
         return Ok(format!("again: collective-sim run {} --seed {seed} --level quic --story", apart.scenario));
     }
     let plain = format!("again: collective-sim run {} --seed {seed} --story", scenario.name);
-    let Some(rule) = first.first.filter(|_| sweep.shrinks) else { return Ok(plain) };
+    if !sweep.shrinks {
+        return Ok(plain);
+    }
+    let Some(rule) = first.first else { return Ok(plain) };
     let (case, summary) = shrink(scenario, seed, rule, SHRINK_FOR);
     let Some(out) = &sweep.out else {
         return Ok(format!("{summary}\n{plain}\nor: collective-sim shrink {} --seed {seed} --out DIR", scenario.name));

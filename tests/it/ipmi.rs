@@ -128,16 +128,19 @@ impl Sensor {
     /// Returns the commands that give the simulator this sensor.
     fn commands(&self, number: u8) -> String {
         let mut text = format!("main_sdr_add {MAIN} {}\n", numbers(&self.record(number)));
-        for number in (number..number + self.count).filter(|_| self.owner != NOBODY) {
-            let (at, all) = (format!("{} {} {number}", self.owner, self.logical_unit), "111111111111111 ".repeat(4));
-            let scanning = if self.is_scanned { "scanning" } else { "no-scanning" };
-            let _ = writeln!(text, "sensor_add {at} {}", numbers(&self.class));
-            let _ = writeln!(text, "sensor_set_event_support {at} enable {scanning} per-state {all}");
-            if self.class[1] == 1 {
-                let _ = writeln!(text, "sensor_set_threshold {at} settable 111111 250 220 200 1 10 20");
-                let _ = writeln!(text, "sensor_set_value {at} {} 0", self.raw);
+        if self.owner != NOBODY {
+            for number in (number..number + self.count) {
+                let (at, all) =
+                    (format!("{} {} {number}", self.owner, self.logical_unit), "111111111111111 ".repeat(4));
+                let scanning = if self.is_scanned { "scanning" } else { "no-scanning" };
+                let _ = writeln!(text, "sensor_add {at} {}", numbers(&self.class));
+                let _ = writeln!(text, "sensor_set_event_support {at} enable {scanning} per-state {all}");
+                if self.class[1] == 1 {
+                    let _ = writeln!(text, "sensor_set_threshold {at} settable 111111 250 220 200 1 10 20");
+                    let _ = writeln!(text, "sensor_set_value {at} {} 0", self.raw);
+                }
+                text.extend(self.states.iter().map(|state| format!("sensor_set_bit {at} {state} 1 0\n")));
             }
-            text.extend(self.states.iter().map(|state| format!("sensor_set_bit {at} {state} 1 0\n")));
         }
         text
     }

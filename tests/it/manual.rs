@@ -116,7 +116,10 @@ fn links_to_parts_of_pages_lead_to_a_heading() {
         let text = read(&path);
         let prose = text.split("```").step_by(2).collect::<String>();
         for link in prose.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let Some((page, part)) = link.split_once('#').filter(|_| !link.contains("://")) else { continue };
+            if link.contains("://") {
+                continue;
+            }
+            let Some((page, part)) = link.split_once('#') else { continue };
             let target = if page.is_empty() { root().join(&path) } else { folder(&path).join(page) };
             let target = std::fs::read_to_string(target).unwrap_or_default();
             if !target.lines().filter(|line| line.starts_with('#')).any(|line| anchor(line) == part) {

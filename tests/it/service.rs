@@ -114,7 +114,7 @@ impl Daemon {
         kill_process(pid, Signal::TERM).expect("our own child can be signalled");
         let sent = Instant::now();
         let status = wait_for("the daemon ends", PATIENCE, || self.0.try_wait().ok().flatten());
-        status.code().filter(|_| sent.elapsed() < within)
+        if sent.elapsed() < within { status.code() } else { None }
     }
 }
 

@@ -57,8 +57,8 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random) ->
     let (least, most) = random.count;
     let times = (window_ms / USUAL_WINDOW_MS).max(1);
     let count = mix.range(Purpose::Faults, 1, least * times, most * times);
+    let count = if enabled.is_empty() { 0 } else { count };
     let mut faults: Vec<_> = (0..count)
-        .filter(|_| !enabled.is_empty())
         .map(|number| {
             let mix = mix.fork(Purpose::Faults, 1_000 + number);
             let kind = enabled[(mix.bits(Purpose::Faults, 0) % enabled.len() as u64) as usize];
@@ -70,8 +70,8 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random) ->
         .flat_map(|(at, length, kind)| match kind {
             // Correlated faults: all disks slow down, then some members lose power.
             Kind::Power { .. } => {
-                let slow = (0..members)
-                    .filter(|_| length % 2 == 0)
+                let slow_members = if length % 2 == 0 { members } else { 0 };
+                let slow = (0..slow_members)
                     .map(|member| Fault::new(at, 3_000, Kind::SlowDisk { member, fsync_ms: 200 + length % 1_300 }));
                 slow.chain([Fault::new(at + 2_000, length, kind)]).collect()
             }
@@ -80,7 +80,8 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random) ->
         .collect();
     // Most requests meet a fault that is over before anybody notices it.
     let short = ["isolate", "link", "pause"].into_iter().filter(|kind| enabled.contains(kind)).collect::<Vec<_>>();
-    faults.extend((0..count.div_ceil(2)).filter(|_| !short.is_empty()).map(|number| {
+    let short_count = if short.is_empty() { 0 } else { count.div_ceil(2) };
+    faults.extend((0..short_count).map(|number| {
         let mix = mix.fork(Purpose::Faults, 5_000 + number);
         let at = mix.range(Purpose::Faults, 1, 0, window_ms * 3 / 4);
         let kind = short[mix.bits(Purpose::Faults, 0) as usize % short.len()];

@@ -125,7 +125,7 @@ pub(crate) fn explore<M: Model>(model: &M, states_max: usize) -> Explored {
     }
     let (states, is_complete) = (found.len(), next == found.len());
     let counterexample = violating.map(|at| {
-        let before = |at: &usize| found.get_index(*at).map(|(_, from)| *from).filter(|_| *at != 0);
+        let before = |at: &usize| if *at == 0 { None } else { found.get_index(*at).map(|(_, from)| *from) };
         let mut way: Vec<_> = successors(Some(at), before).filter_map(|at| Some(*found.get_index(at)?.0)).collect();
         way.reverse();
         retell(model, &way)

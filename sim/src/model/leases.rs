@@ -372,7 +372,7 @@ impl Leases {
     fn steps_of_messages(&self, state: &State, then: &mut dyn FnMut(Step, State)) {
         let count = state.under_way.iter().filter(|message| message.kind != Kind::Nothing).count();
         let free = state.under_way.iter().position(|message| message.kind == Kind::Nothing);
-        let free = free.filter(|_| count < self.bounds.under_way);
+        let free = if count < self.bounds.under_way { free } else { None };
         if let Some(free) = free {
             for (at, holder) in state.holders.iter().enumerate().filter(|(_, holder)| holder.claim.is_multiple_of(2)) {
                 for to in self.voters_of(holder.epoch) {

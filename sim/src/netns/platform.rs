@@ -240,7 +240,9 @@ impl Platform for Namespaces {
                 state.sites[at].is_up && !state.sites[at].is_stopping && state.held[at].downs == 0
             };
             let mut machine = self.0.machine(at);
-            if let Some(status) = machine.ended().filter(|_| is_wanted) {
+            if let Some(status) = machine.ended()
+                && is_wanted
+            {
                 let log = std::fs::read_to_string(machine.log()).unwrap_or_default();
                 let said = log.lines().rev().find(|line| !line.is_empty()).unwrap_or_default().to_owned();
                 let rule = if log.contains("panicked at") { Rule::NoPanic } else { Rule::Answered };

@@ -68,7 +68,7 @@ impl Watcher<'_> {
                 if let Answer { said: Response::Managers(managers), asked, answered } = answer {
                     let mine = managers.nodes.into_iter().filter_map(|node| {
                         let is_mine = me.is_some() && node.manager == me;
-                        Some((node.node, node.token.filter(|_| is_mine)?))
+                        if is_mine { Some((node.node, node.token?)) } else { None }
                     });
                     let said: BTreeMap<_, _> = mine.collect();
                     self.cluster.lock().on_acting(self.at, Answer { asked, answered, said });

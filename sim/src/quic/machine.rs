@@ -46,7 +46,10 @@ impl SimMachine {
         let (cluster, member) = (self.cluster.clone(), self.member);
         Arc::new(move |to, channel| {
             let mut state = cluster.lock();
-            let (to, _) = wire::member_at(to, state.moves).filter(|_| channel == Channel::Sync)?;
+            if channel != Channel::Sync {
+                return None;
+            }
+            let (to, _) = wire::member_at(to, state.moves)?;
             let until = state.active.stall(member, to)?;
             state.count("document stalled");
             Some(state.moment(until))

@@ -108,7 +108,9 @@ impl Platform for Simulated {
             let (life, writer, disk) = (site.life, site.writer.take(), site.disk.clone());
             (running, writer, disk, state.mix.fork(Purpose::Crash, (member as u64) << 32 | life))
         };
-        if let Some(writer) = writer.filter(|_| death == Death::Killed) {
+        if let Some(writer) = writer
+            && death == Death::Killed
+        {
             // A random number of the waiting groups was written before the process was killed.
             writer.commit(mix.range(Purpose::Crash, 0, 0, writer.waiting() as u64) as usize);
         }

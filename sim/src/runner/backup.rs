@@ -92,7 +92,7 @@ impl Command {
             let names = |nodes: &String| noderange::expand_names(&noderange::parse(nodes).ok()?).ok();
             run.rewrites.rewritten.push(Rewritten { nodes: nodes.and_then(names), until: None, backup: None });
         }
-        let backup = run.rewrites.backup.clone().filter(|_| matches!(what, What::Restore { .. }));
+        let backup = if matches!(what, What::Restore { .. }) { run.rewrites.backup.clone() } else { None };
         Some(Self { what: what.clone(), backup, answers: Vec::new() })
     }
 

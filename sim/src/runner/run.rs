@@ -115,7 +115,7 @@ impl Convergence {
     /// Records whether the members have converged now. Returns whether they have stayed so for a while, because they
     /// may diverge again.
     pub(crate) fn has_lasted(&mut self, is_so: bool, now: u64) -> bool {
-        let since = self.since.filter(|_| is_so);
+        let since = if is_so { self.since } else { None };
         self.since = since.or(is_so.then_some(now));
         since.is_some_and(|since| now >= since + 5 * SECOND)
     }
@@ -209,7 +209,7 @@ impl Write {
     /// Returns the time from which every member with a seat must hold the write, if it must.
     pub(crate) fn counts_since(&self, rewrites: &Rewrites) -> Option<u64> {
         let is_done = self.outcome == Some(Outcome::Done) && !self.is_written_off;
-        rewrites.counts_since(self.names(), self.asked, self.answered).filter(|_| is_done)
+        if is_done { rewrites.counts_since(self.names(), self.asked, self.answered) } else { None }
     }
 
     /// Checks what a member holds for this write at the end of the run: an acknowledged value must be present, a refused

@@ -100,7 +100,7 @@ impl Run {
         self.see_roster(time, at, parts.roster());
         let is_cached = self.planted.has(Bug::ActingIsCached);
         // A planted bug may concern single nodes, so only thousands of them are looked at together.
-        let of_all = parts.acts_for_all_until().filter(|_| self.nodes.len() > FEW_NODES);
+        let of_all = if self.nodes.len() > FEW_NODES { parts.acts_for_all_until() } else { None };
         let until = |node: &NodeName| if is_cached { Some(FOREVER) } else { of_all.or_else(|| parts.acts_until(node)) };
         let acting: Vec<_> = parts.acting().filter_map(|node| Some((node.clone(), until(node)?))).collect();
         let mine = now(at);
@@ -251,6 +251,6 @@ impl LeaseRequests {
     /// The request is kept: if it arrived twice, the voter may have refused the first copy and granted the second.
     pub(crate) fn granted(&self, ack: &LeaseAck) -> Option<u64> {
         let place = self.0.binary_search_by_key(&ack.seq, |(seq, _)| *seq).ok()?;
-        self.0.get(place).map(|(_, at)| *at).filter(|_| matches!(ack.verdict, Verdict::Granted { .. }))
+        if matches!(ack.verdict, Verdict::Granted { .. }) { self.0.get(place).map(|(_, at)| *at) } else { None }
     }
 }

@@ -224,7 +224,7 @@ impl World {
             let what = format!("m{at} acknowledged {key} before it shows it");
             self.violate(Rule::NothingLost, what);
         }
-        let copies = Some(copies).filter(|_| is_there && !is_taken_back);
+        let copies = (is_there && !is_taken_back).then_some(copies);
         if let Some(copies) = copies {
             self.run.checker.acknowledged(self.time, &key, copies, voters.len());
         } else if is_taken_back {

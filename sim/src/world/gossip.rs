@@ -57,7 +57,10 @@ impl World {
 
     /// Sends a member's facts to all members that links reach from it and that do not have them yet.
     fn gossip(&mut self, at: usize) {
-        let Some(published) = self.sites[at].published.clone().filter(|_| self.is_awake(at)) else { return };
+        if !self.is_awake(at) {
+            return;
+        }
+        let Some(published) = self.sites[at].published.clone() else { return };
         let is_new = |(to, received): (usize, &u64)| (to != at && *received != published.number).then_some(to);
         let asks = |to: &usize| self.is_awake(*to) && self.sites[*to].peers.contains(&published.by);
         let asking: Vec<_> = self.received.of(at).iter().enumerate().filter_map(is_new).filter(asks).collect();

@@ -173,7 +173,9 @@ impl World {
             if self.sites[at].peers.contains(&key) {
                 continue;
             }
-            if let Some(link) = self.network.link(at, peer).filter(|_| self.run.active.passes(at, peer, self.time)) {
+            if let Some(link) = self.network.link(at, peer)
+                && self.run.active.passes(at, peer, self.time)
+            {
                 let delay = self.delay(at, peer);
                 match self.sites[at].removed.get(&key).cloned() {
                     Some(notice) => self.expel_later(delay, peer, notice),

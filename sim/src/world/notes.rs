@@ -66,7 +66,10 @@ impl World {
 
     /// Adds the roster that a member has in force, if it is new.
     pub(crate) fn watch_roster(&mut self, at: usize) {
-        let Some(core) = self.sites[at].core.as_ref().filter(|_| self.trace.is_some()) else { return };
+        if self.trace.is_none() {
+            return;
+        }
+        let Some(core) = self.sites[at].core.as_ref() else { return };
         let roster = core.parts().roster();
         if self.watched[at].roster.as_ref().is_some_and(|known| known.version == roster.version) {
             return;

@@ -75,7 +75,8 @@ impl World {
             Death::Killed | Death::Torn => self.run.mix.range(Purpose::Crash, self.queued, 0, pending as u64) as usize,
         };
         for peer in self.network.linked(at) {
-            if let Some(link) = self.network.link(at, peer).filter(|_| !death.is_dark())
+            if let Some(link) = self.network.link(at, peer)
+                && !death.is_dark()
                 && self.run.active.passes(at, peer, self.time)
             {
                 let delay = self.delay(at, peer);

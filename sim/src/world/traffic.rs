@@ -44,7 +44,7 @@ impl World {
         let large = bytes.len() > DATAGRAM_BYTES_MAX;
         match delivery {
             Delivery::Stream => {
-                let stalled = self.run.active.stall(from, to).filter(|_| channel == Channel::Sync);
+                let stalled = if channel == Channel::Sync { self.run.active.stall(from, to) } else { None };
                 let ready = (self.time + delay).max(stalled.unwrap_or(0));
                 if self.network.push(from, to, channel, link, ready, bytes) {
                     self.at(ready, Due::Stream { from, to, link, channel });

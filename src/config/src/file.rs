@@ -105,7 +105,9 @@ fn wait_for_more(file: &File, until: Instant) -> io::Result<()> {
 /// also identifies UTF-16.
 fn text_of(bytes: &[u8]) -> Result<String, (usize, String)> {
     let (encoding, mark) = Encoding::for_bom(bytes).unwrap_or((encoding_rs::UTF_8, 0));
-    if let Some(at) = bytes.iter().position(|byte| *byte == 0).filter(|_| encoding == encoding_rs::UTF_8) {
+    if let Some(at) = bytes.iter().position(|byte| *byte == 0)
+        && encoding == encoding_rs::UTF_8
+    {
         return Err((at, "this is not text; a configuration is a text file in UTF-8".to_owned()));
     }
     if encoding == encoding_rs::UTF_8 {

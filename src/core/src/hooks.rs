@@ -84,7 +84,7 @@ impl HookEvent {
 
     /// Returns the node that hooks act for, if this member began to manage it.
     fn node(&self) -> Option<&NodeName> {
-        self.event.node.as_ref().filter(|_| self.event.kind == EventKind::ManagerChanged)
+        if self.event.kind == EventKind::ManagerChanged { self.event.node.as_ref() } else { None }
     }
 }
 

@@ -56,7 +56,7 @@ impl<'a> CoreView<'a> {
     /// and it is faster than one look at each of thousands of nodes.
     pub fn acts_for_all_until(&self) -> Option<Instant> {
         let until = self.leases.holder.under(&self.cx.roster).all_at_once_until(self.cx.now.boot);
-        until.filter(|_| self.cx.removed.is_none())
+        if self.cx.removed.is_none() { until } else { None }
     }
 
     /// Returns whether this member has quorum at this moment.
@@ -66,7 +66,7 @@ impl<'a> CoreView<'a> {
 
     /// Returns until when this member has quorum if nothing changes. That time may have passed already.
     pub fn quorum_until(&self) -> Option<Instant> {
-        self.leases.holder.quorum_until(&self.cx.roster).filter(|_| self.cx.removed.is_none())
+        if self.cx.removed.is_none() { self.leases.holder.quorum_until(&self.cx.roster) } else { None }
     }
 
     /// Returns whether this member's start is complete, as far as others depend on it: its vote carries them again, so

@@ -64,7 +64,10 @@ pub(super) fn watch(config: &Config) -> Arc<Mutex<Found>> {
 fn set_aside_in(state_dir: &Path) -> Option<String> {
     let aside = aside_in(state_dir).ok()?;
     let bytes: u64 = aside.iter().map(|aside| aside.bytes).sum();
-    let until = aside.iter().map(|aside| aside.until).max().filter(|_| bytes >= ASIDE_BYTES_MANY)?;
+    if bytes < ASIDE_BYTES_MANY {
+        return None;
+    }
+    let until = aside.iter().map(|aside| aside.until).max()?;
     let day = humantime::format_rfc3339_seconds(until).to_string();
     Some(format!("{} MB in {} until {}", bytes / 1_000_000, state_dir.display(), day.get(..10).unwrap_or_default()))
 }

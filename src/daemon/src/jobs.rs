@@ -100,7 +100,7 @@ impl Commands {
             self.notes.add(|at_ms| ReceiptLine::State { at_ms, node, manager, action, state });
         } else if event.kind == EventKind::ManagerChanged {
             self.counts.manager_changed(acts);
-            let token = event.token.clone().filter(|_| acts);
+            let token = if acts { event.token.clone() } else { None };
             self.notes.add(|at_ms| ReceiptLine::Manager { at_ms, node, manager, token });
         }
     }
@@ -248,7 +248,7 @@ impl Jobs for Commands {
             monitor_ms: action.monitor.map(millis),
             may_monitor: action.may_monitor(),
             looked_ms: self.monitors.oldest_look(&action.name).map(millis),
-            shared: self.shared.get(&action.name).filter(|_| !has_file(&action.name)).cloned(),
+            shared: if has_file(&action.name) { None } else { self.shared.get(&action.name).cloned() },
         };
         collective_api::Actions {
             actions: found.list().map(summary).collect(),
@@ -313,7 +313,9 @@ impl Jobs for Commands {
     }
 
     fn happened(&self, event: &LoggedEvent, member: Option<MemberName>, until: Option<Instant>) {
-        if let Some(member) = member.filter(|_| !event.kind.is_about_member()) {
+        if let Some(member) = member
+            && !event.kind.is_about_member()
+        {
             self.note(event, member.clone(), until.is_some());
             self.hook_runner.happened(member, event.clone(), until);
         }

@@ -304,9 +304,9 @@ async fn watch_address(
     service: Option<Arc<Service>>,
 ) {
     let note = |is_here: bool| {
-        *missing.lock().unwrap_or_else(PoisonError::into_inner) = Some(address).filter(|_| !is_here);
+        *missing.lock().unwrap_or_else(PoisonError::into_inner) = (!is_here).then_some(address);
         if let Some(service) = &service {
-            service.missing(Some(format!("the address {address}")).filter(|_| !is_here));
+            service.missing((!is_here).then(|| format!("the address {address}")));
         }
         if is_here {
             tracing::info!(%address, "the listen address is available now");

@@ -157,7 +157,8 @@ impl ShardHistory {
         // What was overwritten since left no trace, so the gap may begin right after the last change that is known before it.
         let is_from_beginning = self.kept().any(|known| known.first_op == u64::from(BUCKETS) + 1);
         let before = self.changes().map(|change| change.time).filter(|time| *time <= first).max();
-        Some(before.filter(|_| is_from_beginning).unwrap_or_default()..=last)
+        let start = if is_from_beginning { before.unwrap_or_default() } else { WallTime::default() };
+        Some(start..=last)
     }
 
     /// Returns what was written since a command began, with what it replaced, but only to some attributes; none if nothing

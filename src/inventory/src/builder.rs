@@ -188,7 +188,8 @@ impl InventoryBuilder {
                         let message = format!("{}: kept under its own name: it is not an IP address", cut(name));
                         self.report(Severity::Note, place, message);
                     }
-                    if let Some((_, method)) = values::controller_url(value).filter(|_| to == CONTROLLER)
+                    if let Some((_, method)) = values::controller_url(value)
+                        && to == CONTROLLER
                         && self.plan.value_of(owner, METHOD).is_none()
                         && let Some(found) = self.attribute(METHOD)
                     {
@@ -331,7 +332,9 @@ impl InventoryBuilder {
         }
         self.show(name, attribute.as_str(), value);
         self.group_by(owner, name, attribute.as_str(), value);
-        if let Some(row) = self.row.as_mut().filter(|_| !attribute.as_str().starts_with("custom.")) {
+        if let Some(row) = self.row.as_mut()
+            && !attribute.as_str().starts_with("custom.")
+        {
             row.push((attribute.clone(), name.to_owned()));
         }
         let is_other = self.put(owner, attribute, value).is_some_and(|old| old != value);
@@ -417,14 +420,22 @@ impl InventoryBuilder {
             [(CONTROLLER, "controller"), (fields::ADDRESS, "address"), (fields::HWADDR, "hardware address")]
         {
             let mut first = BTreeMap::new();
-            for node in self.plan.nodes.keys().filter(|_| !self.is_export) {
-                let owner = Owner::Node(node.clone());
-                let value =
-                    self.plan.value_of(&owner, attribute).filter(|value| !value.is_empty() && !value.contains('{'));
-                let port = self.plan.value_of(&owner, "hardwaremanagement.port").filter(|_| attribute == CONTROLLER);
-                if let Some((value, other)) = value.and_then(|value| Some((value, first.insert((value, port), node)?)))
-                {
-                    notes.push((format!("{other} and {node} ({value})"), format!("two nodes with the same {what}")));
+            if !self.is_export {
+                for node in self.plan.nodes.keys() {
+                    let owner = Owner::Node(node.clone());
+                    let value =
+                        self.plan.value_of(&owner, attribute).filter(|value| !value.is_empty() && !value.contains('{'));
+                    let port = if attribute == CONTROLLER {
+                        self.plan.value_of(&owner, "hardwaremanagement.port")
+                    } else {
+                        None
+                    };
+                    if let Some((value, other)) =
+                        value.and_then(|value| Some((value, first.insert((value, port), node)?)))
+                    {
+                        notes
+                            .push((format!("{other} and {node} ({value})"), format!("two nodes with the same {what}")));
+                    }
                 }
             }
         }
@@ -444,7 +455,9 @@ impl InventoryBuilder {
             let mut referring = BTreeSet::new();
             for attributes in self.plan.assignments.values_mut() {
                 let blank = attributes.iter().position(|(name, value)| *name == plain && value.is_empty());
-                if let Some(place) = blank.filter(|_| attributes.iter().all(|(name, _)| *name != secret)) {
+                if let Some(place) = blank
+                    && attributes.iter().all(|(name, _)| *name != secret)
+                {
                     attributes[place].0 = secret.clone();
                     attributes.sort_unstable();
                 }

@@ -193,7 +193,9 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, intake: &mut Invent
                 && is_unnamed(name) == is_unnamed(&table.names[naming])
         };
         let guess = by_values(name, &samples[at]).filter(is_free);
-        if let Some(to) = guess.filter(|_| !table.rows.iter().any(|row| row.is_part && !row.text(at).is_empty())) {
+        if let Some(to) = guess
+            && !table.rows.iter().any(|row| row.is_part && !row.text(at).is_empty())
+        {
             intake.explain(
                 name,
                 format!("its values are {}addresses", if to == HWADDR { "hardware " } else { "" }),

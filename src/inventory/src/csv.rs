@@ -18,8 +18,7 @@ pub(super) enum Split {
 
 /// Finds how a text is split best, and how many columns of its header are known then; none if it is no table.
 pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)> {
-    let named = named_separator(text);
-    let separators = SEPARATORS.into_iter().filter(|_| named.is_none()).chain(named).map(Split::At);
+    let separators = named_separator(text).map_or(SEPARATORS.to_vec(), |named| vec![named]).into_iter().map(Split::At);
     let judged = separators.chain((0..5).map(Split::Aligned)).filter_map(|split| {
         let (lines, _) = lines(text, split, 2 * HEADER_LINES);
         let (at, known) = grid::header(&lines, reading)?;

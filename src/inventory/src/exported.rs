@@ -40,7 +40,9 @@ pub(super) fn read_groups(section: &Tree<'_>, place: &Place<'_>, intake: &mut In
         let Some(group) = GroupName::new(&name).ok().filter(is_there) else { continue };
         let owner = Owner::Group(group);
         for (attribute, typed) in tree.entries() {
-            if let Some(typed) = typed.text().filter(|_| intake.plan.value_of(&owner, &attribute).is_none()) {
+            if let Some(typed) = typed.text()
+                && intake.plan.value_of(&owner, &attribute).is_none()
+            {
                 intake.set(&owner, &attribute, Some(&attribute), &typed, place.key(&attribute, &tree));
             }
         }

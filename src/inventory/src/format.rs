@@ -100,8 +100,8 @@ fn guess(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError
     if all(&is_name) {
         return lists::read_names(text, intake);
     }
-    if let Some(keywords) =
-        keywords(text).filter(|_| table.is_none_or(|(_, known)| known == 0) || text.contains(['=', '{']))
+    if let Some(keywords) = keywords(text)
+        && (table.is_none_or(|(_, known)| known == 0) || text.contains(['=', '{']))
     {
         let cause = format!(
             "its lines begin with keywords ({keywords}): this is the configuration of a program, not a list of nodes; if it is one, say how to read it with --format or --column 'NAME=node'"
@@ -197,7 +197,10 @@ fn is_list_of_genders(text: &str) -> bool {
 fn odd_name(text: &str) -> Option<InventoryError> {
     let is_name = |line: &str| NodeName::new(line.trim_end_matches(',')).is_ok();
     let (names, others): (Vec<_>, Vec<_>) = lists::lines(text).partition(|(_, line)| is_name(line));
-    let (line, _) = others.first().filter(|_| names.len() > others.len())?;
+    if names.len() <= others.len() {
+        return None;
+    }
+    let (line, _) = others.first()?;
     let cause = "the other lines are names, one a line, and this one is something else: correct it, or leave it out with --format names";
     Some(refuse(format!("line {line}"), cause))
 }

@@ -269,8 +269,8 @@ pub fn changes(
         let items: Vec<String> = groups.iter().map(ToString::to_string).collect();
         let is_left =
             |name: &&str| GroupName::new(name).is_ok_and(|group| known.contains(&group) && !groups.contains(&group));
-        let stored = source.node_attribute(node, GROUPS).filter(|_| plan.regroup).unwrap_or_default().split(',');
-        let left: Vec<String> = stored.filter(is_left).map(str::to_owned).collect();
+        let stored = if plan.regroup { source.node_attribute(node, GROUPS).unwrap_or_default() } else { "" };
+        let left: Vec<String> = stored.split(',').filter(is_left).map(str::to_owned).collect();
         if !left.is_empty() {
             draft.assign(&entity, &Assignment::Remove { attribute: attribute.clone(), items: left })?;
         }

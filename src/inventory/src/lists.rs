@@ -53,7 +53,10 @@ pub(super) fn read_hosts(text: &str, intake: &mut InventoryBuilder) -> Result<()
             }
         };
         let is_one = is_one && names.first().is_none_or(|name| !name.starts_with("localhost"));
-        let Some(name) = names.iter().find(|name| !name.contains('.')).or(names.first()).filter(|_| is_one) else {
+        if !is_one {
+            continue;
+        }
+        let Some(name) = names.iter().find(|name| !name.contains('.')).or(names.first()) else {
             continue;
         };
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();

@@ -31,7 +31,9 @@ impl Inventory {
             self.warnings.push(format!("{CANDIDATES}={value}: set to the members in this group, {named}; {again}"));
         }
         for (attribute, value) in self.assignments.values_mut().flatten() {
-            if let Some(named) = named.get(value).filter(|_| attribute.as_str() == CANDIDATES) {
+            if let Some(named) = named.get(value)
+                && attribute.as_str() == CANDIDATES
+            {
                 value.clone_from(named);
             }
         }

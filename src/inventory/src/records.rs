@@ -81,7 +81,7 @@ impl<'a, 'r> Records<'a, 'r> {
             let mut rest = self.open(&name, &tree, 0, &mut inner);
             // Such an object stands for its name: `{"id": 1, "name": "R1"}`.
             if let Some(text) = shown_value(&tree)
-                .filter(|_| is_reference(&tree) || inner.is_empty() && fields::column(&name).is_some())
+                && (is_reference(&tree) || inner.is_empty() && fields::column(&name).is_some())
             {
                 let is_repeated =
                     |tree: &Tree<'_>| fields::column(&name).is_some() && tree.text().as_ref() == Some(&text);
@@ -213,5 +213,5 @@ fn is_reference(tree: &Tree<'_>) -> bool {
 /// Returns the text that stands for an object in the response of an API.
 fn shown_value<'a>(tree: &Tree<'a>) -> Option<Cow<'a, str>> {
     let found = ["address", "name", "label", "display", "value"].iter().find_map(|key| tree.get(key)?.text());
-    found.filter(|_| secrets::beside_its_name(tree).is_none())
+    if secrets::beside_its_name(tree).is_none() { found } else { None }
 }

@@ -260,7 +260,10 @@ pub(super) fn is_secret_value(value: &str) -> bool {
 
 /// Returns whether a text is a login with its host, as in `root:calvin@10.0.1.1`.
 fn is_login_at(value: &str) -> bool {
-    let Some((login, host)) = value.rsplit_once('@').filter(|_| !value.contains(char::is_whitespace)) else {
+    if value.contains(char::is_whitespace) {
+        return false;
+    }
+    let Some((login, host)) = value.rsplit_once('@') else {
         return false;
     };
     let is_host = |sign: char| sign.is_ascii_alphanumeric() || matches!(sign, '.' | '-' | ':' | '[' | ']');

@@ -128,7 +128,7 @@ impl<'a> Table<'a> {
         };
         let moved: Vec<usize> = (0..self.names.len()).filter(|at| goes(*at, ADDRESS) || goes(*at, HWADDR)).collect();
         let all: BTreeSet<String> = self.rows.iter().map(|row| row.text(naming).to_owned()).collect();
-        let cards = columns::of_cards(self).filter(|_| all.len() < self.rows.len());
+        let cards = if all.len() < self.rows.len() { columns::of_cards(self) } else { None };
         let (mut rows, mut seen) = (std::mem::take(&mut self.rows), BTreeSet::new());
         for row in &mut rows {
             let name = row.text(naming).to_owned();
@@ -141,7 +141,7 @@ impl<'a> Table<'a> {
             // The first card has the node's own address.
             let card =
                 card.filter(|(node, card)| fields::is_controller(card) || !seen.insert(node.clone()) && is_part(card));
-            let found = ending.or(card).filter(|_| moved.iter().any(|at| !row.text(*at).is_empty()));
+            let found = if moved.iter().any(|at| !row.text(*at).is_empty()) { ending.or(card) } else { None };
             let Some((node, part)) = found else { continue };
             let part = if fields::is_controller(&part) { "bmc" } else { &part };
             let columns: Vec<String> = moved.iter().map(|at| format!("{} {part}", self.names[*at])).collect();

@@ -57,7 +57,8 @@ pub(super) fn address_in(text: &str) -> Option<&str> {
         [host, bare.trim_matches(['[', ']'])].into_iter().find(|host| schema::address::read(host).is_some())
     });
     // A sentence only mentions an address.
-    found.next().filter(|_| found.next().is_none() && words.len() <= 3)
+    let first = found.next()?;
+    (found.next().is_none() && words.len() <= 3).then_some(first)
 }
 
 /// Returns whether an address is one that many machines have: each for itself or its containers, or as their network.

@@ -61,15 +61,19 @@ pub(super) fn adjust(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
         });
     }
     intake.knows_groups |= is_own && has_groups;
-    for row in table.rows.iter_mut().filter(|_| is_own || !has_groups) {
-        let name = row.text(naming);
-        let is_formula =
-            |cell: &Cell<'_>| (is_own || cell.text.starts_with('|')) && Formula::read(&cell.text).is_some();
-        let is_group = row.cells.iter().any(is_formula) && !intake.has_node(name)
-            || is_own && (name == ALL || intake.is_group_alone(name));
-        // A node may be a group, unless the inventory tells.
-        intake.plan.doubtful.extend(NodeName::new(name).ok().filter(|_| is_own && !is_group && !intake.knows_groups));
-        row.is_group = is_group;
+    if is_own || !has_groups {
+        for row in table.rows.iter_mut() {
+            let name = row.text(naming);
+            let is_formula =
+                |cell: &Cell<'_>| (is_own || cell.text.starts_with('|')) && Formula::read(&cell.text).is_some();
+            let is_group = row.cells.iter().any(is_formula) && !intake.has_node(name)
+                || is_own && (name == ALL || intake.is_group_alone(name));
+            // A node may be a group, unless the inventory tells.
+            if is_own && !is_group && !intake.knows_groups {
+                intake.plan.doubtful.extend(NodeName::new(name).ok());
+            }
+            row.is_group = is_group;
+        }
     }
     convert(table, intake);
 }
@@ -90,7 +94,7 @@ fn convert(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
                     return false;
                 }
                 None if name == "mac" => {
-                    all = macs.filter(|_| cell.text.contains('|')).map(|column| Cell { column, text: cell.text.clone(), ..Cell::default() });
+                    all = match macs { Some(column) if cell.text.contains('|') => Some(Cell { column, text: cell.text.clone(), ..Cell::default() }), _ => None };
                     cell.text.truncate(cell.text.find(['|', '!']).unwrap_or(usize::MAX));
                 }
                 None => {}

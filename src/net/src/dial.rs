@@ -74,7 +74,7 @@ async fn attempt(inner: &Arc<Inner>, slot: &Arc<Slot>) {
             Err(Failure::Unreachable(error)) => {
                 let is_new = state.dial_failed(Some(error.clone()), now);
                 let lasts = state.trouble_lasts;
-                peer.filter(|_| is_new).map(|peer| NetEvent::Unreachable { peer, error, lasts })
+                if is_new { peer.map(|peer| NetEvent::Unreachable { peer, error, lasts }) } else { None }
             }
             Err(Failure::Refused(address, Ending { reason, code, message, .. })) => {
                 state.dial_failed(Some(DialError { address: Some(address), reason: reason.clone() }), now);

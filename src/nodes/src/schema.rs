@@ -165,7 +165,8 @@ pub fn by_last_word(word: &str) -> Option<&'static str> {
         return None;
     }
     let mut found = DEFINITIONS.iter().filter(|definition| definition.name.rsplit('.').next() == Some(word));
-    found.next().filter(|_| found.next().is_none()).map(|definition| definition.name)
+    let first = found.next()?;
+    found.next().is_none().then_some(first.name)
 }
 
 /// Returns the definition of an attribute; none for unknown names and for those under `custom`.
@@ -381,7 +382,7 @@ fn fits_one(pattern: &[u8], byte: u8) -> Option<usize> {
     let is_negated = pattern.get(1) == Some(&b'!');
     let start = 1 + usize::from(is_negated);
     // A bracket right at the start of a set is one of its characters; a set that is never closed is none.
-    let end = pattern.iter().skip(start + 1).position(|end| *end == b']').filter(|_| first == b'[');
+    let end = if first == b'[' { pattern.iter().skip(start + 1).position(|end| *end == b']') } else { None };
     let Some(end) = end.map(|end| start + 1 + end) else { return (first == b'?' || first == byte).then_some(1) };
     let (mut rest, mut is_in) = (&pattern[start..end], false);
     while let Some((from, others)) = rest.split_first() {

@@ -290,7 +290,7 @@ fn classify(key: &[u8]) -> (RecordKind, Option<u8>) {
         _ => RecordKind::Unknown,
     };
     let has_shard = matches!(kind, RecordKind::Snapshot | RecordKind::Change);
-    (kind, key.get(1).copied().filter(|_| has_shard))
+    (kind, if has_shard { key.get(1).copied() } else { None })
 }
 
 /// Creates a key from its kind and its parts. Numbers are big-endian, so that keys are ordered by their fields.

@@ -124,7 +124,9 @@ impl Journal {
     pub(super) fn open(place: &dyn Place) -> io::Result<Self> {
         if let Some(storage) = place.open()? {
             let content = read(&*storage)?;
-            if let Some(file) = file_of(&content).filter(|_| content.len() == place.bytes()) {
+            if let Some(file) = file_of(&content)
+                && content.len() == place.bytes()
+            {
                 // The database may be an older copy. Frames of later rounds must not count for it one day.
                 let round = Frames::of(&content, file).map(|frame| frame.round).max().unwrap_or_default();
                 return Ok(Self::at(storage, content.len(), Mark { file, round }));

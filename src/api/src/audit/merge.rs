@@ -79,7 +79,10 @@ impl Log {
         }
         let text = |at_ms| time_text(WallTime(at_ms));
         self.cut = LogCut { unread_until: more_ms.map(text), dropped_until: dropped_ms.map(text), ..LogCut::default() };
-        if let Some(refusal) = unknown.filter(|_| lines.is_empty() && more_ms.is_none()) {
+        if let Some(refusal) = unknown
+            && lines.is_empty()
+            && more_ms.is_none()
+        {
             return refusal.into();
         }
         self.lines = Some(summary::tell(&lines, &query.filter, &self.silent));

@@ -56,7 +56,9 @@ impl Questions {
     ) {
         let (at, until) = (cx.now.boot, cx.now.boot + within);
         for member in &members {
-            if let Some(work) = question.work().filter(|_| *member == cx.me) {
+            if let Some(work) = question.work()
+                && *member == cx.me
+            {
                 self.jobs.insert(begin_own_job(cx, work, until), Asker::Request(request));
             } else {
                 let what = question.command(&cx.name_of(*member), cx.is_earlier(*member), time_for_call(cx, until));

@@ -45,21 +45,24 @@ impl Core {
             self.name_lock.due(),
             self.data.next_due(&self.cx),
             self.parts().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
-            self.states.next_due().filter(|_| self.parts().may_manage()),
+            if self.parts().may_manage() { self.states.next_due() } else { None },
             self.actions.next_due(self.cx.now.boot),
             self.questions.next_due(),
             self.log.next_due(),
             self.membership.joins_due(),
             self.cx.stopping,
             self.leases.changing_over,
-            self.peers.publish_due(&self.cx, self.parts().own()).filter(|_| alive),
+            if alive { self.peers.publish_due(&self.cx, self.parts().own()) } else { None },
         ]
         .into_iter()
         .flatten()
         .min();
         let has_orders = !self.catching_up.is_empty() || self.name_lock.due().is_some();
         let is_waited_for = has_orders || self.actions.are_under_way() || self.questions.are_open();
-        let holds_until = due.filter(|_| !is_waited_for).map_or(Instant::ZERO, |due| holds_until(self.parts(), due));
+        let holds_until = match due {
+            Some(due) if !is_waited_for => holds_until(self.parts(), due),
+            _ => Instant::ZERO,
+        };
         self.derived = Derived { due, holds_until };
         self.ask_to_wake();
     }
@@ -106,6 +109,7 @@ fn holds_until(parts: CoreView<'_>, due: Instant) -> Instant {
         return Instant::ZERO;
     }
     let looks = [parts.ownership.next_lapse_check(), parts.data.comparisons.watch_at];
-    let as_leader = Some(parts.membership.next_voter_check()).filter(|_| parts.membership.leader == parts.cx.name);
+    let as_leader =
+        if parts.membership.leader == parts.cx.name { Some(parts.membership.next_voter_check()) } else { None };
     looks.into_iter().chain(as_leader).fold(due, Instant::min)
 }

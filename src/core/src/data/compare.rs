@@ -289,7 +289,10 @@ impl Data {
         self.comparisons.watch_at = now + WATCH_EVERY;
         let mut again = Vec::new();
         for (id, comparison) in &self.comparisons.with {
-            let theirs = peers.facts.get(id).filter(|_| self.watches(cx, *id)).map_or(root, |(facts, _)| facts.root);
+            let theirs = match peers.facts.get(id) {
+                Some((facts, _)) if self.watches(cx, *id) => facts.root,
+                _ => root,
+            };
             self.comparisons.watch.observe(*id, theirs, root, now);
             if !comparison.is_done && now.since(comparison.began) >= COMPARE_WITHIN {
                 again.push(*id);

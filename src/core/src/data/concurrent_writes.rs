@@ -76,7 +76,10 @@ impl Data {
     /// Notes what a member has besides the changes that it confirms, and fetches that unless it is on its way to the disk.
     pub(super) fn on_named(&mut self, cx: &mut Context, from: MemberId, entries: &[ChangeId]) {
         let others = entries.iter().filter(|id| id.actor != self.actor && self.writes.are_requested_in(id.shard));
-        let others: Vec<_> = others.filter(|_| NEWS_COUNTS.prefers(true, || false)).copied().collect();
+        let mut others: Vec<_> = others.copied().collect();
+        if !others.is_empty() && !NEWS_COUNTS.prefers(true, || false) {
+            others.clear();
+        }
         for id in &others {
             // It may be here already, and no trace of it: what this member cleared leaves no value beside the other one.
             self.writes.note_others(id.shard);

@@ -244,7 +244,7 @@ impl Data {
                 let value = match &versions[..] {
                     [one] if !one.is_empty() && sealed_with(one).as_ref() != Some(&key.id) => Some(one),
                     // Two values that administrators set at the same time are left for administrators to resolve.
-                    [_, _, ..] => versions.iter().find(|version| Some(*version) != ours).filter(|_| ours.is_some()),
+                    [_, _, ..] if ours.is_some() => versions.iter().find(|version| Some(*version) != ours),
                     _ => None,
                 };
                 if let Some(text) = value.and_then(|value| ring.read(name, value)) {
@@ -277,7 +277,8 @@ impl Data {
 
     /// Returns when the leader continues to seal older values again.
     pub(crate) fn renewal_due(&self) -> Option<Instant> {
-        self.keys.renewal.as_ref().filter(|_| !self.writes.are_waiting()).map(|pass| pass.from)
+        let pass = self.keys.renewal.as_ref()?;
+        (!self.writes.are_waiting()).then_some(pass.from)
     }
 }
 

@@ -125,7 +125,10 @@ impl Data {
 
     /// Returns the writes that end one of two names. What was written under it since goes to the other one.
     fn one_name(&self, stored: &PendingView<'_>, gone: &Entity, stays: &Entity) -> Vec<Put> {
-        let Some(attributes) = stored.entity(gone).filter(|_| gone != stays) else { return Vec::new() };
+        if gone == stays {
+            return Vec::new();
+        }
+        let Some(attributes) = stored.entity(gone) else { return Vec::new() };
         let mut puts = Vec::new();
         for (attribute, value) in attributes.filter(|(attribute, _)| *attribute != RENAMED_FROM) {
             puts.push(put(gone, attribute, None));

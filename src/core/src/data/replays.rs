@@ -265,7 +265,8 @@ impl Data {
         let mut puts: Vec<_> =
             own.flat_map(|(name, value)| [put(&new, name, Some(value)), put(old, name, None)]).collect();
         if let Entity::Node(node) = old
-            && let Some(edit) = self.repeats.recent.get(node).filter(|_| self.is_own(old, GROUPS))
+            && let Some(edit) = self.repeats.recent.get(node)
+            && self.is_own(old, GROUPS)
         {
             let list = self.edited_list(stored, &new, edit);
             puts.push(put(&new, GROUPS, list));

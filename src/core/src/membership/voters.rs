@@ -129,9 +129,9 @@ impl Membership {
             puts.push(Put::setting(stay_out, (!volunteer).then(|| "1".into())));
         }
         let is_founder = cx.roster.version.epoch == 1 && data.documents.get(&Entity::Settings, IDEAL_VOTERS).is_none();
-        puts.extend(
-            ideal_voters.filter(|_| is_founder).map(|ideal| Put::setting(IDEAL_VOTERS, Some(ideal.to_string()))),
-        );
+        if is_founder && let Some(ideal) = ideal_voters {
+            puts.push(Put::setting(IDEAL_VOTERS, Some(ideal.to_string())));
+        }
         if !puts.is_empty() {
             data.write_in_background(cx, puts);
         }

@@ -202,7 +202,10 @@ impl Places {
             if left.is_empty() {
                 break;
             }
-            let Some(targets) = left.get_mut(&Arc::as_ptr(place)).filter(|_| may_move(node)) else { continue };
+            if !may_move(node) {
+                continue;
+            }
+            let Some(targets) = left.get_mut(&Arc::as_ptr(place)) else { continue };
             if let Some((to, count)) = targets.front_mut() {
                 moves.entry((place.manager.clone(), to.clone())).or_default().push(node.clone());
                 *count -= 1;
@@ -273,7 +276,9 @@ impl Kind {
         for giver in self.shares.iter().filter(|share| share.then < share.now) {
             let mut left = giver.now - giver.then;
             let mut targets = Vec::new();
-            while let Some((member, room)) = taker.filter(|_| left > 0) {
+            while let Some((member, room)) = taker
+                && left > 0
+            {
                 let count = room.min(left);
                 targets.push((names[member].clone(), count));
                 left -= count;

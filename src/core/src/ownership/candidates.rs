@@ -81,9 +81,11 @@ impl Ownership {
         let until = self.reachable_until(cx, peers, leases, id)?;
         // With a full disk it would act by outdated values, and could not take its nodes back after a crash. Others can only
         // take them over while a majority stores that.
-        match peers.refuses_since(cx, id).filter(|_| can_store(cx, peers)) {
-            Some(since) => Some(until.min(since + REFUSES_FOR)).filter(|until| *until > cx.now.boot),
-            None => Some(until),
+        match peers.refuses_since(cx, id) {
+            Some(since) if can_store(cx, peers) => {
+                Some(until.min(since + REFUSES_FOR)).filter(|until| *until > cx.now.boot)
+            }
+            _ => Some(until),
         }
     }
 
@@ -98,9 +100,9 @@ impl Ownership {
         }
         // A voter in its quiet start (R6) has an empty lease table.
         let has_table = cx.is_voter() && leases.voter.quiet_until() <= now;
-        let expiry = leases.voter.session(id, now).map(|(_, expiry)| expiry).filter(|_| has_table);
+        let expiry = if has_table { leases.voter.session(id, now).map(|(_, expiry)| expiry) } else { None };
         if let Some(expiry) = ABILITY_EXPIRES.prefers(expiry, || has_table.then_some(far)) {
-            return Some(expiry).filter(|_| leases.seated.contains_key(&id));
+            return leases.seated.contains_key(&id).then_some(expiry);
         }
         // This member has no vote, or the other one cannot reach it. Other voters may still grant that one its lease, so
         // its own facts count, which others pass on, and the failure detector's belief that it is alive. In a large

@@ -109,7 +109,7 @@ impl Claims {
 
     /// Returns when the next claim is due if `at_once` may be under way.
     pub(super) fn next_due(&self, at_once: usize) -> Option<Instant> {
-        let waiting = self.waiting.first().filter(|_| self.asked.len() < at_once);
+        let waiting = if self.asked.len() < at_once { self.waiting.first() } else { None };
         self.asked.first().into_iter().chain(waiting).map(|(due, _)| *due).min()
     }
 }

@@ -94,9 +94,9 @@ impl FailBacks {
         is_elected: bool,
         now: Instant,
     ) {
-        match verdict.and_then(|verdict| verdict.fail_back_to.clone()).filter(|_| is_elected) {
-            Some(home) => drop(self.homes.insert(node.clone(), home)),
-            None => drop(self.homes.remove(node)),
+        match verdict.and_then(|verdict| verdict.fail_back_to.clone()) {
+            Some(home) if is_elected => drop(self.homes.insert(node.clone(), home)),
+            _ => drop(self.homes.remove(node)),
         }
         if verdict.is_some_and(|verdict| matches!(verdict.reason, Reason::HoldsAfterFailover(_))) {
             self.overruled.insert(node.clone());
@@ -174,8 +174,10 @@ impl Ownership {
     /// Returns the nodes of this member that should move so that the nodes are spread evenly. All members make the same
     /// plan, and each moves its own nodes.
     fn nodes_to_balance(&mut self, cx: &Context, data: &Data) -> Vec<(NodeName, MemberName)> {
-        let Some(me) = cx.name.as_ref().filter(|_| !self.fail_backs.is_even && self.fail_backs.places.are_balanced())
-        else {
+        if self.fail_backs.is_even || !self.fail_backs.places.are_balanced() {
+            return Vec::new();
+        }
+        let Some(me) = cx.name.as_ref() else {
             return Vec::new();
         };
         let electorate = self.electorate(cx, data);

@@ -45,7 +45,10 @@ impl KnownManagers {
         if let Some(claim) = refused {
             return Some(claim.member);
         }
-        let record = record_of(values, node).filter(|_| !self.believed.is_empty())?;
+        if self.believed.is_empty() {
+            return None;
+        }
+        let record = record_of(values, node)?;
         roster.by_name(&record.value).map(|member| member.id).filter(|id| self.believed.contains(id))
     }
 }

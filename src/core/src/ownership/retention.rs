@@ -23,7 +23,7 @@ impl Ownership {
     /// Returns until when this member acts for a node if nothing changes. That time may have passed already.
     pub(crate) fn acts_until(&self, cx: &Context, leases: &Leases, node: &NodeName) -> Option<Instant> {
         let may_act = cx.removed.is_none() && self.is_acting(node);
-        self.claim_valid_until(cx, leases, node).filter(|_| may_act)
+        if may_act { self.claim_valid_until(cx, leases, node) } else { None }
     }
 
     /// Returns whether a right that ends then was renewed on time. If not, this member is too busy or about to be cut off, and
@@ -60,7 +60,10 @@ impl Ownership {
         token: FencingToken,
     ) -> Option<Instant> {
         let is_one_of_two = cx.roster.voters().len() == 2 && cx.is_voter();
-        let (holder, term, expiry) = leases.voter.holder(node, cx.now.boot).filter(|_| is_one_of_two)?;
+        if !is_one_of_two {
+            return None;
+        }
+        let (holder, term, expiry) = leases.voter.holder(node, cx.now.boot)?;
         let quorum_until = leases.holder.quorum_until(&cx.roster)?;
         (holder == cx.me && term == token.term).then(|| expiry.min(quorum_until))
     }

@@ -149,9 +149,9 @@ impl Peers {
         let mut notes = Vec::new();
         // A link to a member that fell silent may lead nowhere.
         let is_alive = matches!(self.state_of(id), Some(Liveness::Alive));
-        match cx.links.get(&id).filter(|_| is_alive) {
-            Some(link) => notes.push(format!("{name} is already connected, at {}", link.address)),
-            None => {
+        match cx.links.get(&id) {
+            Some(link) if is_alive => notes.push(format!("{name} is already connected, at {}", link.address)),
+            _ => {
                 let keys = cx.roster.member(id).map(|member| member.fingerprints.clone()).unwrap_or_default();
                 keys.into_iter().for_each(|key| cx.out.push(Effect::DialNow(key)));
                 notes.push("whether it answers there: collective members".to_owned());

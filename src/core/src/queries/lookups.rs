@@ -91,7 +91,7 @@ impl CoreView<'_> {
 
     /// Returns how long quorum has been missing.
     fn stale_for(&self, now: Now) -> Option<Duration> {
-        let since = self.leases.isolated_since.filter(|_| self.leases.standing != Standing::Seated);
+        let since = if self.leases.standing != Standing::Seated { self.leases.isolated_since } else { None };
         since.map(|since| now.boot.since(since))
     }
 
@@ -184,7 +184,8 @@ impl CoreView<'_> {
             }
             // The documents of the nodes record which groups they were in.
             Target::Group(_) => documents.past(ShardId::all()),
-            Target::Nodes(name) => match of_node(name).filter(|_| !needs_groups || !is_group(name)) {
+            Target::Nodes(name) => match of_node(name) {
+                Some(_) if needs_groups && is_group(name) => documents.past(ShardId::all()),
                 Some(shards) if needs_groups => documents.past(shards.into_iter().chain([ShardId::SETTINGS])),
                 Some(shards) => documents.past(shards),
                 None => documents.past(ShardId::all()),

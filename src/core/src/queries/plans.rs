@@ -357,7 +357,9 @@ fn parse_all(assignments: &[String]) -> Result<Vec<Assignment>, Refusal> {
 /// Describes in one line what a put changes; none for internal attributes.
 pub(crate) fn describe(put: &Put) -> Option<String> {
     let Put { entity, attribute, value } = put;
-    if let Some(setting) = restore::called(attribute).filter(|_| *entity == Entity::Settings) {
+    if let Some(setting) = restore::called(attribute)
+        && *entity == Entity::Settings
+    {
         return Some(format!("{setting}: {}", if value.is_some() { "set" } else { "removed" }));
     }
     match (&**attribute, value) {

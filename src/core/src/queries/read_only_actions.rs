@@ -34,8 +34,11 @@ impl CoreView<'_> {
     pub fn own_copy_without_quorum(&self) -> Option<OwnCopy> {
         let is_running = self.cx.removed.is_none() && self.cx.stopping.is_none();
         let is_cut_off = !self.is_quorate(self.cx.now.boot) && self.leases.changing_over.is_none();
+        if !is_running || !is_cut_off {
+            return None;
+        }
         Some(OwnCopy {
-            member: self.cx.name.clone().filter(|_| is_running && is_cut_off)?,
+            member: self.cx.name.clone()?,
             values: self.data.documents.values().clone(),
             keyring: self.data.keyring(self.cx.me),
             election: self.ownership.election_snapshot(self.cx, self.data),

@@ -80,10 +80,10 @@ fn covered(source: &impl Source, text: &str) -> Result<BTreeSet<NodeName>, Strin
     let found = noderange::expand_lenient(&parsed, &attributes::Nodes::new(source));
     let found = found.map_err(|error| error.problem.to_string())?;
     let is_doubtful = found.names.is_empty() || parsed.excludes_any(&found.unknown);
-    match found.unknown.first().filter(|_| is_doubtful) {
-        Some(_) => Err(format!("there is no {} any more", noderange::fold(found.unknown.iter().map(String::as_str)))),
-        None => Ok(found.names.iter().filter_map(|name| NodeName::new(name).ok()).collect()),
+    if is_doubtful && !found.unknown.is_empty() {
+        return Err(format!("there is no {} any more", noderange::fold(found.unknown.iter().map(String::as_str))));
     }
+    Ok(found.names.iter().filter_map(|name| NodeName::new(name).ok()).collect())
 }
 
 /// The rights of one person.

@@ -161,7 +161,7 @@ impl CoreView<'_> {
         let id = member.id;
         // After its removal this member knows nothing new, neither of the others nor of its own entry.
         let is_member = self.cx.removed.is_none();
-        let belief = self.peers.swim.view().get(id).filter(|_| is_member);
+        let belief = if is_member { self.peers.swim.view().get(id) } else { None };
         let me = id == self.cx.me && is_member;
         let state = if me { Some(Liveness::Alive) } else { belief.map(|belief| belief.state) };
         let facts = self.peers.facts.get(&id).map(|(facts, _)| facts);
@@ -279,7 +279,7 @@ impl CoreView<'_> {
             tolerance: self.tolerance(self.votes(), &BTreeSet::new()).map(|(tolerance, _)| tolerance),
             tolerance_then,
             stranded_then,
-            even_votes: self.even_votes(&lost).filter(|_| self.cx.removed.is_none()).map(Box::new),
+            even_votes: if self.cx.removed.is_none() { self.even_votes(&lost).map(Box::new) } else { None },
             voters: self
                 .cx
                 .roster

@@ -323,7 +323,8 @@ impl Action {
     /// [`ActionError`] if there are too few or too many, or the first one is none that the action takes.
     fn complete(&self, arguments: &[String]) -> Result<Vec<String>, ActionError> {
         let missing = (arguments.len()..self.arguments).map(|number| self.defaults.get(&number.to_string()).cloned());
-        let Some(missing) = missing.collect::<Option<Vec<_>>>().filter(|_| arguments.len() <= self.arguments) else {
+        let missing: Option<Vec<_>> = if arguments.len() <= self.arguments { missing.collect() } else { None };
+        let Some(missing) = missing else {
             let (given, wanted) = (arguments.len(), self.arguments);
             return Err(ActionError::Arguments { action: self.name.clone(), given, wanted });
         };

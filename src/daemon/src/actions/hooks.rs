@@ -105,7 +105,7 @@ impl Hooks {
     /// A hook that takes batches finds the nodes and their tokens only in its input.
     pub fn job(&self, start: &Start) -> Job {
         let first = start.events.first();
-        let node = first.and_then(|told| told.event.node.clone()).filter(|_| !start.hook.takes_batches);
+        let node = if !start.hook.takes_batches { first.and_then(|told| told.event.node.clone()) } else { None };
         let mut env = first.map_or_else(Default::default, |told| {
             let token = told.event.token.clone().unwrap_or_default();
             let authority = Authority { member: told.member.clone(), token, deadline: start.deadline };
@@ -115,7 +115,9 @@ impl Hooks {
             env.remove("COLLECTIVE_TOKEN");
         }
         env.insert("COLLECTIVE_EVENT".to_owned(), first.map_or("", |told| told.event.kind.word()).to_owned());
-        if let Some(change) = first.and_then(|told| told.event.change.as_ref()).filter(|_| !start.hook.takes_batches) {
+        if let Some(change) = first.and_then(|told| told.event.change.as_ref())
+            && !start.hook.takes_batches
+        {
             env.insert("COLLECTIVE_MONITOR".to_owned(), change.monitor.clone());
             env.insert("COLLECTIVE_STATE".to_owned(), change.state.replace('\0', ""));
         }

@@ -80,7 +80,9 @@ pub(super) async fn supervise(
 /// Returns the turn to start after a pause. A start takes long on a machine whose processors are busy, and the next one then
 /// waits even longer: more processes would only keep the daemon from renewing its leases.
 fn return_later(turn: Option<OwnedSemaphorePermit>, start_took: Duration) {
-    if let Some(turn) = turn.filter(|_| start_took > QUICK_START) {
+    if let Some(turn) = turn
+        && start_took > QUICK_START
+    {
         tokio::spawn(async move {
             tokio::time::sleep((start_took * 2).min(PAUSE_MAX)).await;
             drop(turn);

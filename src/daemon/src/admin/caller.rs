@@ -115,7 +115,7 @@ impl Caller {
     pub(super) fn new<'a>(process: Arc<Process>, header: impl Fn(&str) -> Option<&'a str>) -> Self {
         let deadline = header(DEADLINE_HEADER).and_then(|value| value.parse().ok());
         // Root could become that user anyway. Nobody else may speak for others.
-        let person = header(USER_HEADER).filter(|_| process.peer.uid == Some(0)).map(plain);
+        let person = if process.peer.uid == Some(0) { header(USER_HEADER).map(plain) } else { None };
         Self {
             person: person.filter(|person| !person.is_empty()),
             process,
@@ -156,8 +156,9 @@ impl Caller {
     /// Returns the sender to record for a request: the user's ID if the system does not return the name in time.
     pub(super) async fn asker(&self, request: &Request, limited: Option<Arc<Person>>) -> RequestOrigin {
         let peer = self.process.peer;
-        let Some(uid) = peer.uid.filter(|_| !request.is_read_only()) else {
-            return RequestOrigin { peer, requester: None };
+        let uid = match peer.uid {
+            Some(uid) if !request.is_read_only() => uid,
+            _ => return RequestOrigin { peer, requester: None },
         };
         let user = match &self.person {
             Some(person) => person.clone(),

@@ -110,7 +110,10 @@ impl Driver {
         }
         // While the disk takes no documents, it takes no history either.
         let may_copy = !lacking.is_empty() && self.save_again.is_none() && now >= watch.copies_at;
-        let Some(own) = self.past.clone().filter(|_| may_copy) else { return };
+        if !may_copy {
+            return;
+        }
+        let Some(own) = self.past.clone() else { return };
         if watch.task.as_ref().is_none_or(JoinHandle::is_finished) {
             watch.pause = (2 * watch.pause).min(PAUSE_MAX);
             watch.copies_at = now + watch.pause;

@@ -58,7 +58,7 @@ fn what_is_composed_is_what_automerge_writes() {
     for step in 0..200_u32 {
         let put = |number: u32| {
             let value = (number % 4).to_string();
-            put(&format!("custom.x{}", number % 47), Some(&*value).filter(|_| !number.is_multiple_of(3)))
+            put(&format!("custom.x{}", number % 47), (!number.is_multiple_of(3)).then_some(&*value))
         };
         let count = if step % 10 == 9 { 40 } else { 1 + step % 3 };
         let puts: Vec<_> = (0..count).map(|more| put(step * step / 5 + more)).collect();
@@ -68,7 +68,9 @@ fn what_is_composed_is_what_automerge_writes() {
         let theirs = automerge.write(&puts, actor, time.0 as i64 / 1000);
         assert_eq!(ours.as_ref().map(|change| &change.bytes), theirs.as_ref(), "step {step}");
         // Every other change becomes durable two writes later.
-        if let Some(change) = ours.filter(|_| step % 2 == 0) {
+        if let Some(change) = ours
+            && step % 2 == 0
+        {
             composed.durable(&change.id, |written| read.apply(&written.op, written.id, written.time).replaced);
             changes += 1;
         }

@@ -91,7 +91,7 @@ impl InventoryBuilder {
         if value.is_empty() || schema::is_sealed(to) || secrets::is_secret(name, value) {
             return;
         }
-        let word = self.reading.group_by[at].rsplit('.').next().filter(|_| value.parse::<u64>().is_ok());
+        let word = if value.parse::<u64>().is_ok() { self.reading.group_by[at].rsplit('.').next() } else { None };
         let text = deunicode::deunicode(&format!("{}{value}", word.unwrap_or_default()));
         let words = text.split(|sign: char| !sign.is_ascii_alphanumeric() && !matches!(sign, '.' | '-'));
         if let Some(group) = self.group(&words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("_"), name) {
@@ -117,7 +117,9 @@ impl InventoryBuilder {
         };
         let naming: Vec<&String> =
             self.reading.columns.iter().filter(|(_, to)| *to == NODE).map(|(name, _)| name).collect();
-        if let Some(name) = naming.first().filter(|_| !naming.iter().any(|name| is_there(name))) {
+        if let Some(name) = naming.first()
+            && !naming.iter().any(|name| is_there(name))
+        {
             return Err(refuse("", absent(name)));
         }
         let unused = self.reading.group_by.iter().enumerate().filter(|(at, _)| grouped.iter().all(|(by, ..)| by != at));

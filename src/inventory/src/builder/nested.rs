@@ -49,13 +49,14 @@ impl InventoryBuilder {
             _ => {
                 // An object is never an address, but it may have one.
                 let address = ["address", "ip", "host"].iter().find_map(|key| Some((key, tree.get(key)?.text()?)));
-                if let Some((key, address)) = address.filter(|_| known.column == Some(CONTROLLER))
+                if let Some((key, address)) = address
+                    && known.column == Some(CONTROLLER)
                     && self.plan.value_of(owner, CONTROLLER).is_none()
                 {
                     self.set(owner, &format!("{name}.{key}"), Some(CONTROLLER), &address, place);
                 }
                 let is_sealed = to.is_some_and(schema::is_sealed);
-                let to = to.filter(|_| !matches!(takes, Some(Values::Address | Values::Groups)));
+                let to = if !matches!(takes, Some(Values::Address | Values::Groups)) { to } else { None };
                 match self.json((owner, place, is_sealed), name, tree, &mut Vec::new(), 0) {
                     Some(text) if is_sealed => self.keep_secret(owner, name, to, &text, place),
                     Some(text) => self.store(owner, name, to, &text, place),
@@ -101,7 +102,9 @@ impl InventoryBuilder {
                 if let Some(inner) = sorted.get("__ansible_unsafe") {
                     return self.json(at, name, inner, found, depth + 1);
                 }
-                if let Some(key) = secrets::beside_its_name(tree).filter(|_| !at.2) {
+                if let Some(key) = secrets::beside_its_name(tree)
+                    && !at.2
+                {
                     sorted.remove(&*key);
                     self.leave_secret(&format!("{name}.{key}"), "it stands beside the name of a secret", at.1);
                 }

@@ -249,8 +249,10 @@ impl<'a, S: Source> Nodes<'a, S> {
         }
         let lists = self.lists();
         let groups = &lists.groups[lists.of[place] as usize];
-        let mut groups = groups.iter().chain(&self.everything).filter(|_| is_inherited(name));
-        groups.find_map(|group| self.source.group_attribute(group, name))
+        if !is_inherited(name) {
+            return None;
+        }
+        groups.iter().chain(&self.everything).find_map(|group| self.source.group_attribute(group, name))
     }
 }
 

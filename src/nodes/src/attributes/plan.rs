@@ -149,7 +149,9 @@ pub fn plan_define(
 ) -> Result<Vec<Change>, AttributeError> {
     let changes = plan_complete(source, targets, assignments)?;
     let there: Vec<_> = targets.iter().filter(|target| target.exists(source)).collect();
-    if let Some(first) = there.first().filter(|_| targets.len() == 1 || changes.is_empty()) {
+    if let Some(first) = there.first()
+        && (targets.len() == 1 || changes.is_empty())
+    {
         return Err(AttributeError::on(first, Problem::Exists));
     }
     let changed: BTreeSet<(&Owner, &str)> = changes.iter().map(|(owner, name, _)| (owner, &**name)).collect();

@@ -23,9 +23,11 @@ pub fn leave_repeated(
 ) {
     let everything = GroupName::new(EVERYTHING).ok();
     let typed = |name: &str| {
-        let mut groups = groups.iter().chain(&everything).filter(|_| is_inherited(name));
-        let inherited = || groups.find_map(|group| source.group_attribute(group, name));
-        source.node_attribute(node, name).or_else(inherited)
+        let own = source.node_attribute(node, name);
+        if own.is_some() || !is_inherited(name) {
+            return own;
+        }
+        groups.iter().chain(&everything).find_map(|group| source.group_attribute(group, name))
     };
     let said_of: BTreeMap<&str, &str> = said.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
     let texts = Texts::default();
@@ -46,7 +48,10 @@ pub fn leave_repeated(
             Ok(Some(expression)) => expression.text(),
             _ => Some(value.clone()),
         };
-        let raw = |other: &str| said_of.get(other).copied().filter(|_| other != name).or_else(|| typed(other));
+        let raw = |other: &str| match said_of.get(other) {
+            Some(said) if other != name => Some(*said),
+            _ => typed(other),
+        };
         let found = Derivation::new(node.as_str(), &raw, &texts).value(name, text);
         wanted.is_none_or(|wanted| found.ok().as_deref() != Some(wanted.as_str()))
     };

@@ -84,9 +84,9 @@ impl Comparison {
             Wanted::Pattern(Pattern::new(text).map_err(|problem| (true, problem))?)
         } else {
             let is_truth = schema::definition(attribute).is_some_and(|found| found.values == Values::Boolean);
-            match schema::boolean(value).filter(|_| is_truth) {
-                Some(truth) => Wanted::Truth(value.to_owned(), truth),
-                None => Wanted::Value(value.to_owned()),
+            match schema::boolean(value) {
+                Some(truth) if is_truth => Wanted::Truth(value.to_owned(), truth),
+                _ => Wanted::Value(value.to_owned()),
             }
         };
         Ok(Self { attribute: attribute.to_owned(), wanted, is_negated: sign.starts_with('!') })
@@ -126,9 +126,10 @@ impl Comparison {
             !matches!(schema::definition(attribute).map(|found| found.values), Some(Values::Boolean | Values::Groups))
                 && attribute != "id.index";
         let is_clear = !attribute.contains('*') || !self.accepts([]);
-        value
-            .filter(|_| is_text && is_clear && !schema::is_unknown_to_confluent(attribute))
-            .map(|value| format!("{attribute}{sign}{value}"))
+        if !is_text || !is_clear || schema::is_unknown_to_confluent(attribute) {
+            return None;
+        }
+        value.map(|value| format!("{attribute}{sign}{value}"))
     }
 
     /// Returns whether these values match. A missing value counts as blank.

@@ -55,9 +55,9 @@ fn split_spans(part: &str) -> Vec<(usize, usize)> {
     while let Some(found) = part[at..].find(|sign: char| sign == '[' || sign.is_ascii_digit()) {
         let start = at + found;
         let rest = &part[start..];
-        let length = match rest.find(']').filter(|_| rest.starts_with('[')) {
-            Some(end) => end + 1,
-            None => rest.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(rest.len()).max(1),
+        let length = match rest.find(']') {
+            Some(end) if rest.starts_with('[') => end + 1,
+            _ => rest.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(rest.len()).max(1),
         };
         spans.push((start, start + length));
         at = start + length;
@@ -133,7 +133,10 @@ struct Number {
 
 impl Number {
     fn of(digits: &str) -> Option<Self> {
-        let value = digits.parse().ok().filter(|_| digits.len() <= DIGITS_MAX)?;
+        if digits.len() > DIGITS_MAX {
+            return None;
+        }
+        let value = digits.parse().ok()?;
         Some(Self { value, width: digits.len() })
     }
 

@@ -171,9 +171,12 @@ fn comparison(input: &mut Input<'_>) -> Read<Option<Comparison>> {
     let name = take_while(0.., is_part).parse_next(input)?;
     spaces(input)?;
     let sign = opt(alt(("==", "=~", "!=", "!~", "="))).parse_next(input)?;
-    let Some(sign) = sign.filter(|_| !name.is_empty()) else {
-        *input = start;
-        return Ok(None);
+    let sign = match sign {
+        Some(sign) if !name.is_empty() => sign,
+        _ => {
+            *input = start;
+            return Ok(None);
+        }
     };
     spend(input)?;
     let at = *input;

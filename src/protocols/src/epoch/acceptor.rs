@@ -70,7 +70,8 @@ impl Acceptor {
     /// Returns the roster that was accepted here for the epoch after `roster` and is not known to be decided.
     pub fn accepted(&self, roster: &Roster) -> Option<&Roster> {
         let is_next = self.state.target == roster.version.next();
-        self.state.accepted.as_ref().filter(|_| is_next).map(|accepted| &accepted.roster)
+        let accepted = self.state.accepted.as_ref()?;
+        is_next.then_some(&accepted.roster)
     }
 
     /// Answers a message to the acceptor. `roster` is the one in force here, and `from` is the sender.

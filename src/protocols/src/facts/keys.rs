@@ -160,7 +160,9 @@ fn joined(names: &[String]) -> String {
     let mut text = String::new();
     for name in names.iter().filter(|name| !name.contains(',')) {
         if text.len() + 1 + name.len() <= VALUE_BYTES_MAX {
-            text.extend(Some(',').filter(|_| !text.is_empty()));
+            if !text.is_empty() {
+                text.push(',');
+            }
             text.push_str(name);
         }
     }

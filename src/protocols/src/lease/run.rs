@@ -30,7 +30,9 @@ impl VoterRun {
         self.on_session(session, now);
         match verdict {
             Verdict::Granted { .. } => {
-                self.granting_since = self.granting_since.filter(|_| is_renewal).or(Some(now));
+                if !is_renewal || self.granting_since.is_none() {
+                    self.granting_since = Some(now);
+                }
             }
             Verdict::Quiet { .. } => self.granting_since = None,
             // After a change of the roster the two agree again within a round.

@@ -427,7 +427,8 @@ impl Voter {
     ) -> Result<(), RefusalReason> {
         let slot = self.slots.get(node);
         let is_own = slot.is_some_and(|slot| slot.member == from && slot.session == session.id);
-        if let Some(slot) = slot.filter(|_| ONE_HOLDER.forbids(!is_own))
+        if let Some(slot) = slot
+            && ONE_HOLDER.forbids(!is_own)
             && let Some(expiry) = self.expiry_of(slot, now)
         {
             return Err(RefusalReason::Held { by: slot.member, for_ms: millis(expiry.since(now)) });

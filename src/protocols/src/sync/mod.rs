@@ -164,7 +164,10 @@ impl Resync {
                     break; // The changes after it most likely depend on it.
                 }
             };
-            if let Some(id) = id.filter(|_| is_pulled && self.owed.contains(&shard)) {
+            if let Some(id) = id
+                && is_pulled
+                && self.owed.contains(&shard)
+            {
                 self.unsaved.insert((shard, id.actor), id);
             }
         }
@@ -305,7 +308,11 @@ pub fn answer(question: &SyncMessage, documents: &Documents) -> Result<Vec<SyncM
         }
         SyncMessage::Ask { entries } => {
             let here = |id: &ChangeId| {
-                let seq = documents.vector(id.shard).get(&id.actor).filter(|_| id.generation == Generation::default());
+                let seq = if id.generation == Generation::default() {
+                    documents.vector(id.shard).get(&id.actor)
+                } else {
+                    None
+                };
                 seq.map(|seq| ChangeId { seq: *seq, ..*id })
             };
             let held: Vec<_> = entries.iter().filter_map(here).collect();

@@ -65,7 +65,10 @@ impl Watch {
         let had = &self.had;
         self.unknown.retain(|_, unknown| !had.contains(&unknown.first) && !had.contains(&unknown.last));
         let (member, unknown) = self.unknown.iter().min_by_key(|(_, unknown)| unknown.since)?;
-        let member = Some(*member).filter(|_| now >= unknown.since + ON_THE_WAY)?;
+        if now < unknown.since + ON_THE_WAY {
+            return None;
+        }
+        let member = *member;
         self.unknown.remove(&member);
         Some(member)
     }

@@ -132,7 +132,7 @@ impl Command<'_> {
         let failed: usize = reasons.values().map(Vec::len).sum();
         let errors = reasons.values().max_by_key(|errors| errors.len()).map_or(&[][..], Vec::as_slice);
         let reason = &common(errors);
-        let status = statuses.first().copied().flatten().filter(|_| statuses.len() == 1);
+        let status = if statuses.len() == 1 { statuses.first().copied().flatten() } else { None };
         let failure = match failed - errors.len() {
             0 => failure(status, reason),
             _ if reason.is_empty() => failure(status, ""),

@@ -170,6 +170,6 @@ fn folded(run: &[Change<'_>], requests: u64, details: bool) -> LogLine {
         words.extend(undo.iter().map(|undo| format!(" undo: {undo}")));
         words.join(" ")
     };
-    let details = run.iter().filter(|_| details).map(detail).collect();
+    let details = if details { run.iter().map(detail).collect() } else { Vec::new() };
     LogLine { details, ..Change { line: &all, nodes, roster: None }.told() }
 }

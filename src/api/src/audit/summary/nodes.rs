@@ -100,10 +100,12 @@ pub(super) fn managers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
         }
         let (manager, begins) = wave.same;
         let command = format!("{manager} {} to manage", if begins { "begins" } else { "ceases" });
-        let only = tokens.keys().next().filter(|_| tokens.len() == 1);
+        let only = if tokens.len() == 1 { tokens.keys().next() } else { None };
         let line = wave.line(LineKind::Manager, &command, only.map(|it| format!("token {it}")).unwrap_or_default());
-        let each = tokens.iter().filter(|_| only.is_none());
-        let details = each.map(|(token, nodes)| format!("{}: token {token}", fold(nodes.iter().copied())));
+        if only.is_some() {
+            return line;
+        }
+        let details = tokens.iter().map(|(token, nodes)| format!("{}: token {token}", fold(nodes.iter().copied())));
         LogLine { details: details.collect(), ..line }
     };
     waves(all, TAKEOVER_MS).into_iter().map(line).collect()
@@ -120,9 +122,12 @@ pub(super) fn states(receipts: &[ReceiptLine], details: bool) -> Vec<LogLine> {
         let mut alike: BTreeMap<&str, Vec<&NodeName>> = BTreeMap::new();
         wave.nodes.iter().for_each(|(node, words)| alike.entry(words).or_default().push(node));
         let (action, state) = wave.same;
-        let only = alike.keys().next().copied().filter(|_| alike.len() == 1);
-        let each = alike.iter().filter(|_| details && only.is_none());
-        let details = each.map(|(words, nodes)| format!("{}: {words}", fold(nodes.iter().copied()))).collect();
+        let only = if alike.len() == 1 { alike.keys().next().copied() } else { None };
+        let details = if details && only.is_none() {
+            alike.iter().map(|(words, nodes)| format!("{}: {words}", fold(nodes.iter().copied()))).collect()
+        } else {
+            Vec::new()
+        };
         LogLine { details, ..wave.line(LineKind::State, &format!("{action} finds"), only.unwrap_or(state).to_owned()) }
     };
     waves(found, STATES_MS).into_iter().map(line).collect()

@@ -359,7 +359,9 @@ fn plan_part(
     if import.plan.dry_run {
         import.changes.extend(puts.iter().filter_map(describe));
         // Rights are checked for a dry run, too.
-        import.plan.puts.extend(puts.into_iter().filter(|_| parts.cx.limited(import.id).is_some()));
+        if parts.cx.limited(import.id).is_some() {
+            import.plan.puts.extend(puts);
+        }
         return Ok(());
     }
     let groups = part.groups.iter().cloned().map(Entity::Group);
@@ -416,5 +418,5 @@ fn note_namesakes(parts: CoreView<'_>, import: &mut Import, part: &collective_in
 
 /// Returns when the next turn is due: at once, if there is an import and nothing to wait for.
 pub(crate) fn next_due(imports: &Imports, parts: CoreView<'_>) -> Option<Instant> {
-    imports.front().filter(|_| parts.leases.changing_over.is_none()).map(|_| parts.cx.now.boot)
+    (!imports.is_empty() && parts.leases.changing_over.is_none()).then_some(parts.cx.now.boot)
 }

@@ -37,17 +37,23 @@ impl Core {
             self.parts().check_others_store()?;
         }
         let request = self.cx.requesters.get(&id).and_then(|by| by.request);
-        let change = request.map(|request| command_label(self.data.actor(), request)).filter(|_| !puts.is_empty());
+        let change =
+            if !puts.is_empty() { request.map(|request| command_label(self.data.actor(), request)) } else { None };
         let is_owner = |entity: &&Entity| matches!(entity, Entity::Node(_) | Entity::Group(_));
         let is_undoable = |put: &&Put| &*put.attribute == PRESENT || !schema::is_internal(&put.attribute);
         let touched: BTreeSet<_> = puts.iter().filter(is_undoable).map(|put| &put.entity).filter(is_owner).collect();
         let renamed = puts.iter().find(|put| &*put.attribute == RENAMED_FROM && put.value.is_some());
-        let undone = change.iter().filter(|_| touched.len() > 1).map(|change| match renamed {
-            Some(put) => as_typed(&put.entity),
-            None => format!("--change {change}"),
-        });
-        notes.extend(undone.map(|what| format!("to undo it: collective attrib undo {what}")));
-        let undo = change.clone().filter(|_| !touched.is_empty()).map(|change| {
+        if let Some(change) = &change
+            && touched.len() > 1
+        {
+            let what = match renamed {
+                Some(put) => as_typed(&put.entity),
+                None => format!("--change {change}"),
+            };
+            notes.push(format!("to undo it: collective attrib undo {what}"));
+        }
+        let undoable = if touched.is_empty() { None } else { change.clone() };
+        let undo = undoable.map(|change| {
             let named = renamed.map(|put| as_typed(&put.entity) + " ").unwrap_or_default();
             let command = format!("collective attrib undo {named}--change {change}");
             (change, command)

@@ -31,7 +31,9 @@ impl Actions {
         if under_way.is_some() && batch.by.part_of.as_ref() == Some(node) {
             return None;
         }
-        if let Some(under_way) = under_way.filter(|_| ONE_CHANGE.forbids(true)) {
+        if let Some(under_way) = under_way
+            && ONE_CHANGE.forbids(true)
+        {
             return Some(under_way.refusal());
         }
         let user = cx.signature(batch.by.user.as_deref(), batch.asked_on(cx));

@@ -205,7 +205,7 @@ impl Actions {
         let is_lost = |call: &Call<Elsewhere>| {
             // A member that hears nothing still talks, but answers no requests for leases.
             let do_both_vote = [cx.me, call.member].iter().all(|id| cx.roster.voters().contains(id));
-            let acked = parts.leases.holder.last_ack(call.member).filter(|_| do_both_vote);
+            let acked = if do_both_vote { parts.leases.holder.last_ack(call.member) } else { None };
             let silent = parts.peers.silent_for(cx, call.member).max(acked.map(|asked| cx.now.boot.since(asked)));
             silent.is_some_and(|silent| silent >= cx.roster.timing.lease())
                 && call.purpose.nodes.first().is_some_and(|node| parts.manager_of(cx, node) != Some(call.member))

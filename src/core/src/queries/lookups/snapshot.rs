@@ -301,7 +301,8 @@ impl ReadSnapshot {
         let written = history.entries.into_iter().filter_map(|Entry { writing, edit }| {
             let attribute = match writing.attribute.as_str() {
                 PRESENT if names.is_empty() => History::EXISTS.to_owned(),
-                attribute => chosen.choose(attribute).filter(|_| !schema::is_internal(attribute))?.to_string(),
+                attribute if schema::is_internal(attribute) => return None,
+                attribute => chosen.choose(attribute)?.to_string(),
             };
             let is_secret = schema::is_sealed(&attribute);
             let change = label_of(&writing);
@@ -476,7 +477,7 @@ impl Chosen {
     pub(super) fn choose(&self, name: &str) -> Option<AttributeName> {
         let is_one = |pattern: &String| schema::matches(pattern, name) || schema::is_below(name, pattern);
         let is_meant = self.patterns.is_empty() || self.patterns.iter().any(is_one);
-        AttributeName::new(name).ok().filter(|_| is_meant)
+        if is_meant { AttributeName::new(name).ok() } else { None }
     }
 }
 

@@ -118,7 +118,9 @@ impl Reverted {
                 reverted.insert((writing.change, attribute.to_owned()));
             }
             // An undo that was itself undone reverts nothing.
-            match undoes.filter(|_| !is_undone) {
+            match undoes {
+                _ if is_undone => {}
+
                 Some(change) if attribute == NODES => returned.entry(change).or_default().extend(nodes),
                 undoes => undone.extend(undoes.map(|change| (change, attribute))),
             }
@@ -167,9 +169,9 @@ impl Undo<'_> {
         // A member that had missed a removal may have written after it. That was refused, and nobody ever saw the value.
         let removal = entries.iter().map(|entry| &entry.writing).rfind(|it| it.attribute == PRESENT && it.is_in_force);
         let removal = removal.filter(|it| !is_there && it.value.is_none() && !reverted.has(it)).map(|it| it.change);
-        let wanted = match removal.filter(|_| change.is_none()) {
-            Some(removal) => removal,
-            None => find_change(entity, &entries, &reverted, change)?,
+        let wanted = match removal {
+            Some(removal) if change.is_none() => removal,
+            _ => find_change(entity, &entries, &reverted, change)?,
         };
         check_kept(entity, wanted)?;
 
@@ -220,7 +222,7 @@ impl Undo<'_> {
             }
         }
         let moved = history.moved.iter().filter(|moved| moved.change == wanted);
-        let moved: Vec<_> = moved.filter(|_| chosen.choose(NODES).is_some()).collect();
+        let moved: Vec<_> = if chosen.choose(NODES).is_some() { moved.collect() } else { Vec::new() };
         let lists = self.move_back(entity, &moved, &mut back, &mut plan.notes);
         if back.assignments.is_empty() && back.clear.is_empty() && (presence.is_none() || is_there) {
             return Err(back.nothing_left(entity, &plan.notes));

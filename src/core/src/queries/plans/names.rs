@@ -83,7 +83,10 @@ pub(crate) fn note_on_case(source: &impl Source, new: &[Owner]) -> Option<String
 /// Returns a note on how to write a range, if a single name looks like one.
 pub(crate) fn note_on_dashes(typed: &str, names: &[String]) -> Option<String> {
     let [name] = names else { return None };
-    let range = noderange::meant_as_range(name).filter(|_| name == typed.trim())?;
+    if name != typed.trim() {
+        return None;
+    }
+    let range = noderange::meant_as_range(name)?;
     Some(format!("{name} is one name; a range is written '{range}', in quotes"))
 }
 

@@ -57,7 +57,7 @@ impl CoreView<'_> {
         self.clear_old_attributes(&mut puts);
         // Users who change only the letter case of a name know both names.
         let is_other = !to.as_str().eq_ignore_ascii_case(node.as_str());
-        let note = note_on_case(&ahead, &[Owner::Node(to.clone())]).filter(|_| is_other);
+        let note = if is_other { note_on_case(&ahead, &[Owner::Node(to.clone())]) } else { None };
         Ok(PlannedWrite {
             notes: note.into_iter().collect(),
             puts,

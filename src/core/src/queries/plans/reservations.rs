@@ -81,7 +81,9 @@ impl CoreView<'_> {
         let is = if anyway { "was" } else { "stays" };
         let told = |((by, reason), nodes): (_, Vec<_>)| format!("{} {is} reserved by {by}: {reason}", some_of(&nodes));
         let notes: Vec<_> = others.into_iter().map(told).collect();
-        if let Some(first) = notes.first().filter(|_| released.is_empty()) {
+        if let Some(first) = notes.first()
+            && released.is_empty()
+        {
             return Err(Refusal::new(ErrorCode::NeedsForce, first, "to end the reservations of others, add --anyway"));
         }
         let message = match released.len() {

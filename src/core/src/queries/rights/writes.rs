@@ -124,7 +124,10 @@ impl Held<'_> {
         }
         for group in groups {
             let within = nodes_of(values, &format!("@{group}")).ok().filter(|within| !within.is_empty())?;
-            nodes.extend(Some(within).filter(|_| group.as_str() != EVERYTHING)?);
+            if group.as_str() == EVERYTHING {
+                return None;
+            }
+            nodes.extend(within);
         }
         Some(nodes)
     }

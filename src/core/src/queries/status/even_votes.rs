@@ -30,7 +30,8 @@ impl CoreView<'_> {
             return None;
         }
         let half = votes / 2;
-        let danger = match self.half_apart(&voters).filter(|_| voters.len() == votes) {
+        let halves = if voters.len() == votes { self.half_apart(&voters) } else { None };
+        let danger = match halves {
             _ if votes == 2 => "with two votes, writes stop as soon as one member stops".to_owned(),
             Some([one, other]) => format!(
                 "{one} and {other} have {half} votes each: if the line between them is cut, or one side fails, both stop"

@@ -42,8 +42,8 @@ impl CoreView<'_> {
             let message = format!("the store takes no writes: {reason}");
             health.push(finding("store", CRITICAL, message, "It goes on by itself once there is room: df -h"));
         }
-        if let Some(lacks) =
-            self.data.refill_lacks(self.cx).filter(|_| !self.leases.holder.has_old_disk(&self.cx.roster))
+        if let Some(lacks) = self.data.refill_lacks(self.cx)
+            && !self.leases.holder.has_old_disk(&self.cx.roster)
         {
             let message = format!(
                 "this member's disk lost documents; its vote counts again once it has compared them with {lacks} more voters"
@@ -92,7 +92,9 @@ impl CoreView<'_> {
             health.push(finding("many-voters", INFO, message, "collective voters --ideal 5"));
         }
         // Two votes are at risk all the time, which is a finding of its own.
-        health.extend(self.even_votes(&BTreeSet::new()).filter(|_| votes.expected > 2));
+        if votes.expected > 2 {
+            health.extend(self.even_votes(&BTreeSet::new()));
+        }
         health.sort_by_key(|finding| (finding.severity != CRITICAL, finding.severity != WARNING));
         health
     }
@@ -129,7 +131,10 @@ impl CoreView<'_> {
     /// Returns the finding for a member that is configured to join but has not succeeded yet. One that has joined in any
     /// way has none.
     pub(super) fn not_joined(&self) -> Option<Health> {
-        let reason = self.machine.not_joined.as_ref().filter(|_| self.cx.roster.len() == 1)?;
+        if self.cx.roster.len() != 1 {
+            return None;
+        }
+        let reason = self.machine.not_joined.as_ref()?;
         let message = format!("this member has not joined yet: {reason}");
         Some(finding("not-joined", WARNING, message, "To join by hand: collective join MEMBER -i TOKEN"))
     }
@@ -163,7 +168,9 @@ impl CoreView<'_> {
         }
         let is_starting = |member: &&Member| self.leases.is_voter_starting(self.cx, self.peers, member.id);
         (votes.failure_tolerance == 0 && votes.expected > 1).then(|| {
-            if let Some(member) = self.cx.roster.members().find(is_starting).filter(|_| votes.expected > 2) {
+            if let Some(member) = self.cx.roster.members().find(is_starting)
+                && votes.expected > 2
+            {
                 let message =
                     format!("one more failure stops writes: {} has just started and votes in a moment", member.name);
                 return finding("quorum-at-risk", WARNING, message, "Wait a moment: collective wait --quorum");
@@ -329,8 +336,13 @@ impl CoreView<'_> {
     /// Returns the finding that members have other hooks or actions than most. Those that say nothing do not count.
     fn other_files(&self) -> Option<Health> {
         let files_of = |member: &Member| {
-            let others = || self.peers.facts.get(&member.id).filter(|_| self.is_live(member.id));
-            let files = if member.id == self.cx.me { self.cx.files } else { others()?.0.files };
+            let files = if member.id == self.cx.me {
+                self.cx.files
+            } else if self.is_live(member.id) {
+                self.peers.facts.get(&member.id)?.0.files
+            } else {
+                return None;
+            };
             (files != [0; 8]).then(|| (member.name.clone(), files))
         };
         let known: Vec<_> = self.cx.roster.members().filter_map(files_of).collect();

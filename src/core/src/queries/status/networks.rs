@@ -29,7 +29,7 @@ impl CoreView<'_> {
         let mut addresses: Vec<_> =
             if id == self.cx.me { self.cx.addresses.clone() } else { self.peers.published_by(self.cx, id).collect() };
         addresses.extend(in_use.filter(|in_use| !addresses.contains(in_use)));
-        let route = networks.routes.get(&id).filter(|_| in_use.is_some());
+        let route = if in_use.is_some() { networks.routes.get(&id) } else { None };
         let describe = |address: SocketAddr| {
             let (is_in_use, is_down) = (in_use == Some(address), route.and_then(|_| networks.is_down(id, address)));
             let silent = match route {
@@ -37,7 +37,8 @@ impl CoreView<'_> {
                     let at = route.addresses.iter().find(|at| at.address == address);
                     at.filter(|at| at.was_heard || is_down == Some(true)).map(|at| at.silent)
                 }
-                None => self.peers.silent_for(self.cx, id).filter(|_| is_in_use),
+                None if is_in_use => self.peers.silent_for(self.cx, id),
+                None => None,
             };
             let (address, down) = (address.to_string(), is_down == Some(true));
             MemberAddress { address, in_use: is_in_use, silent_ms: silent.map(millis), down }
@@ -81,7 +82,10 @@ impl CoreView<'_> {
                 first.get_or_insert((node, others.remove(place)));
             }
         }
-        let (node, subnet) = first.filter(|_| !others.is_empty())?;
+        if others.is_empty() {
+            return None;
+        }
+        let (node, subnet) = first?;
         let others: Vec<_> = others.iter().map(ToString::to_string).collect();
         let message = format!("members may talk through {subnet}, the network of the controller of {node}");
         let hint = format!("Name the networks for members in collective.toml: advertise = \"{}\"", others.join(", "));

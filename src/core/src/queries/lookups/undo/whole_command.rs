@@ -148,7 +148,8 @@ impl Undo<'_> {
         let is_everything = matches!(entity, Entity::Group(group) if group.as_str() == EVERYTHING);
         let presence = of_command().find(|of| of.attribute == PRESENT).map(|of| of.value.is_some());
         let is_there = is_everything || self.now.entity(entity).is_some();
-        match presence.filter(|_| !is_everything) {
+        let presence = if is_everything { None } else { presence };
+        match presence {
             Some(true) => {
                 if is_there {
                     takeback.define(entity);
