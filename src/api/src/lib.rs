@@ -39,8 +39,7 @@ pub use response::Response;
 pub use responses::*;
 pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
 pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
-pub use table::Needs;
-pub use table::ServedBy;
+pub use table::{Needs, ReadBarrier, ServedBy};
 
 /// The maximum number of nodes that one command changes without a confirmation.
 pub const NODES_UNASKED_MAX: usize = 500;

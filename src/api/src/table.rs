@@ -23,14 +23,24 @@ impl Needs {
 /// What serves a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServedBy {
-    /// The daemon, which has the files, the network and the processes: `src/daemon/src/driver/requests.rs`.
+    /// The daemon, which has the files, the network and the processes: `driver/requests.rs` there.
     Daemon,
-    /// A copy of the data, so that no lease waits for an answer about thousands of nodes: `src/core/src/queries/lookups/snapshot.rs`.
-    Copy,
-    /// The parts of the core, which are only read: `src/core/src/queries/lookups.rs`.
-    Parts,
-    /// The core, because it is an order that changes something or waits for something: `src/core/src/core/commands.rs`.
-    Order,
+    /// A read snapshot of the data, so that no lease waits for an answer about thousands of nodes:
+    /// `queries/lookups/snapshot.rs` in the core.
+    Snapshot,
+    /// The read-only view of the core: `queries/lookups.rs` there.
+    View,
+    /// The core, because the request changes something or waits for something: `core/commands.rs` there.
+    Command(ReadBarrier),
+}
+
+/// Whether a command first waits until this member has every write that was acknowledged before the command arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReadBarrier {
+    /// It waits, because its effect depends on stored data.
+    Wait,
+    /// It is executed at once.
+    Skip,
 }
 
 /// Who may send a request.
@@ -51,83 +61,84 @@ impl Request {
     const fn row(&self) -> Row {
         use Asker::{Admin, Anyone};
         use Needs::{Nothing, Quorum, Seat};
-        use ServedBy::{Copy, Daemon, Order, Parts};
+        use ReadBarrier::{Skip, Wait};
+        use ServedBy::{Command, Daemon, Snapshot, View};
 
         match self {
-            Self::Show => Row("show", Nothing, Parts, Anyone),
-            Self::Status => Row("status", Nothing, Parts, Anyone),
-            Self::Members { .. } => Row("members", Nothing, Parts, Anyone),
-            Self::View => Row("view", Nothing, Parts, Anyone),
-            Self::Quorum { .. } => Row("quorum", Nothing, Parts, Anyone),
-            Self::Converge => Row("converge", Seat, Order, Anyone),
-            Self::CatchUp => Row("catch-up", Seat, Order, Admin),
-            Self::Ping { .. } => Row("ping", Nothing, Order, Admin),
-            Self::Events { .. } => Row("events", Nothing, Parts, Anyone),
+            Self::Show => Row("show", Nothing, View, Anyone),
+            Self::Status => Row("status", Nothing, View, Anyone),
+            Self::Members { .. } => Row("members", Nothing, View, Anyone),
+            Self::View => Row("view", Nothing, View, Anyone),
+            Self::Quorum { .. } => Row("quorum", Nothing, View, Anyone),
+            Self::Converge => Row("converge", Seat, Command(Skip), Anyone),
+            Self::CatchUp => Row("catch-up", Seat, Command(Wait), Admin),
+            Self::Ping { .. } => Row("ping", Nothing, Command(Skip), Admin),
+            Self::Events { .. } => Row("events", Nothing, View, Anyone),
             // Members.
-            Self::Invite { .. } => Row("invite", Seat, Order, Admin),
-            Self::Invites => Row("invites", Nothing, Parts, Admin),
-            Self::RevokeInvite { .. } => Row("revoke-invite", Nothing, Order, Admin),
+            Self::Invite { .. } => Row("invite", Seat, Command(Skip), Admin),
+            Self::Invites => Row("invites", Nothing, View, Admin),
+            Self::RevokeInvite { .. } => Row("revoke-invite", Nothing, Command(Skip), Admin),
             Self::Join { .. } => Row("join", Nothing, Daemon, Admin),
-            Self::Init { .. } => Row("init", Nothing, Parts, Admin),
+            Self::Init { .. } => Row("init", Nothing, View, Admin),
             Self::Gencert { .. } => Row("gencert", Nothing, Daemon, Admin),
-            Self::Leave => Row("leave", Seat, Order, Admin),
-            Self::Delete { .. } => Row("delete", Seat, Order, Admin),
-            Self::SetRole { .. } => Row("set-role", Seat, Order, Admin),
-            Self::RenameMember { .. } => Row("rename-member", Seat, Order, Admin),
-            Self::SetAddresses { .. } => Row("set-addresses", Nothing, Order, Admin),
-            Self::Drain { .. } => Row("drain", Seat, Order, Admin),
-            Self::Voters { ideal: None, replace_after_ms: None } => Row("voters", Nothing, Parts, Admin),
-            Self::Voters { .. } => Row("voters", Seat, Order, Admin),
+            Self::Leave => Row("leave", Seat, Command(Skip), Admin),
+            Self::Delete { .. } => Row("delete", Seat, Command(Skip), Admin),
+            Self::SetRole { .. } => Row("set-role", Seat, Command(Skip), Admin),
+            Self::RenameMember { .. } => Row("rename-member", Seat, Command(Skip), Admin),
+            Self::SetAddresses { .. } => Row("set-addresses", Nothing, Command(Skip), Admin),
+            Self::Drain { .. } => Row("drain", Seat, Command(Wait), Admin),
+            Self::Voters { ideal: None, replace_after_ms: None } => Row("voters", Nothing, View, Admin),
+            Self::Voters { .. } => Row("voters", Seat, Command(Wait), Admin),
             // Rights.
-            Self::Rights { .. } => Row("rights", Nothing, Copy, Anyone),
-            Self::May { .. } => Row("may", Nothing, Parts, Admin),
-            Self::Grant { .. } => Row("grant", Seat, Order, Admin),
-            Self::Revoke { .. } => Row("revoke", Seat, Order, Admin),
+            Self::Rights { .. } => Row("rights", Nothing, Snapshot, Anyone),
+            Self::May { .. } => Row("may", Nothing, View, Admin),
+            Self::Grant { .. } => Row("grant", Seat, Command(Wait), Admin),
+            Self::Revoke { .. } => Row("revoke", Seat, Command(Wait), Admin),
             // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.
-            Self::Attributes { stale, .. } => Row("attributes", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::AttributesAt { stale, .. } => Row("attributes-at", Needs::quorum_unless(*stale), Copy, Admin),
-            Self::Reveal { stale, .. } => Row("reveal", Needs::quorum_unless(*stale), Copy, Admin),
-            Self::History { stale, .. } => Row("history", Needs::quorum_unless(*stale), Copy, Admin),
-            Self::Conflicts { stale, .. } => Row("conflicts", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::SetAttributes { .. } => Row("set-attributes", Seat, Order, Admin),
-            Self::PlanUndo { .. } => Row("plan-undo", Seat, Copy, Admin),
+            Self::Attributes { stale, .. } => Row("attributes", Needs::quorum_unless(*stale), Snapshot, Anyone),
+            Self::AttributesAt { stale, .. } => Row("attributes-at", Needs::quorum_unless(*stale), Snapshot, Admin),
+            Self::Reveal { stale, .. } => Row("reveal", Needs::quorum_unless(*stale), Snapshot, Admin),
+            Self::History { stale, .. } => Row("history", Needs::quorum_unless(*stale), Snapshot, Admin),
+            Self::Conflicts { stale, .. } => Row("conflicts", Needs::quorum_unless(*stale), Snapshot, Anyone),
+            Self::SetAttributes { .. } => Row("set-attributes", Seat, Command(Wait), Admin),
+            Self::PlanUndo { .. } => Row("plan-undo", Seat, Snapshot, Admin),
             Self::Undo { .. } => Row("undo", Seat, Daemon, Admin),
             // Backups.
-            Self::SecretKeys => Row("secret-keys", Quorum, Parts, Admin),
-            Self::PastChanges { .. } => Row("past-changes", Nothing, Copy, Admin),
-            Self::Documents { stale } => Row("documents", Needs::quorum_unless(*stale), Copy, Admin),
-            Self::RestoreSettings { .. } => Row("restore-settings", Seat, Order, Admin),
+            Self::SecretKeys => Row("secret-keys", Quorum, View, Admin),
+            Self::PastChanges { .. } => Row("past-changes", Nothing, Snapshot, Admin),
+            Self::Documents { stale } => Row("documents", Needs::quorum_unless(*stale), Snapshot, Admin),
+            Self::RestoreSettings { .. } => Row("restore-settings", Seat, Command(Wait), Admin),
             // Nodes and groups.
-            Self::ListNodes { stale, .. } => Row("list-nodes", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::Expand { stale, .. } => Row("expand", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::DefineNodes { .. } => Row("define-nodes", Seat, Order, Admin),
-            Self::RemoveNodes { .. } => Row("remove-nodes", Seat, Order, Admin),
-            Self::RenameNode { .. } => Row("rename-node", Seat, Order, Admin),
+            Self::ListNodes { stale, .. } => Row("list-nodes", Needs::quorum_unless(*stale), Snapshot, Anyone),
+            Self::Expand { stale, .. } => Row("expand", Needs::quorum_unless(*stale), Snapshot, Anyone),
+            Self::DefineNodes { .. } => Row("define-nodes", Seat, Command(Wait), Admin),
+            Self::RemoveNodes { .. } => Row("remove-nodes", Seat, Command(Wait), Admin),
+            Self::RenameNode { .. } => Row("rename-node", Seat, Command(Wait), Admin),
             Self::Import(_) => Row("import", Seat, Daemon, Admin),
-            Self::ImportParsed { .. } => Row("import", Seat, Order, Admin),
-            Self::ListGroups { stale } => Row("list-groups", Needs::quorum_unless(*stale), Copy, Anyone),
-            Self::DefineGroups { .. } => Row("define-groups", Seat, Order, Admin),
-            Self::RemoveGroups { .. } => Row("remove-groups", Seat, Order, Admin),
-            Self::RenameGroup { .. } => Row("rename-group", Seat, Order, Admin),
+            Self::ImportParsed { .. } => Row("import", Seat, Command(Wait), Admin),
+            Self::ListGroups { stale } => Row("list-groups", Needs::quorum_unless(*stale), Snapshot, Anyone),
+            Self::DefineGroups { .. } => Row("define-groups", Seat, Command(Wait), Admin),
+            Self::RemoveGroups { .. } => Row("remove-groups", Seat, Command(Wait), Admin),
+            Self::RenameGroup { .. } => Row("rename-group", Seat, Command(Wait), Admin),
             // Managers and actions.
-            Self::Managers { .. } => Row("managers", Nothing, Copy, Anyone),
-            Self::Move { .. } => Row("move", Seat, Order, Admin),
-            Self::PlanBalance { .. } => Row("plan-balance", Seat, Copy, Anyone),
-            Self::HandOver { .. } => Row("hand-over", Seat, Order, Admin),
+            Self::Managers { .. } => Row("managers", Nothing, Snapshot, Anyone),
+            Self::Move { .. } => Row("move", Seat, Command(Wait), Admin),
+            Self::PlanBalance { .. } => Row("plan-balance", Seat, Snapshot, Anyone),
+            Self::HandOver { .. } => Row("hand-over", Seat, Command(Skip), Admin),
             Self::Actions => Row("actions", Nothing, Daemon, Admin),
-            Self::Run { .. } => Row("run", Seat, Order, Admin),
-            Self::RunSoFar { .. } => Row("run-so-far", Nothing, Order, Admin),
-            Self::ShareAction { .. } => Row("share-action", Seat, Order, Admin),
-            Self::ShareHook { .. } => Row("share-hook", Seat, Order, Admin),
-            Self::Monitor { .. } => Row("monitor", Seat, Order, Admin),
-            Self::Machines { .. } => Row("machines", Nothing, Copy, Anyone),
-            Self::Changing { .. } => Row("changing", Nothing, Order, Admin),
-            Self::Reserve { .. } => Row("reserve", Seat, Order, Admin),
-            Self::Release { .. } => Row("release", Seat, Order, Admin),
-            Self::Running { .. } => Row("running", Nothing, Order, Admin),
-            Self::Log { .. } => Row("log", Nothing, Order, Admin),
-            Self::WhatIf { .. } => Row("what-if", Nothing, Copy, Anyone),
-            Self::At { .. } => Row("at", Nothing, Order, Admin),
+            Self::Run { .. } => Row("run", Seat, Command(Wait), Admin),
+            Self::RunSoFar { .. } => Row("run-so-far", Nothing, Command(Skip), Admin),
+            Self::ShareAction { .. } => Row("share-action", Seat, Command(Wait), Admin),
+            Self::ShareHook { .. } => Row("share-hook", Seat, Command(Wait), Admin),
+            Self::Monitor { .. } => Row("monitor", Seat, Command(Skip), Admin),
+            Self::Machines { .. } => Row("machines", Nothing, Snapshot, Anyone),
+            Self::Changing { .. } => Row("changing", Nothing, Command(Skip), Admin),
+            Self::Reserve { .. } => Row("reserve", Seat, Command(Wait), Admin),
+            Self::Release { .. } => Row("release", Seat, Command(Wait), Admin),
+            Self::Running { .. } => Row("running", Nothing, Command(Skip), Admin),
+            Self::Log { .. } => Row("log", Nothing, Command(Skip), Admin),
+            Self::WhatIf { .. } => Row("what-if", Nothing, Snapshot, Anyone),
+            Self::At { .. } => Row("at", Nothing, Command(Skip), Admin),
             Self::Console(_) => Row("console", Nothing, Daemon, Admin),
             Self::ConsoleLog { .. } => Row("console-log", Nothing, Daemon, Admin),
             Self::Configuration => Row("configuration", Nothing, Daemon, Admin),

@@ -58,7 +58,7 @@ use crate::core::batch::{Dirty, EventBatch};
 use crate::core::commands::Deferred;
 use crate::core::commands::imports::Imports;
 use crate::core::commands::name_lock::NameLock;
-use crate::core::commands::read_barrier::ReadBarrier;
+use crate::core::commands::read_barrier::BlockedCommand;
 use crate::core::wake::Derived;
 use crate::data::Data;
 use crate::data::data_keys::Keys;
@@ -90,7 +90,7 @@ pub struct Core {
     /// Requests that arrived while this member waits for its first grants under a new roster.
     pub(super) deferred: Vec<Deferred>,
     /// Orders that wait until this member has what a majority has.
-    pub(super) catching_up: Vec<ReadBarrier>,
+    pub(super) blocked_commands: Vec<BlockedCommand>,
     /// Orders that wait until no other member renames or removes anything.
     pub(super) name_lock: NameLock,
     /// Requests that set the first secrets and wait for a key to seal them with.
@@ -136,7 +136,7 @@ impl Core {
             states: States::default(),
             questions: Questions::default(),
             deferred: Vec::new(),
-            catching_up: Vec::new(),
+            blocked_commands: Vec::new(),
             name_lock: NameLock::new(me),
             awaiting_key: Vec::new(),
             imports: Imports::new(),
@@ -237,7 +237,7 @@ impl Core {
             }
             Event::Abandoned { id } => {
                 self.deferred.retain(|deferred| deferred.id != id);
-                self.catching_up.retain(|waiting| waiting.order.id != id);
+                self.blocked_commands.retain(|waiting| waiting.order.id != id);
                 self.actions.stop_request(&mut self.cx, id);
             }
             Event::Machine { trouble } => {

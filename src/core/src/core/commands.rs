@@ -55,7 +55,7 @@ impl Core {
             self.cx.reply(id, refusal);
             return false;
         }
-        if request.served_by() != ServedBy::Order {
+        if !matches!(request.served_by(), ServedBy::Command(_)) {
             let response = self.parts().look_up(&request).unwrap_or_else(Response::from);
             self.cx.reply(id, response);
             return false;

@@ -41,7 +41,7 @@ impl Core {
             self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
             imports::next_due(&self.imports, self.parts()),
-            read_barrier::next_due(&self.catching_up),
+            read_barrier::next_due(&self.blocked_commands),
             self.name_lock.due(),
             self.data.next_due(&self.cx),
             self.parts().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
@@ -57,7 +57,7 @@ impl Core {
         .into_iter()
         .flatten()
         .min();
-        let has_orders = !self.catching_up.is_empty() || self.name_lock.due().is_some();
+        let has_orders = !self.blocked_commands.is_empty() || self.name_lock.due().is_some();
         let is_waited_for = has_orders || self.actions.are_under_way() || self.questions.are_open();
         let holds_until = match due {
             Some(due) if !is_waited_for => holds_until(self.parts(), due),

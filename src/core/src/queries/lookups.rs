@@ -66,7 +66,7 @@ impl CoreView<'_> {
             Request::Invites => Response::Invites(self.membership.pending_invites(self.cx, self.data)),
             Request::Voters { .. } => self.voters_report(),
             Request::Events { after, kinds, limit } => Response::Events(self.events(*after, kinds, *limit)),
-            request if request.served_by() == ServedBy::Copy => self.moment(request, self.cx.now).answer(request),
+            request if request.served_by() == ServedBy::Snapshot => self.moment(request, self.cx.now).answer(request),
             _ => return Err(unserved()),
         })
     }
@@ -105,14 +105,14 @@ impl CoreView<'_> {
                 && self.leases.standing == Standing::Seated
                 && self.cx.stopping.is_none()
                 && !self.cx.stores_nothing());
-        (request.served_by() == ServedBy::Copy && may_answer && self.leases.changing_over.is_none())
+        (request.served_by() == ServedBy::Snapshot && may_answer && self.leases.changing_over.is_none())
             .then(|| self.moment(request, now))
     }
 
     /// Returns whether a request about nodes or groups must wait because the first grants under a new roster are on
     /// their way.
     pub fn must_wait_for_grants(&self, request: &Request) -> bool {
-        request.served_by() == ServedBy::Copy && self.leases.changing_over.is_some()
+        request.served_by() == ServedBy::Snapshot && self.leases.changing_over.is_some()
     }
 
     fn moment(&self, request: &Request, now: Now) -> ReadSnapshot {

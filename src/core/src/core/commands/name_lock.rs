@@ -131,7 +131,7 @@ impl Core {
             Some(flag) if self.cx.roster.len() > 1 && may_raise_flag(self.parts()) => {
                 self.name_lock.waiting.push_back((order, flag));
             }
-            _ => self.obey_in_order(order),
+            _ => self.execute_after_barrier(order),
         }
     }
 
@@ -140,7 +140,7 @@ impl Core {
         self.end_waiting_orders();
         // An order may still wait for the documents of others, or for their confirmation.
         let is_under_way =
-            |id| self.catching_up.iter().any(|waiting| waiting.order.id == id) || self.data.writes.are_for(id);
+            |id| self.blocked_commands.iter().any(|waiting| waiting.order.id == id) || self.data.writes.are_for(id);
         match self.name_lock.step {
             Step::Raising | Step::Ending => return,
             Step::Held(id) if is_under_way(id) => return,
@@ -171,7 +171,7 @@ impl Core {
                 let Some((order, _)) = self.name_lock.waiting.pop_front() else { return };
                 self.name_lock.step = Step::Held(order.id);
                 // It catches up once more: the member before it may have ended its turn during the last comparison.
-                self.obey_in_order(order);
+                self.execute_after_barrier(order);
                 self.continue_catching_up();
             }
         }

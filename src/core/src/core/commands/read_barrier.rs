@@ -4,7 +4,7 @@
 //! Voters tell the author of a value what it did not know about that value. Nobody would tell it that `rack1` has other nodes
 //! by now, that a name is taken, or which change was the last. So it compares its documents with a majority first.
 
-use collective_api::{ErrorCode, Needs, Refusal, Request, Wait};
+use collective_api::{ErrorCode, Needs, ReadBarrier, Refusal, Request, ServedBy, Wait};
 use collective_types::time::Instant;
 
 use super::{Deferred, secrets};
@@ -13,7 +13,7 @@ use crate::view::CoreView;
 
 /// An order that waits for comparisons of documents.
 #[derive(Debug)]
-pub(crate) struct ReadBarrier {
+pub(crate) struct BlockedCommand {
     pub(crate) order: Deferred,
     /// Only comparisons after this one tell what was there when the order came.
     after: u64,
@@ -21,13 +21,13 @@ pub(crate) struct ReadBarrier {
 
 impl Core {
     /// Carries an order out, at once or when this member has caught up.
-    pub(super) fn obey_in_order(&mut self, order: Deferred) {
+    pub(super) fn execute_after_barrier(&mut self, order: Deferred) {
         let after = self.data.comparisons.round;
         // A right that was revoked must not count any more.
         let depends_on_rights = self.cx.limited(order.id).is_some() && order.request.needs() == Needs::Seat;
         let depends = || depends_on_rights || depends_on_data(self.parts(), &order.request);
         if self.parts().may_catch_up() && !self.data.has_caught_up(&self.cx, after) && depends() {
-            self.catching_up.push(ReadBarrier { order, after });
+            self.blocked_commands.push(BlockedCommand { order, after });
         } else {
             self.execute(order);
         }
@@ -36,7 +36,7 @@ impl Core {
     /// Carries out the orders that have waited for long enough, and goes on comparing for the others.
     pub(crate) fn continue_catching_up(&mut self) {
         let now = self.cx.now.boot;
-        for ReadBarrier { order, after } in std::mem::take(&mut self.catching_up) {
+        for BlockedCommand { order, after } in std::mem::take(&mut self.blocked_commands) {
             if now >= order.until {
                 let message = "this member did not get the latest changes from a majority in time; nothing was done";
                 let hint = "look with `collective status`, then try again";
@@ -46,18 +46,19 @@ impl Core {
             } else if let Err(refusal) = self.parts().check_allowed(&order.request) {
                 self.cx.reply(order.id, refusal);
             } else if self.parts().may_catch_up() && !self.data.has_caught_up(&self.cx, after) {
-                self.catching_up.push(ReadBarrier { order, after });
+                self.blocked_commands.push(BlockedCommand { order, after });
             } else {
                 self.execute(order);
             }
         }
-        if let Some(last) = self.catching_up.last() {
+        if let Some(last) = self.blocked_commands.last() {
             self.data.catch_up(&mut self.cx, last.after);
         }
     }
 }
 
-/// Returns whether an order may mean something else on a member that lacks a write.
+/// Returns whether a command may have another effect on a member that lacks a write. The table of requests decides, except
+/// that a plain assignment and an action on explicitly named nodes need not wait.
 fn depends_on_data(parts: CoreView<'_>, order: &Request) -> bool {
     match order {
         Request::SetAttributes { wait: Wait::Local, .. } => false,
@@ -66,29 +67,11 @@ fn depends_on_data(parts: CoreView<'_>, order: &Request) -> bool {
             secrets::are_set_by(order) || !parts.is_plain(target, assignments)
         }
         Request::Run { nodes, .. } => !parts.names_its_nodes(nodes),
-        Request::CatchUp
-        | Request::DefineNodes { .. }
-        | Request::DefineGroups { .. }
-        | Request::RemoveNodes { .. }
-        | Request::RemoveGroups { .. }
-        | Request::RenameNode { .. }
-        | Request::RenameGroup { .. }
-        | Request::ImportParsed { .. }
-        | Request::Move { .. }
-        | Request::Drain { .. }
-        | Request::ShareAction { .. }
-        | Request::ShareHook { .. }
-        | Request::Grant { .. }
-        | Request::Revoke { .. }
-        | Request::RestoreSettings { .. }
-        | Request::Reserve { .. }
-        | Request::Release { .. }
-        | Request::Voters { .. } => true,
-        _ => false,
+        _ => order.served_by() == ServedBy::Command(ReadBarrier::Wait),
     }
 }
 
 /// Returns when the time of the first waiting order is over.
-pub(crate) fn next_due(orders: &[ReadBarrier]) -> Option<Instant> {
+pub(crate) fn next_due(orders: &[BlockedCommand]) -> Option<Instant> {
     orders.iter().map(|waiting| waiting.order.until).min()
 }
