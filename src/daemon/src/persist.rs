@@ -1,13 +1,20 @@
 //! Converts between the core's records and the stored ones. Decoding reports every damaged part.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZero;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
 
 use anyhow::{Context, anyhow};
-use collective_db::{Actor, ChangeId, Damage, Documents, Generation, NewSnapshot, PastChange, ShardId, StoredSnapshot};
+use collective_db::{
+    Actor, ChangeId, Damage, DecodedSnapshot, Documents, Generation, NewSnapshot, PastChange, ShardId, StoredSnapshot,
+};
 use collective_protocols::epoch::AcceptorState;
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::invite::Invite;
 use collective_protocols::record::Record;
+use collective_store::StoredRecord;
 use collective_store::{ME, REFILLING};
 use collective_types::identity::MemberId;
 use collective_types::roster::Roster;
@@ -147,19 +154,44 @@ fn documents(
             Some((id, change.bytes))
         })
         .collect();
-    Documents::load(snapshots, changes)
+    Documents::load_decoded(decode_in_parallel(snapshots), changes)
+}
+
+/// Decodes snapshots, on all processors if they are large: it takes most of the time of a start.
+fn decode_in_parallel(mut snapshots: Vec<StoredSnapshot>) -> Vec<DecodedSnapshot> {
+    const PARALLEL_FROM_BYTES: usize = 256 << 10;
+    let bytes: usize = snapshots.iter().map(|snapshot| snapshot.bytes.len()).sum();
+    let threads = if bytes < PARALLEL_FROM_BYTES { 1 } else { thread::available_parallelism().map_or(1, NonZero::get) };
+    // The largest first, so that no thread has one left when the others have ended.
+    snapshots.sort_by_key(|snapshot| Reverse(snapshot.bytes.len()));
+    let next = AtomicUsize::new(0);
+    let work = || {
+        let mut decoded = Vec::new();
+        while let Some(snapshot) = snapshots.get(next.fetch_add(1, Ordering::Relaxed)) {
+            decoded.push(snapshot.decode());
+        }
+        decoded
+    };
+    thread::scope(|scope| {
+        let others: Vec<_> = (1..threads).map(|_| scope.spawn(work)).collect();
+        let mut decoded = work();
+        for other in others {
+            decoded.extend(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
+        }
+        decoded
+    })
 }
 
 /// Encodes a record of the core.
-pub fn encode(record: Record) -> Vec<collective_store::StoredRecord> {
+pub fn encode(record: Record) -> Vec<StoredRecord> {
     match record {
-        Record::Incarnation(incarnation) => vec![collective_store::StoredRecord::Incarnation(incarnation)],
-        Record::Sequence(sequence) => vec![collective_store::StoredRecord::Sequence(sequence)],
-        Record::Roster(roster) => vec![collective_store::StoredRecord::Roster(bytes(&roster))],
-        Record::Acceptor(state) => vec![collective_store::StoredRecord::Acceptor(bytes(&state))],
-        Record::Invite(invite) => vec![collective_store::StoredRecord::Invite { id: invite.id, bytes: bytes(&invite) }],
-        Record::DropInvite(id) => vec![collective_store::StoredRecord::DropInvite(id)],
-        Record::Change { id, bytes } => vec![collective_store::StoredRecord::Change {
+        Record::Incarnation(incarnation) => vec![StoredRecord::Incarnation(incarnation)],
+        Record::Sequence(sequence) => vec![StoredRecord::Sequence(sequence)],
+        Record::Roster(roster) => vec![StoredRecord::Roster(bytes(&roster))],
+        Record::Acceptor(state) => vec![StoredRecord::Acceptor(bytes(&state))],
+        Record::Invite(invite) => vec![StoredRecord::Invite { id: invite.id, bytes: bytes(&invite) }],
+        Record::DropInvite(id) => vec![StoredRecord::DropInvite(id)],
+        Record::Change { id, bytes } => vec![StoredRecord::Change {
             shard: id.shard.number(),
             generation: id.generation.0,
             actor: id.actor.0,
@@ -168,8 +200,8 @@ pub fn encode(record: Record) -> Vec<collective_store::StoredRecord> {
         }],
         Record::Snapshot(NewSnapshot { snapshot, covers, past }) => {
             let shard = snapshot.shard.number();
-            let past = (!past.is_empty()).then(|| collective_store::StoredRecord::Past { shard, bytes: bytes(&past) });
-            let snapshot = collective_store::StoredRecord::Snapshot {
+            let past = (!past.is_empty()).then(|| StoredRecord::Past { shard, bytes: bytes(&past) });
+            let snapshot = StoredRecord::Snapshot {
                 shard,
                 generation: snapshot.generation.0,
                 bytes: snapshot.bytes,
@@ -178,18 +210,15 @@ pub fn encode(record: Record) -> Vec<collective_store::StoredRecord> {
             past.into_iter().chain([snapshot]).collect()
         }
         Record::PastMended { shard, loss } => {
-            vec![collective_store::StoredRecord::PastMended { shard: shard.number(), loss }]
+            vec![StoredRecord::PastMended { shard: shard.number(), loss }]
         }
-        Record::Peer { id, record } => vec![collective_store::StoredRecord::Peer { id, bytes: bytes(&record) }],
+        Record::Peer { id, record } => vec![StoredRecord::Peer { id, bytes: bytes(&record) }],
         Record::Refilled => vec![refilling(false)],
         Record::OldDisk { generation } => {
-            vec![collective_store::StoredRecord::Setting {
-                key: OLD_DISK.into(),
-                value: generation.to_be_bytes().to_vec(),
-            }]
+            vec![StoredRecord::Setting { key: OLD_DISK.into(), value: generation.to_be_bytes().to_vec() }]
         }
         Record::Removed(notice) => {
-            vec![collective_store::StoredRecord::Setting { key: REMOVED.into(), value: notice.into_bytes() }]
+            vec![StoredRecord::Setting { key: REMOVED.into(), value: notice.into_bytes() }]
         }
     }
 }
@@ -200,29 +229,20 @@ pub(super) fn past_changes(blocks: &[Vec<u8>]) -> Vec<PastChange> {
 }
 
 /// Encodes whether documents were lost that other members must supply again.
-pub(super) fn refilling(is_refilling: bool) -> collective_store::StoredRecord {
-    collective_store::StoredRecord::Setting {
-        key: REFILLING.into(),
-        value: if is_refilling { vec![1] } else { Vec::new() },
-    }
+pub(super) fn refilling(is_refilling: bool) -> StoredRecord {
+    StoredRecord::Setting { key: REFILLING.into(), value: if is_refilling { vec![1] } else { Vec::new() } }
 }
 
 /// Encodes the seed of this member's own key for secrets.
-pub(super) fn member_secret(secret: &[u8; 32]) -> collective_store::StoredRecord {
-    collective_store::StoredRecord::Setting { key: MEMBER_SECRET.into(), value: secret.to_vec() }
+pub(super) fn member_secret(secret: &[u8; 32]) -> StoredRecord {
+    StoredRecord::Setting { key: MEMBER_SECRET.into(), value: secret.to_vec() }
 }
 
 /// Encodes a new member's first records: its ID, the roster it starts with, and the addresses of the others.
-pub fn encode_enrolment(
-    me: MemberId,
-    roster: &Roster,
-    peers: &BTreeMap<MemberId, PeerRecord>,
-) -> Vec<collective_store::StoredRecord> {
-    let mut records = vec![
-        collective_store::StoredRecord::Setting { key: ME.into(), value: me.0.to_vec() },
-        collective_store::StoredRecord::Roster(bytes(roster)),
-    ];
-    records.extend(peers.iter().map(|(id, peer)| collective_store::StoredRecord::Peer { id: *id, bytes: bytes(peer) }));
+pub fn encode_enrolment(me: MemberId, roster: &Roster, peers: &BTreeMap<MemberId, PeerRecord>) -> Vec<StoredRecord> {
+    let mut records =
+        vec![StoredRecord::Setting { key: ME.into(), value: me.0.to_vec() }, StoredRecord::Roster(bytes(roster))];
+    records.extend(peers.iter().map(|(id, peer)| StoredRecord::Peer { id: *id, bytes: bytes(peer) }));
     records
 }
 

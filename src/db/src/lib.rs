@@ -50,6 +50,7 @@ pub use history::{ChangeHistory, HistoryPart, ReadHistory, Saved, Writing};
 pub use history_transfer::{pack, unpack};
 pub use internal_keys::{EDITS, FORMERLY, MOVED, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO, REQUESTER};
 pub use key::{Actor, ChangeId, Entity, Generation, SHARDS, ShardId, VALUE_BYTES_MAX, actor_prefix};
+pub use load::DecodedSnapshot;
 pub use log::PastChange;
 pub use pending::PendingView;
 use read::AttributeChange;
@@ -319,24 +320,23 @@ impl Documents {
     ///
     /// A document that does not load is left empty and reported. The others are not affected.
     pub fn load(snapshots: Vec<StoredSnapshot>, changes: Vec<(ChangeId, Vec<u8>)>) -> (Self, Vec<Damage>) {
+        Self::load_decoded(snapshots.iter().map(StoredSnapshot::decode).collect(), changes)
+    }
+
+    /// Like [`Self::load`], for a caller that has decoded the snapshots itself, for example on several threads.
+    pub fn load_decoded(snapshots: Vec<DecodedSnapshot>, changes: Vec<(ChangeId, Vec<u8>)>) -> (Self, Vec<Damage>) {
         let mut documents = Self::new();
-        let mut stored: BTreeMap<ShardId, (Option<StoredSnapshot>, Vec<_>)> = BTreeMap::new();
-        for snapshot in snapshots {
-            let shard = snapshot.shard;
-            stored.entry(shard).or_default().0 = Some(snapshot);
+        let mut stored: BTreeMap<ShardId, (Option<_>, Vec<_>)> = BTreeMap::new();
+        for DecodedSnapshot { shard, generation, content } in snapshots {
+            stored.entry(shard).or_default().0 = Some((generation, content));
         }
         for (id, bytes) in changes {
             stored.entry(id.shard).or_default().1.push((id, bytes));
         }
-        let mut opened = load::open_all(stored.values().filter_map(|(snapshot, _)| snapshot.as_ref()));
-        let read_in = |(shard, (snapshot, changes)): (ShardId, (Option<StoredSnapshot>, Vec<_>))| {
-            let snapshot = snapshot.map(|snapshot| {
-                let opened = opened.remove(&shard).unwrap_or_else(|| Err("the snapshot was not read".to_owned()));
-                (snapshot.generation, opened)
-            });
-            documents.read_in(shard, snapshot, &changes).err()
-        };
-        let damages = stored.into_iter().filter_map(read_in).collect();
+        let mut damages = Vec::new();
+        for (shard, (snapshot, changes)) in stored {
+            damages.extend(documents.read_in(shard, snapshot, &changes).err());
+        }
         documents.renew_root();
         (documents, damages)
     }

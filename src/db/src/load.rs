@@ -1,23 +1,16 @@
 //! Reads stored snapshots, and documents that were saved in Automerge's format: by earlier releases, and in backups.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::num::NonZero;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread::{available_parallelism, scope};
 
 use automerge::{ActorId, Automerge, ChangeHash, ChangeMetadata, ObjId, ReadDoc, ScalarValueRef, ValueRef};
 
 use super::StoredSnapshot;
 use super::decode::{Op, OpId};
 use super::genesis::GENESIS_DOCUMENT;
-use super::key::{Actor, Entity, ShardId};
+use super::key::{Actor, Entity, Generation, ShardId};
 use super::read::Values;
 use super::snapshot::Snapshot;
-
-/// From which size on several threads load snapshots.
-const THREADS_FROM_BYTES: usize = 256 << 10;
 
 /// What was stored of a document.
 #[derive(Debug)]
@@ -40,6 +33,21 @@ impl Opened {
     }
 }
 
+/// A stored snapshot that was decoded, or the reason why it could not be.
+#[derive(Debug)]
+pub struct DecodedSnapshot {
+    pub(super) shard: ShardId,
+    pub(super) generation: Generation,
+    pub(super) content: Result<Opened, String>,
+}
+
+impl StoredSnapshot {
+    /// Decodes the snapshot. This takes most of the time of a start, and needs no other document.
+    pub fn decode(&self) -> DecodedSnapshot {
+        DecodedSnapshot { shard: self.shard, generation: self.generation, content: Opened::read(self) }
+    }
+}
+
 /// Loads a document of Automerge.
 fn open(bytes: &[u8]) -> Result<Automerge, String> {
     let load = || {
@@ -50,31 +58,6 @@ fn open(bytes: &[u8]) -> Result<Automerge, String> {
         Ok(doc)
     };
     catch_unwind(AssertUnwindSafe(load)).map_err(|_| "the snapshot cannot be read".to_owned())?
-}
-
-/// Loads snapshots, on all processors if there is much to do: it takes most of the time of a start.
-pub(super) fn open_all<'a>(
-    snapshots: impl Iterator<Item = &'a StoredSnapshot>,
-) -> BTreeMap<ShardId, Result<Opened, String>> {
-    let mut snapshots: Vec<_> = snapshots.collect();
-    let bytes: usize = snapshots.iter().map(|snapshot| snapshot.bytes.len()).sum();
-    let threads = if bytes < THREADS_FROM_BYTES { 1 } else { available_parallelism().map_or(1, NonZero::get) };
-    // The largest first, so that no thread has one left when the others have ended.
-    snapshots.sort_by_key(|snapshot| Reverse(snapshot.bytes.len()));
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let mut opened = Vec::new();
-        while let Some(snapshot) = snapshots.get(next.fetch_add(1, Ordering::Relaxed)) {
-            opened.push((snapshot.shard, Opened::read(snapshot)));
-        }
-        opened
-    };
-    scope(|scope| {
-        let others: Vec<_> = (1..threads).map(|_| scope.spawn(work)).collect();
-        let mut opened: BTreeMap<_, _> = work().into_iter().collect();
-        opened.extend(others.into_iter().filter_map(|other| other.join().ok()).flatten());
-        opened
-    })
 }
 
 impl Values {
