@@ -1,9 +1,9 @@
 //! Answers and exit codes that scripts rely on.
 
-use std::time::{Duration, Instant};
-
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use crate::lab::Lab;
 use crate::site::{COLLECTIVE, PATIENCE, Site, settle, three, wait_for, wait_until};
@@ -378,4 +378,23 @@ fn the_demo_ends_when_it_is_told_to() {
     rustix::process::kill_process(id, rustix::process::Signal::TERM).expect("it runs");
     let status = wait_for("it ends", Duration::from_secs(10), || demo.try_wait().ok().flatten());
     assert_eq!(status.code(), Some(1), "it did not come to its end");
+}
+
+#[test]
+fn the_demo_serves_the_dashboard() {
+    let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port");
+    let mut demo = Command::new(COLLECTIVE);
+    let mut demo = demo.args(["demo", "--http", &free.to_string()]).stdout(Stdio::piped()).spawn().expect("a client");
+    // The members serve before the first step is printed.
+    let mut output = BufReader::new(demo.stdout.take().expect("a pipe"));
+    output.read_line(&mut String::new()).expect("a first step");
+    let mut page = String::new();
+    let fetched = TcpStream::connect(free).and_then(|mut stream| {
+        stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+        stream.read_to_string(&mut page)
+    });
+    let id = rustix::process::Pid::from_child(&demo);
+    rustix::process::kill_process(id, rustix::process::Signal::TERM).expect("it runs");
+    wait_for("it ends", PATIENCE, || demo.try_wait().ok().flatten());
+    assert!(page.starts_with("HTTP/1.0 200") && page.contains("mgt1"), "{fetched:?}: {page}");
 }

@@ -88,7 +88,7 @@ pub struct DemoArgs {
     /// Keep the members running and print how to use them
     #[arg(long)]
     pub stay: bool,
-    /// Serve the page on this address
+    /// Serve the dashboard on this address; implies --stay
     #[arg(long, value_name = "ADDR")]
     pub http: Option<SocketAddr>,
 }

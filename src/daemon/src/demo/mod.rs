@@ -37,14 +37,12 @@ type Failure = String;
 type Outcome = Result<String, Failure>;
 
 /// Runs the demo and returns the exit code: 0 only if every check held.
+///
+/// With `http`, the first member serves its dashboard there, and the members keep running as with `stay`.
 pub fn demo(stay: bool, http: Option<SocketAddr>) -> u8 {
-    if http.is_some() {
-        eprintln!("collective: the page is not built yet; leave --http out");
-        return ErrorCode::Usage.exit();
-    }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let result = match runtime {
-        Ok(runtime) => runtime.block_on(play(stay)),
+        Ok(runtime) => runtime.block_on(play(stay || http.is_some(), http)),
         Err(error) => Err(error.to_string()),
     };
     match result {
@@ -56,10 +54,10 @@ pub fn demo(stay: bool, http: Option<SocketAddr>) -> u8 {
     }
 }
 
-async fn play(stay: bool) -> Result<(), Failure> {
+async fn play(stay: bool, http: Option<SocketAddr>) -> Result<(), Failure> {
     // Watched from the start, because the members watch the same signals and do not end the process themselves.
     let mut ending = Ending::watch().map_err(words)?;
-    let mut stage = DemoCluster::start().await?;
+    let mut stage = DemoCluster::start(http).await?;
     let played = tokio::select! {
         biased;
         signal = ending.signal() => Err(format!("it was ended by {signal}")),
@@ -69,6 +67,9 @@ async fn play(stay: bool) -> Result<(), Failure> {
         println!("\nThe members go on until you press Ctrl-C. Talk to them:");
         for site in &stage.sites {
             println!("    collective -s {} status", site.socket().display());
+        }
+        if let Some(address) = http {
+            println!("The dashboard of {} is at http://{address}/", NAMES[0]);
         }
         ending.signal().await;
     }
@@ -114,7 +115,7 @@ struct Site {
 }
 
 impl Site {
-    async fn start(dir: PathBuf, name: &str) -> Result<Self, Failure> {
+    async fn start(dir: PathBuf, name: &str, http: Option<SocketAddr>) -> Result<Self, Failure> {
         let name = MemberName::new(name).map_err(words)?;
         let config = Config::from(Layer {
             name: Some(name.clone()),
@@ -123,6 +124,7 @@ impl Site {
             runtime_dir: Some(dir.join("run")),
             hooks_dir: Some(dir.join("hooks.d")),
             actions_dir: Some(dir.join("actions.d")),
+            http,
             ..Layer::default()
         });
         let switch = Switch::default();
@@ -214,12 +216,12 @@ struct DemoCluster {
 }
 
 impl DemoCluster {
-    async fn start() -> Result<Self, Failure> {
+    async fn start(mut http: Option<SocketAddr>) -> Result<Self, Failure> {
         let dir = TempDir::with_prefix("collective-demo-").map_err(words)?;
         let begun = Instant::now();
         let mut sites = Vec::new();
         for name in NAMES {
-            sites.push(Site::start(dir.path().join(name), name).await?);
+            sites.push(Site::start(dir.path().join(name), name, http.take()).await?);
         }
         let stage = Self { sites, _dir: dir, begun };
         let addresses: Vec<_> = stage.sites.iter().map(|site| format!("{} on {}", site.name, site.address)).collect();
