@@ -158,7 +158,7 @@ impl History {
     /// A member may go back for a moment while writes that overlapped are put in order, so it is only held to what is
     /// older than `patience` in nanoseconds. At quiet moments nothing is excused.
     pub(crate) fn check(&self, patience: u64) -> Vec<Finding> {
-        let (pasts, unwritten) = (self.pasts(), ChangeHistory::new(None));
+        let (pasts, unwritten) = (self.pasts(), RegisterHistory::new(None));
         let mut floors = Floors::new(self, patience);
         let mut settled: HashMap<&Register, &Value> = HashMap::new();
         let mut findings = Vec::new();
@@ -199,18 +199,22 @@ impl History {
     }
 
     /// Sorts the writes by register.
-    fn pasts(&self) -> HashMap<&Register, ChangeHistory<'_>> {
+    fn pasts(&self) -> HashMap<&Register, RegisterHistory<'_>> {
         let mut pasts: HashMap<_, _> =
-            self.agreed.iter().map(|(register, value)| (register, ChangeHistory::new(value.as_deref()))).collect();
+            self.agreed.iter().map(|(register, value)| (register, RegisterHistory::new(value.as_deref()))).collect();
         let mut order: Vec<_> = (0..self.writes.len()).collect();
         order.sort_by_key(|write| self.writes[*write].span.from);
         for number in order {
             let write = &self.writes[number];
             for (register, value) in &write.puts {
-                pasts.entry(register).or_insert_with(|| ChangeHistory::new(None)).add(number, write, value.as_deref());
+                pasts.entry(register).or_insert_with(|| RegisterHistory::new(None)).add(
+                    number,
+                    write,
+                    value.as_deref(),
+                );
             }
         }
-        pasts.values_mut().for_each(ChangeHistory::sort);
+        pasts.values_mut().for_each(RegisterHistory::sort);
         pasts
     }
 }
@@ -234,7 +238,7 @@ struct Same {
 
 /// All writes of one register.
 #[derive(Debug)]
-struct ChangeHistory<'a> {
+struct RegisterHistory<'a> {
     /// The writes of each value, in the order in which they began.
     values: BTreeMap<Option<&'a str>, Vec<Same>>,
     /// When acknowledged writes had ended, and the one of those so far that began last.
@@ -242,7 +246,7 @@ struct ChangeHistory<'a> {
     refused: Vec<(Option<&'a str>, usize)>,
 }
 
-impl<'a> ChangeHistory<'a> {
+impl<'a> RegisterHistory<'a> {
     fn new(agreed: Option<&'a str>) -> Self {
         let first = Same { held: Held { from: 0, write: None }, until: 0 };
         Self { values: BTreeMap::from([(agreed, vec![first])]), acknowledged: Vec::new(), refused: Vec::new() }
@@ -328,7 +332,7 @@ impl<'a> Floors<'a> {
     }
 
     /// Counts what a member is held to from `now` on.
-    fn advance(&mut self, now: u64, pasts: &HashMap<&'a Register, ChangeHistory<'a>>) {
+    fn advance(&mut self, now: u64, pasts: &HashMap<&'a Register, RegisterHistory<'a>>) {
         while let Some((_, source)) = self.ahead.pop_if(|(time, _)| *time < now) {
             match source {
                 Source::Write(number) => {

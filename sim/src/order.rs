@@ -12,7 +12,7 @@
 use crate::outcome::Outcome;
 
 /// A moment in the order of all requests and answers.
-pub(crate) type ReadSnapshot = u64;
+pub(crate) type LogicalTime = u64;
 
 /// All writes of one value, by any member.
 #[derive(Clone, Debug, Default)]
@@ -24,21 +24,21 @@ struct Attempt {
     member: usize,
     /// The value; none if the write clears it.
     value: Option<String>,
-    began: ReadSnapshot,
-    ended: ReadSnapshot,
+    began: LogicalTime,
+    ended: LogicalTime,
     /// Unknown until there is an answer.
     outcome: Outcome,
 }
 
 impl History {
     /// Records that a member is asked for a write. Returns its number.
-    pub(crate) fn begin(&mut self, at: ReadSnapshot, member: usize, value: Option<String>) -> usize {
-        self.0.push(Attempt { member, value, began: at, ended: ReadSnapshot::MAX, outcome: Outcome::Unknown });
+    pub(crate) fn begin(&mut self, at: LogicalTime, member: usize, value: Option<String>) -> usize {
+        self.0.push(Attempt { member, value, began: at, ended: LogicalTime::MAX, outcome: Outcome::Unknown });
         self.0.len() - 1
     }
 
     /// Records the answer to a write.
-    pub(crate) fn end(&mut self, at: ReadSnapshot, number: usize, outcome: &Outcome) {
+    pub(crate) fn end(&mut self, at: LogicalTime, number: usize, outcome: &Outcome) {
         if let Some(attempt) = self.0.get_mut(number)
             && *outcome != Outcome::Unknown
         {
@@ -50,7 +50,7 @@ impl History {
     /// value. Returns `None` if the value may remain.
     ///
     /// What began before `doubt` may have been lost with a disk, and may come back at any time.
-    pub(crate) fn hidden_by(&self, found: Option<&str>, doubt: ReadSnapshot) -> Option<(usize, Option<&str>)> {
+    pub(crate) fn hidden_by(&self, found: Option<&str>, doubt: LogicalTime) -> Option<(usize, Option<&str>)> {
         let is_sure = |attempt: &&Attempt| attempt.outcome == Outcome::Done && attempt.began >= doubt;
         let last = self.0.iter().filter(is_sure).max_by_key(|attempt| attempt.began)?;
         let may_remain = |attempt: &Attempt| match attempt.outcome {
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     /// Makes a history of writes: each with its value, when it began, and when it was answered how.
-    fn history(writes: &[(Option<&str>, ReadSnapshot, ReadSnapshot, Outcome)]) -> History {
+    fn history(writes: &[(Option<&str>, LogicalTime, LogicalTime, Outcome)]) -> History {
         let mut history = History::default();
         for (value, began, ended, outcome) in writes {
             let number = history.begin(*began, 0, value.map(str::to_owned));

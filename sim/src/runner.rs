@@ -254,7 +254,7 @@ impl<P: Platform> Runner<P> {
     pub(crate) async fn assemble(&self, joined: usize, restored: Option<usize>) -> Result<(), String> {
         (0..joined).for_each(|member| self.boot(member));
         if restored.is_none() {
-            for joiner in (1..joined) {
+            for joiner in 1..joined {
                 if !self.wait(60, |state| state.is_seated(0)).await {
                     return Err("the founder is not seated within 60 s".into());
                 }

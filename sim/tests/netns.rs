@@ -86,9 +86,11 @@ static OBSTACLE: LazyLock<Option<String>> = LazyLock::new(|| {
     (!made.status.success()).then(|| format!("no network namespaces here: {}", said.trim()))
 });
 
-/// Returns whether these tests cannot run on this machine, and prints the reason.
+/// Returns whether these tests cannot run on this machine, and records the reason.
 fn is_impossible() -> bool {
-    OBSTACLE.iter().for_each(|obstacle| println!("skipped: {obstacle}"));
+    if let Some(obstacle) = &*OBSTACLE {
+        test_support::skip(obstacle);
+    }
     OBSTACLE.is_some()
 }
 

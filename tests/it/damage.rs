@@ -155,7 +155,7 @@ fn a_member_of_three_keeps_its_key_and_is_refilled_by_the_others() {
 #[test]
 fn root_recovers_a_directory_of_the_daemons_user_and_leaves_it_everything() {
     if !rustix::process::geteuid().is_root() {
-        println!("skipped: only root can work for another user");
+        test_support::skip("only root can work for another user");
         return;
     }
     let user = 65_534;

@@ -129,7 +129,7 @@ impl Sensor {
     fn commands(&self, number: u8) -> String {
         let mut text = format!("main_sdr_add {MAIN} {}\n", numbers(&self.record(number)));
         if self.owner != NOBODY {
-            for number in (number..number + self.count) {
+            for number in number..number + self.count {
                 let (at, all) =
                     (format!("{} {} {number}", self.owner, self.logical_unit), "111111111111111 ".repeat(4));
                 let scanning = if self.is_scanned { "scanning" } else { "no-scanning" };
@@ -250,7 +250,7 @@ impl Drop for Simulator {
 fn is_missing(program: &str) -> bool {
     let is_missing = Command::new(program).arg("--help").stdin(Stdio::null()).output().is_err();
     if is_missing {
-        eprintln!("SKIPPED: {program} is not installed");
+        test_support::skip(&format!("{program} is not installed"));
     }
     is_missing
 }

@@ -25,7 +25,7 @@ impl Lab {
         match namespaces::Lab::build(members) {
             Ok(network) => Some(Self { network, members, cuts: Mutex::default() }),
             Err(reason) => {
-                println!("skipped: {reason:#}");
+                test_support::skip(&format!("{reason:#}"));
                 None
             }
         }

@@ -4,38 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
-
 /// The parts of the core, from the bottom up. Each may only name the ones before it.
 const PARTS: &[&str] =
     &["event", "context", "peers", "calls", "leases", "data", "membership", "ownership", "view", "queries", "core"];
 /// The sources of the core.
 const CORE: &str = "src/core/src/";
-
-/// The sources of the encodings that docs/protocol.md describes.
-const PROTOCOL: &[&str] = &[
-    "src/protocols/src/message.rs",
-    "src/protocols/src/swim/frame.rs",
-    "src/protocols/src/lease/mod.rs",
-    "src/protocols/src/epoch/mod.rs",
-    "src/protocols/src/sync/frame.rs",
-    "src/protocols/src/invite/join.rs",
-    "src/types/src/roster.rs",
-    "src/types/src/roster/change.rs",
-    "src/types/src/roster/member.rs",
-    "src/types/src/roster/timing.rs",
-    "src/types/src/identity.rs",
-    "src/types/src/name.rs",
-    "src/db/src/key.rs",
-    "src/net/src/gossip/wire.rs",
-    "src/protocols/src/facts/keys.rs",
-    "src/net/src/link.rs",
-    "src/net/src/frames.rs",
-    "src/net/src/paths.rs",
-    "src/net/src/tls.rs",
-    "src/net/src/lib.rs",
-];
 
 #[test]
 fn each_part_of_the_core_imports_only_the_parts_below_it() {
@@ -90,39 +63,6 @@ fn every_link_between_pages_leads_somewhere() {
         }
     }
     assert!(wrong.is_empty(), "\n{}\n", wrong.join("\n"));
-}
-
-/// `UPDATE=1 cargo test --test it protocol` updates the line, once the page describes the change.
-#[test]
-fn the_page_of_the_protocol_changes_with_the_encodings() {
-    const MARK: &str = "<!-- describes the wire, sha256 ";
-    let encodings: String = PROTOCOL.iter().map(|path| encoding(&read(path))).collect();
-    assert!(encodings.contains("#[n(0)]"), "the encodings were not found");
-    let line = format!("{MARK}{} -->", HEXLOWER.encode(digest(&SHA256, encodings.as_bytes()).as_ref()));
-    let page = root().join("docs/protocol.md");
-    let text = std::fs::read_to_string(&page).expect("docs/protocol.md is there");
-    if std::env::var_os("UPDATE").is_some() {
-        let lines: Vec<_> = text.lines().map(|old| if old.starts_with(MARK) { &line } else { old }).collect();
-        std::fs::write(&page, lines.join("\n") + "\n").expect("docs/protocol.md can be written");
-        return;
-    }
-    assert!(
-        text.lines().any(|old| old == line),
-        "an encoding changed: describe it in docs/protocol.md, then put this line there:\n{line}"
-    );
-}
-
-/// Returns the numbered fields of a source, each with the line after it, and its constants.
-fn encoding(text: &str) -> String {
-    let lines: Vec<_> = shipped_lines(text).map(|(_, line)| line.trim()).collect();
-    let is_number = |line: &str| line.starts_with("#[n(") || line.starts_with("#[cbor(");
-    let encodings = lines.iter().enumerate().filter(|(at, line)| {
-        is_number(line)
-            || *at > 0 && is_number(lines[at - 1])
-            || line.starts_with("const ")
-            || line.contains("pub const ")
-    });
-    encodings.map(|(_, line)| format!("{line}\n")).collect()
 }
 
 /// Returns the parts above its own that a file of the core names.

@@ -17,6 +17,7 @@ mod joining;
 mod lab;
 mod layers;
 mod log;
+mod log_filter;
 mod machines;
 mod manual;
 mod members;

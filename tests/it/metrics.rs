@@ -81,7 +81,7 @@ fn alerts(running: &[&Site], silent: &[&str]) -> BTreeSet<String> {
 #[test]
 fn alerts_fire_for_the_faults_that_they_name() {
     if Command::new("promtool").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: promtool is not installed");
+        return test_support::skip("promtool is not installed");
     }
     let mut sites = three();
     sites[0].ok(&["node", "define", "n[1-4]"]);

@@ -89,7 +89,7 @@ fn open_up(site: &Site) -> PathBuf {
 #[test]
 fn five_people_may_what_their_rights_say_on_every_member() {
     if !Uid::effective().is_root() {
-        return println!("skipped: only root can run commands as other users");
+        return test_support::skip("only root can run commands as other users");
     }
     let sites = ["mgt1", "mgt2", "mgt3"].map(start);
     assemble(&sites);

@@ -16,7 +16,7 @@ use crate::site::{COLLECTIVE, COLLECTIVED, PATIENCE, Plan, Site, assemble, clean
 fn can_unshare() -> bool {
     let possible = run(Command::new("unshare").args(["--net", "--uts", "--mount", "ip", "link"])).code == 0;
     if !possible {
-        println!("skipped: namespaces need root, `unshare` and `ip`");
+        test_support::skip("namespaces need root, `unshare` and `ip`");
     }
     possible
 }

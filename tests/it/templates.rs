@@ -13,7 +13,7 @@ fn shipped(name: &str) -> PathBuf {
 fn is_installed(program: &str) -> bool {
     let is_there = run(clean("sh").args(["-c", &format!("command -v {program}")])).code == 0;
     if !is_there {
-        eprintln!("SKIPPED: {program} is not installed");
+        test_support::skip(&format!("{program} is not installed"));
     }
     is_there
 }
@@ -98,7 +98,7 @@ fn dnsmasq_gives_a_machine_its_address_and_boot_file() {
         return;
     }
     if !Command::new("unshare").args(["-n", "true"]).output().is_ok_and(|output| output.status.success()) {
-        return eprintln!("SKIPPED: network namespaces need root");
+        return test_support::skip("network namespaces need root");
     }
     let site = site();
     let (file, _) = export(&site, "dnsmasq.conf");

@@ -98,7 +98,7 @@ fn without_quorum_machines_are_looked_at_and_never_changed() {
 fn a_simulation_says_what_users_lose_with_the_votes_that_there_are() {
     let programs = Path::new(COLLECTIVE).parent().expect("a directory");
     if !programs.join("collective-sim").exists() {
-        return eprintln!("SKIPPED: the simulator is not built; cargo test --workspace builds it");
+        return test_support::skip("the simulator is not built; cargo test --workspace builds it");
     }
     let sites = three();
     sites[0].ok(&["node", "define", "n[1-3]"]);

@@ -8,7 +8,7 @@ use crate::site::{COLLECTIVE, Site, clean, run, three};
 #[test]
 fn clustershell_knows_the_groups() {
     if Command::new("nodeset").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: clustershell is not installed");
+        return test_support::skip("clustershell is not installed");
     }
     let site = Site::on_loopback("mgt1");
     site.ok(&["node", "define", "n[1-4]"]);
@@ -41,7 +41,7 @@ fn prometheus_gets_the_controllers_with_their_managers() {
 #[test]
 fn ansible_lets_members_join_changes_nothing_twice_and_brings_back_one_that_left() {
     if Command::new("ansible-playbook").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: ansible-core is not installed");
+        return test_support::skip("ansible-core is not installed");
     }
     let sites = ["mgt1", "mgt2", "mgt3"].map(Site::on_loopback);
     let host = |site: &Site| {
@@ -86,7 +86,7 @@ fn ansible_lets_members_join_changes_nothing_twice_and_brings_back_one_that_left
 fn faults_are_played_on_the_members_and_nodes_that_there_are() {
     let programs = Path::new(COLLECTIVE).parent().expect("a directory");
     if !programs.join("collective-sim").exists() {
-        return eprintln!("SKIPPED: the simulator is not built; cargo test --workspace builds it");
+        return test_support::skip("the simulator is not built; cargo test --workspace builds it");
     }
     let sites = three();
     sites[0].ok(&["node", "define", "n[1-3]", "collective.managercandidates=mgt[2-3]"]);

@@ -12,7 +12,7 @@ use collective_types::identity::MemberId;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-use super::disk::{ChangeHistory, Disk};
+use super::disk::{Disk, DiskSnapshot};
 use super::home::Writer;
 use super::ledger::Durable;
 use super::process::Process;
@@ -77,7 +77,7 @@ pub(super) struct State {
     pub(super) wanted: BTreeSet<usize>,
     pub(super) found: BTreeMap<usize, Vec<Option<String>>>,
     /// Copies of disks, by the fault that restores them and the member.
-    pub(super) past: BTreeMap<(usize, usize), ChangeHistory>,
+    pub(super) past: BTreeMap<(usize, usize), DiskSnapshot>,
 }
 
 impl Deref for State {
@@ -160,12 +160,12 @@ impl Site {
     }
 
     /// Copies the durable contents of the disk, as a snapshot of the machine would.
-    pub(super) fn copied(&self) -> ChangeHistory {
-        ChangeHistory { disk: self.disk.copied(), durable: self.durable.clone() }
+    pub(super) fn copied(&self) -> DiskSnapshot {
+        DiskSnapshot { disk: self.disk.copied(), durable: self.durable.clone() }
     }
 
     /// Replaces the disk with a copy. The process must have ended.
-    pub(super) fn put_back(&mut self, past: &ChangeHistory) {
+    pub(super) fn put_back(&mut self, past: &DiskSnapshot) {
         self.forget();
         self.disk.become_copy_of(&past.disk);
         self.durable = past.durable.clone();

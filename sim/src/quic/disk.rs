@@ -188,7 +188,7 @@ impl Disk {
 
 /// An earlier state of a disk, and what was durable on it.
 #[derive(Debug)]
-pub(super) struct ChangeHistory {
+pub(super) struct DiskSnapshot {
     pub(super) disk: Disk,
     pub(super) durable: Durable,
 }

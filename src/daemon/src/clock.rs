@@ -22,7 +22,7 @@ pub fn to_tokio(at: Instant) -> tokio::time::Instant {
 
 #[cfg(test)]
 mod tests {
-    use collective_testing::runs_apart;
+    use test_support::runs_apart;
 
     use super::*;
 

@@ -18,6 +18,8 @@ pub mod invite;
 pub mod lease;
 pub mod liveness;
 pub mod message;
+#[cfg(test)]
+mod pinned;
 pub mod record;
 pub mod routes;
 pub mod swim;

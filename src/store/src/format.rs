@@ -373,24 +373,22 @@ mod tests {
     }
 
     #[test]
-    fn a_change_has_these_bytes() {
-        let (key, value) = framed(&StoredRecord::Change {
-            shard: 7,
-            generation: 2,
-            actor: [0xab; 16],
-            seq: 258,
-            bytes: b"change".to_vec(),
-        });
-        assert_eq!(HEXLOWER.encode(&key), "09070000000000000002abababababababababababababababab0000000000000102");
-        assert_eq!(HEXLOWER.encode(&value), "01000000063f9cddba6368616e6765");
-    }
-
-    #[test]
-    fn an_incarnation_has_these_bytes() {
-        let (key, value) = framed(&StoredRecord::Incarnation(3));
-        assert_eq!(HEXLOWER.encode(&key), "01");
-        assert_eq!(HEXLOWER.encode(&value), "010000000883d8ac050000000000000003");
-        assert_eq!(HEXLOWER.encode(&file_version()), "010000000468153fba00000001");
+    fn every_record_has_its_pinned_bytes() {
+        let (shard, generation, actor) = (7, 2, [0xab; 16]);
+        let bytes = || b"payload".to_vec();
+        let records = [
+            ("incarnation", StoredRecord::Incarnation(3)),
+            ("sequence", StoredRecord::Sequence(4)),
+            ("roster", StoredRecord::Roster(bytes())),
+            ("acceptor", StoredRecord::Acceptor(bytes())),
+            ("invite", StoredRecord::Invite { id: InviteId([1; 8]), bytes: bytes() }),
+            ("peer", StoredRecord::Peer { id: MemberId([2; 16]), bytes: bytes() }),
+            ("setting", StoredRecord::Setting { key: "name".into(), value: bytes() }),
+            ("snapshot", StoredRecord::Snapshot { shard, generation, bytes: bytes(), covers: Vec::new() }),
+            ("change", StoredRecord::Change { shard, generation, actor, seq: 258, bytes: bytes() }),
+        ];
+        let samples = records.iter().map(|(name, record)| (*name, <[_; 2]>::from(framed(record)).concat()));
+        test_support::assert_pinned(include_str!("pinned.txt"), samples.chain([("file-version", file_version())]));
     }
 
     #[test]

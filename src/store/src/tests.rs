@@ -456,30 +456,6 @@ fn an_almost_empty_file_gets_smaller_when_nobody_waits() {
     assert_eq!((loaded.incarnation, loaded.changes.len(), loaded.snapshots.len()), (Some(7), 1, 1));
 }
 
-#[test]
-fn the_document_of_the_format_moves_with_its_source() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let source = std::fs::read_to_string(root.join("src/format.rs")).expect("is there");
-    let described = source.split("#[cfg(test)]").next().unwrap_or_default();
-    let hash = ring::digest::digest(&ring::digest::SHA256, described.as_bytes());
-    let line =
-        format!("<!-- describes src/store/format.rs, sha256 {} -->", data_encoding::HEXLOWER.encode(hash.as_ref()));
-    let path = root.join("../../docs/storage.md");
-    let document = std::fs::read_to_string(&path).expect("is there");
-    if std::env::var_os("UPDATE").is_some() {
-        let updated: Vec<_> = document
-            .lines()
-            .map(|old| if old.starts_with("<!-- describes src/store/format.rs") { line.as_str() } else { old })
-            .collect();
-        std::fs::write(&path, updated.join("\n") + "\n").expect("can be written");
-        return;
-    }
-    assert!(
-        document.contains(&line),
-        "the stored format changed: describe the change in docs/storage.md, then put this line there:\n{line}"
-    );
-}
-
 fn change(shard: u8, actor: u8, seq: u64, bytes: &[u8]) -> StoredRecord {
     StoredRecord::Change { shard, generation: 0, actor: [actor; 16], seq, bytes: bytes.to_vec() }
 }

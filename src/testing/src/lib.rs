@@ -1,32 +1,9 @@
-//! For tests: one that runs once more in namespaces of its own, where the machine is another one.
+//! Helpers for the tests of all crates. Nothing here is shipped, and it knows none of the other crates.
 
-use std::process::Command;
+mod namespaces;
+mod pinned;
+mod skipped;
 
-/// Set for the second run.
-const APART: &str = "RUNS_APART";
-
-/// Runs a test of this program again under `unshare` with these flags, and returns whether this is that second run.
-///
-/// `test` is its full name. Where namespaces cannot be made, that is printed and nothing is run.
-pub fn runs_apart(test: &str, flags: &[&str]) -> bool {
-    if std::env::var_os(APART).is_some() {
-        return true;
-    }
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        if !rustix::process::geteuid().is_root() {
-            command.args(["--user", "--map-root-user"]);
-        }
-        command.args(flags);
-        command
-    };
-    if !unshare().arg("true").output().is_ok_and(|output| output.status.success()) {
-        println!("skipped: `unshare {}` makes no namespaces here", flags.join(" "));
-        return false;
-    }
-    let program = std::env::current_exe().expect("a running program has a path");
-    let output = unshare().arg(program).args(["--exact", test]).env(APART, "1").output().expect("it just ran");
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains(" 1 passed"), "{said}");
-    false
-}
+pub use namespaces::runs_apart;
+pub use pinned::assert_pinned;
+pub use skipped::{skip, take_skipped};

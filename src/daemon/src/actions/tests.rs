@@ -256,7 +256,9 @@ async fn a_job_that_is_dropped_is_killed() {
     let (task, mut lines) = started(&runner, shell("echo pid $$; exec sleep 1000", &[], now() + LONG)).await;
     let line = lines.recv().await.expect("a line");
     task.abort();
+    let deadline = now() + LONG / 2;
     while !(is_gone(line.trim_start_matches("pid ")) && runner.is_empty()) {
+        assert!(now() < deadline, "the process of the dropped job is still running");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,7 +1,7 @@
 //! Acknowledged records survive a power cut, and so do the names of their files. A full disk still accepts what a
 //! member must promise.
 
-use collective_testing::runs_apart;
+use test_support::runs_apart;
 
 use super::damage::{loaded, small};
 use super::*;

@@ -1,0 +1,44 @@
+//! The configuration key `log`, with the module paths that the manual documents.
+
+use std::fs::{self, File};
+use std::process::Child;
+
+use serde_json::Value;
+
+use crate::site::{PATIENCE, Site, assemble, wait_until};
+
+/// A daemon that is killed when the test ends.
+struct Daemon(Child);
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+#[test]
+fn a_part_of_the_program_can_have_its_own_level() {
+    let mut sites = ["mgt1", "mgt2"].map(Site::on_loopback);
+    assemble(&sites);
+    let seed = sites[1].address();
+    sites.iter_mut().for_each(Site::kill);
+
+    // The network layer reports that the seed does not answer, and the API server reports each request.
+    let log = sites[0].home().join("filtered.log");
+    let mut command = sites[0].daemon();
+    command.env("COLLECTIVE_LOG", "off,collective::net=debug,collective::admin=debug").env("COLLECTIVE_SEEDS", seed);
+    let _daemon = Daemon(command.stderr(File::create(&log).expect("a log file")).spawn().expect("the daemon starts"));
+    let targets = || -> Vec<String> {
+        let text = fs::read_to_string(&log).expect("the log file");
+        let lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        lines.filter_map(|line| Some(line["target"].as_str()?.to_owned())).collect()
+    };
+    let parts = ["collective_net", "collective_daemon::admin"];
+    wait_until("both parts have logged", PATIENCE, || {
+        sites[0].run(&["show"]);
+        parts.iter().all(|part| targets().iter().any(|target| target.starts_with(part)))
+    });
+    let mut others = targets();
+    others.retain(|target| !parts.iter().any(|part| target.starts_with(part)));
+    assert_eq!(others, [""; 0]);
+}
