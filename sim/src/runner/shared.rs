@@ -14,7 +14,7 @@ use collective_types::name::NodeName;
 
 use super::run::Run;
 use crate::check::Rule;
-use crate::order::{History, ReadSnapshot};
+use crate::order::{History, LogicalTime};
 use crate::outcome::Outcome;
 
 /// What a group's history has as value while the node is in the group.
@@ -25,9 +25,9 @@ const MEMBER: &str = "member";
 pub(crate) struct Shared {
     histories: BTreeMap<(NodeName, Part), Known>,
     /// The number of requests and answers so far.
-    moment: ReadSnapshot,
+    moment: LogicalTime,
     /// What began before may have been lost with a disk.
-    doubt: ReadSnapshot,
+    doubt: LogicalTime,
     /// The members that are still to be compared at the end.
     pub(super) wanted: BTreeSet<usize>,
 }

@@ -8,7 +8,7 @@ use super::facts::PeerRecord;
 use crate::epoch::AcceptorState;
 use crate::invite::Invite;
 
-/// One durable fact. The records of one [`Effect::Save`](collective_core::event::Effect::Save) are stored together or not at all.
+/// One durable fact. The records of one `Effect::Save` are stored together or not at all.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
     /// This member's incarnation.
