@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 mod attributes;
 mod audit;
 mod balance;
+pub mod call;
 mod consoles;
 mod events;
 mod node_states;
