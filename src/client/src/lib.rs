@@ -1,5 +1,6 @@
 //! The client of the local API: one connection to a member's socket, and errors that say what to do.
 
+mod call;
 pub mod people;
 pub mod transport;
 
