@@ -8,7 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::{Arg, Command, CommandFactory};
+use clap::{Arg, Command};
 use clap_complete::engine::{ArgValueCompleter, CompletionCandidate};
 use clap_complete::env::Shells;
 use collective_api::Request;
@@ -16,35 +16,35 @@ use collective_client::Client;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{Environment, RUNTIME_DIR};
 
-use super::args::Cli;
 use super::render;
 
 /// The variable that names the shell that asks.
-const ASKING_SHELL: &str = "COMPLETE";
+const SHELL_VARIABLE: &str = "COMPLETE";
 /// How long a user's tab key may wait for the daemon.
-const PATIENCE: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// What may stand before a name in a noderange.
 const BEFORE_A_NAME: [char; 4] = [',', '(', '!', '@'];
 
 /// Returns the shell that asks for completions, if this call comes from its script.
-pub(super) fn asking_shell(environment: &Environment) -> Option<&str> {
-    environment.get(ASKING_SHELL).map(String::as_str).filter(|shell| !matches!(*shell, "" | "0"))
+pub(super) fn requesting_shell(environment: &Environment) -> Option<&str> {
+    environment.get(SHELL_VARIABLE).map(String::as_str).filter(|shell| !matches!(*shell, "" | "0"))
 }
 
 /// Prints what may stand at the cursor. The words of the line follow `--`.
 pub(super) fn complete(
+    command: Command,
     shell: &str,
     words: &[OsString],
     environment: &Environment,
     out: &mut dyn io::Write,
 ) -> io::Result<()> {
-    let unknown = || io::Error::other(format!("{ASKING_SHELL}={shell}: no such shell"));
+    let unknown = || io::Error::other(format!("{SHELL_VARIABLE}={shell}: no such shell"));
     let shells = Shells::builtins();
     let completer = shells.completer(shell).ok_or_else(unknown)?;
     let line = words.iter().position(|word| word == "--").map_or(&[][..], |at| &words[at + 1..]);
     let socket = environment.get("COLLECTIVE_SOCKET").map(PathBuf::from);
     let socket = socket.unwrap_or_else(|| Path::new(RUNTIME_DIR).join(ADMIN_SOCKET));
-    let mut command = with_names(Cli::command(), &socket);
+    let mut command = with_names(command, &socket);
     command.build();
     completer.write_complete(&mut command, line.to_vec(), std::env::current_dir().ok().as_deref(), out)
 }
@@ -53,7 +53,13 @@ pub(super) fn complete(
 pub(super) fn write_script(shell: &str, out: &mut dyn io::Write) -> io::Result<()> {
     let name = "collective";
     let unknown = || io::Error::other(format!("no completions for {shell}"));
-    Shells::builtins().completer(shell).ok_or_else(unknown)?.write_registration(ASKING_SHELL, name, name, name, out)?;
+    Shells::builtins().completer(shell).ok_or_else(unknown)?.write_registration(
+        SHELL_VARIABLE,
+        name,
+        name,
+        name,
+        out,
+    )?;
     if shell == "zsh" {
         // zsh loads the file at the first tab key and runs it as the function that has to answer that one.
         writeln!(out, r#"[[ "${{funcstack[1]}}" = "_{name}" ]] && _clap_dynamic_completer_{name} "$@""#)?;
@@ -117,23 +123,23 @@ fn candidates(kind: Kind, socket: &Path, typed: &OsStr) -> Vec<CompletionCandida
     let Some(typed) = typed.to_str() else { return Vec::new() };
     let start = typed.rfind(BEFORE_A_NAME).map_or(0, |at| at + 1);
     let (before, name) = typed.split_at(start);
-    let names = ask(kind, socket).unwrap_or_default();
+    let names = query_names(kind, socket).unwrap_or_default();
     let fitting = names.iter().filter(|found| found.starts_with(name));
     fitting.map(|found| CompletionCandidate::new(format!("{before}{found}"))).collect()
 }
 
-fn ask(kind: Kind, socket: &Path) -> Option<Vec<String>> {
+fn query_names(kind: Kind, socket: &Path) -> Option<Vec<String>> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     let answers = async {
         let mut client = Client::connect(socket).await.ok()?;
         let mut names = Vec::new();
         for request in kind.requests() {
             // A user who may not ask for one thing may still see the others.
-            if let Ok(answer) = client.request(&request, PATIENCE).await {
+            if let Ok(answer) = client.request(&request, QUERY_TIMEOUT).await {
                 names.extend(render::names(&answer));
             }
         }
         Some(names)
     };
-    runtime.block_on(async { tokio::time::timeout(PATIENCE, answers).await }).ok()?
+    runtime.block_on(async { tokio::time::timeout(QUERY_TIMEOUT, answers).await }).ok()?
 }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
+use collective_api::call::{self, Call};
 use collective_api::{ErrorCode, Refusal, Refused, Request, Response};
 use collective_client::transport::ADMIN_SOCKET;
 use collective_client::{Client, ClientError};
@@ -16,7 +17,6 @@ use nix::unistd::{Uid, User};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
-use super::aliases::answers::Changed;
 use super::format::{age, fold_for_people, paint, table};
 use super::offline::Offline;
 use super::options::{Color, Format, Global, duration};
@@ -25,6 +25,9 @@ use super::text::shown;
 
 /// The timeout of requests that need no work.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The note for a response that was read without quorum.
+pub(super) const OWN_COPY: &str = "this is the member's own copy";
 
 /// Why a command ended early.
 #[derive(Debug)]
@@ -110,6 +113,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) io: &'a mut Io<'io>,
     pub(super) environment: &'a Environment,
     pub(super) offline: &'a Offline,
+    /// Builds the command tree, for help and man pages. It is passed in because it depends on every command.
+    pub(super) command_tree: fn() -> clap::Command,
     pub(super) format: Format,
     pub(super) quiet: bool,
     pub(super) verbose: bool,
@@ -120,8 +125,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) command: String,
     /// All words of the command line, as they were typed.
     pub(super) typed: Vec<String>,
-    /// The member that is asked in place of this one.
-    at: Option<MemberName>,
+    /// The member to which requests are relayed, as in `collective @mgt2 events`.
+    remote: Option<MemberName>,
     pub(super) header: bool,
     pub(super) colored: bool,
     socket: PathBuf,
@@ -135,6 +140,7 @@ impl<'a, 'io> Context<'a, 'io> {
         environment: &'a Environment,
         io: &'a mut Io<'io>,
         offline: &'a Offline,
+        command_tree: fn() -> clap::Command,
     ) -> Result<Self, Failure> {
         let format = global.output.map_or_else(|| choice(environment, "COLLECTIVE_OUTPUT"), Ok)?;
         let timeout = match (global.timeout, environment.get("COLLECTIVE_TIMEOUT")) {
@@ -160,7 +166,7 @@ impl<'a, 'io> Context<'a, 'io> {
             is_confluent: false,
             command: String::new(),
             typed: Vec::new(),
-            at: None,
+            remote: None,
             header: !global.no_header,
             colored: match color {
                 Color::Always => true,
@@ -172,18 +178,19 @@ impl<'a, 'io> Context<'a, 'io> {
             io,
             environment,
             offline,
+            command_tree,
         })
     }
 
-    /// Asks another member from now on.
-    pub(super) fn turn_to(&mut self, name: &str) -> Result<(), Failure> {
-        self.at = Some(member(name)?);
+    /// Relays all further requests to another member.
+    pub(super) fn set_remote_member(&mut self, name: &str) -> Result<(), Failure> {
+        self.remote = Some(member(name)?);
         Ok(())
     }
 
-    /// Returns whether another member is asked.
-    pub(super) const fn asks_other_member(&self) -> bool {
-        self.at.is_some()
+    /// Returns whether requests are relayed to another member.
+    pub(super) const fn is_remote(&self) -> bool {
+        self.remote.is_some()
     }
 
     /// Returns the path of the daemon's socket.
@@ -202,9 +209,9 @@ impl<'a, 'io> Context<'a, 'io> {
         let uid = Uid::effective();
         let own = || User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
         let user = self.dialer().user.filter(|user| uid.is_root() && !user.is_empty()).unwrap_or_else(own);
-        match self.ask_besides(&Request::Status, ANSWER_TIMEOUT) {
-            Some(Response::Status(status)) => status.me.map_or_else(|| user.clone(), |me| format!("{user}@{me}")),
-            _ => user,
+        match self.call_optional(call::Status, ANSWER_TIMEOUT).and_then(|status| status.me) {
+            Some(me) => format!("{user}@{me}"),
+            None => user,
         }
     }
 
@@ -218,9 +225,9 @@ impl<'a, 'io> Context<'a, 'io> {
 
     /// Sends a request to the daemon. A refusal is returned as an error. `usual` is the timeout, unless `--timeout`
     /// sets another one.
-    pub(super) fn ask(&mut self, request: &Request, usual: Duration) -> Result<Response, Failure> {
+    pub(super) fn request(&mut self, request: &Request, usual: Duration) -> Result<Response, Failure> {
         let limit = self.timeout.unwrap_or(usual);
-        let relayed = self.at.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
+        let relayed = self.remote.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
         let request = relayed.as_ref().unwrap_or(request);
         if self.session.is_none() {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -242,22 +249,27 @@ impl<'a, 'io> Context<'a, 'io> {
         }
     }
 
-    /// Sends a request whose answer only adds to what is shown, with a timeout of its own. Returns nothing if it fails.
-    pub(super) fn ask_besides(&mut self, request: &Request, limit: Duration) -> Option<Response> {
+    /// Sends a typed call as [`Self::request`] does, and returns its output.
+    pub(super) fn call<C: Call>(&mut self, call: C, usual: Duration) -> Result<C::Output, Failure> {
+        Ok(C::parse(self.request(&call.into(), usual)?)?)
+    }
+
+    /// Sends a call for optional information, with a timeout that `--timeout` does not override. Returns `None` if it fails.
+    pub(super) fn call_optional<C: Call>(&mut self, call: C, limit: Duration) -> Option<C::Output> {
         let usual = self.timeout.replace(limit);
-        let answer = self.ask(request, limit);
+        let answer = self.call(call, limit);
         self.timeout = usual;
         answer.ok()
     }
 
-    /// Sends a request as [`Self::ask`] does. After a while, and then again and again until it is answered, `look` may ask
-    /// something else on a connection of its own, and print it.
-    pub(super) fn ask_and_look(
+    /// Sends a request as [`Self::request`] does. Until the response arrives, `poll` is called at the interval `every`
+    /// with a second connection, to query and print the progress.
+    pub(super) fn request_with_progress(
         &mut self,
         request: &Request,
         usual: Duration,
         every: Duration,
-        mut look: impl AsyncFnMut(&mut Client, &mut Io<'_>),
+        mut poll: impl AsyncFnMut(&mut Client, &mut Io<'_>),
     ) -> Result<Response, Failure> {
         let limit = self.timeout.unwrap_or(usual);
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
@@ -279,7 +291,7 @@ impl<'a, 'io> Context<'a, 'io> {
                     tokio::select! {
                         biased;
                         answer = &mut answer => return answer,
-                        () = look(other, self.io) => {}
+                        () = poll(other, self.io) => {}
                     }
                 }
             }
@@ -291,8 +303,8 @@ impl<'a, 'io> Context<'a, 'io> {
     }
 
     /// Sends a request and prints the response, as most commands that read do.
-    pub(super) fn ask_and_print(&mut self, request: &Request, form: Form) -> Result<u8, Failure> {
-        let response = self.ask(request, ANSWER_TIMEOUT)?;
+    pub(super) fn request_and_print(&mut self, request: &Request, form: Form) -> Result<u8, Failure> {
+        let response = self.request(request, ANSWER_TIMEOUT)?;
         self.print(&response, form)?;
         Ok(0)
     }
@@ -340,32 +352,6 @@ impl<'a, 'io> Context<'a, 'io> {
         self.print_text(text)
     }
 
-    /// Requests a change and prints what was done: the changes to stdout, and notes to stderr.
-    pub(super) fn change(&mut self, request: &Request, usual: Duration) -> Result<u8, Failure> {
-        let changed = if self.is_confluent { Changed::by(self, request)? } else { None };
-        let response = self.ask(request, usual)?;
-        let Some(changed) = changed else { return self.print_change(&response) };
-        let Response::Done(done) = response else { return Err(unexpected()) };
-        done.notes.iter().try_for_each(|note| self.note(note))?;
-        changed.print(self)?;
-        Ok(0)
-    }
-
-    /// Prints what was done.
-    pub(super) fn print_change(&mut self, response: &Response) -> Result<u8, Failure> {
-        let Response::Done(done) = response else { return Err(unexpected()) };
-        for note in &done.notes {
-            self.note(note)?;
-        }
-        if self.format != Format::Table && self.format != Format::Wide {
-            self.print(response, Form::Plain)?;
-        } else if !self.quiet || done.dry_run {
-            // What would happen is all that a dry run is for.
-            self.io.stdout.write_all(render::done_text(done).as_bytes())?;
-        }
-        Ok(0)
-    }
-
     /// Prints a note to stderr, unless `--quiet`.
     pub(super) fn note(&mut self, line: &str) -> Result<(), Failure> {
         if !self.quiet {
@@ -379,16 +365,6 @@ impl<'a, 'io> Context<'a, 'io> {
         let since = for_ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default();
         self.note(&format!("! STALE: no quorum{since}; {what}"))
     }
-
-    /// Asks a yes-or-no question. The answer is no if stdin is not a terminal.
-    pub(super) fn confirm(&mut self, question: &str) -> Result<bool, Failure> {
-        if !self.io.stdin_is_terminal {
-            return Ok(false);
-        }
-        write!(self.io.stderr, "{question} [y/N] ")?;
-        self.io.stderr.flush()?;
-        Ok(matches!(self.read_line()?.trim(), "y" | "Y" | "yes"))
-    }
 }
 
 /// Parses the value of a flag: a time such as `18:00`, or an age before now such as `2h`.
@@ -401,6 +377,12 @@ pub(super) fn one_node(text: &str) -> Result<NodeName, Failure> {
     NodeName::new(text).map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "name one node, such as n1"))
 }
 
+/// Returns a number that no other request has.
+pub(super) fn unique_number() -> u64 {
+    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    u64::from(std::process::id()) << 32 | u64::from(since.subsec_nanos())
+}
+
 /// Parses a choice from a variable.
 fn choice<T: ValueEnum + Default>(environment: &Environment, variable: &str) -> Result<T, Failure> {
     let Some(text) = environment.get(variable) else { return Ok(T::default()) };
@@ -410,11 +392,6 @@ fn choice<T: ValueEnum + Default>(environment: &Environment, variable: &str) -> 
         let hint = format!("it may be {}", values.collect::<Vec<_>>().join(", "));
         refuse(ErrorCode::Usage, format!("{variable} is {text:?}"), hint)
     })
-}
-
-/// Creates the failure for a response of the wrong kind.
-pub(super) fn unexpected() -> Failure {
-    refuse(ErrorCode::Internal, "unexpected answer from the daemon", "this is a bug: please report it")
 }
 
 fn unprintable(error: serde_json::Error) -> Failure {

@@ -8,7 +8,6 @@ use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{Environment, RUNTIME_DIR};
 use collective_inventory::hardware_address;
 
-use super::commands::hardware::quoted;
 use super::overview::is_command;
 
 const PROGRAM: &str = "collective ";
@@ -47,17 +46,14 @@ pub(super) fn with_search(refusal: Refusal) -> Refusal {
     // The second line is the noderange. With its colons, such an address reads as a range that is wrong.
     let is_address =
         |text: &&str| text.parse::<Ipv6Addr>().is_ok() || text.contains(':') && hardware_address(text).is_some();
-    let hint = match (
-        lines.next().map(str::trim).filter(is_address),
-        unknown.filter(|_| refusal.hint.starts_with("collective node list")),
-    ) {
+    let hint = match (lines.next().map(str::trim).filter(is_address), unknown) {
         (Some(address), _) => format!("to find the node with this address: collective node find {address}"),
-        (None, Some(word)) => format!(
+        (None, Some(word)) if refusal.hint.starts_with("collective node list") => format!(
             "if it is an address or a serial number: collective node find {}; names: {}",
             shell_word(word),
             refusal.hint
         ),
-        (None, None) => return refusal,
+        (None, _) => return refusal,
     };
     Refusal { hint, ..refusal }
 }
@@ -66,6 +62,12 @@ pub(super) fn with_search(refusal: Refusal) -> Refusal {
 pub(super) fn shell_word(word: &str) -> String {
     let is_plain = !word.is_empty() && word.chars().all(|it| it.is_ascii_alphanumeric() || "-_=,./:@".contains(it));
     if is_plain { word.to_owned() } else { quoted(word) }
+}
+
+/// Returns a text in single quotes. A backslash stands outside of them, because fish gives it a meaning within.
+pub(super) fn quoted(text: &str) -> String {
+    let inner = text.chars().map(|sign| if matches!(sign, '\'' | '\\') { format!("'\\{sign}'") } else { sign.into() });
+    format!("'{}'", inner.collect::<String>())
 }
 
 #[cfg(test)]

@@ -15,6 +15,9 @@ use super::context::{Context, Failure, refuse};
 /// How long to wait for a writer of a named pipe.
 const WRITER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The maximum size of a shared action or hook in bytes.
+const DEFINITION_BYTES_MAX: u64 = 64 << 10;
+
 impl Context<'_, '_> {
     /// Reads a line of at most 64 KiB from stdin. The lines of a token that a mail program wrapped are joined.
     pub(super) fn read_line(&mut self) -> Result<String, Failure> {
@@ -96,4 +99,14 @@ impl Context<'_, '_> {
             }
         }
     }
+}
+
+/// Reads the text of an action or a hook that is to be shared.
+pub(super) fn read_definition(file: &Path) -> Result<String, Failure> {
+    let unreadable = |why: String| refuse(ErrorCode::BadData, format!("{}: {why}", file.display()), "");
+    if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() > DEFINITION_BYTES_MAX) {
+        return Err(unreadable(format!("it is longer than {DEFINITION_BYTES_MAX} bytes")));
+    }
+    let bytes = std::fs::read(file).map_err(|error| unreadable(error.to_string()))?;
+    String::from_utf8(bytes).map_err(|_| unreadable("it is not UTF-8: save it as UTF-8".to_owned()))
 }

@@ -4,18 +4,29 @@
 
 mod aliases;
 mod args;
+mod attribute_names;
+mod changes;
 mod commands;
 mod completion;
 mod context;
 mod format;
+mod health;
 mod hints;
 mod input;
+mod membership;
+mod noderanges;
 mod offline;
 mod options;
 mod overview;
+mod permissions;
+mod polling;
+mod prompts;
 mod render;
-mod shared;
+mod reservations;
+mod signals;
+mod stranded;
 mod text;
+mod timeouts;
 
 #[cfg(test)]
 mod tests;
@@ -29,12 +40,14 @@ use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
 use collective_api::{ErrorCode, Refusal, Refused};
 use collective_config::Environment;
 
-use self::args::{Cli, Command, ConfigAction, GroupAction, InvitesAction, NodeAction};
-use self::commands::attrib::args::AttribAction;
+use self::args::{Cli, Command};
+use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
 use self::commands::{
-    action, attrib, claim, console, data, export, find, hardware, help, history, hooks, import, local, log, members,
-    monitor, rebalance, renaming, reserve, rights, run, watch, what_if,
+    action, address, attrib, check, claim, config, console, delete, drain, events, r#gen, gencert, group, hardware,
+    help, hooks, init, invite, invites, jobs, join, leave, log, managers, may_deploy, members, monitor, r#move, node,
+    ping, quorum, range, rebalance, recover, release, rename, reserve, rights, role, run, show, status, undrain, view,
+    voters, wait, what_if,
 };
 use self::context::{Context, refuse};
 use self::options::Format;
@@ -53,8 +66,8 @@ pub fn run(
     let mut stderr = EscapingWriter(&mut *io.stderr);
     let io = &mut Io { stdin: &mut *io.stdin, stdout: &mut *io.stdout, stderr: &mut stderr, ..*io };
     let args: Vec<_> = args.into_iter().collect();
-    if let Some(shell) = completion::asking_shell(environment) {
-        return match completion::complete(shell, &args, environment, io.stdout) {
+    if let Some(shell) = completion::requesting_shell(environment) {
+        return match completion::complete(Cli::command(), shell, &args, environment, io.stdout) {
             Ok(()) => 0,
             Err(error) => report(&Refusal::new(ErrorCode::Usage, error.to_string(), ""), false, io),
         };
@@ -83,12 +96,12 @@ pub fn run(
         .output
         .map_or_else(|| wants_json(&[], environment), |format| matches!(format, Format::Json | Format::Jsonl));
     let quiet = cli.global.quiet;
-    let done = Context::new(cli.global, environment, io, offline).and_then(|mut cx| {
+    let done = Context::new(cli.global, environment, io, offline, Cli::command).and_then(|mut cx| {
         cx.is_confluent = confluents.is_some() && !json;
         cx.command = confluents.unwrap_or_else(|| name_of(&words));
         cx.typed = typed;
         if let Some(other) = other {
-            cx.turn_to(&other)?;
+            cx.set_remote_member(&other)?;
             if is_about_this_machine(&cli.command) {
                 let message = format!("`{}` cannot be sent to another member; nothing was done", cx.command);
                 return Err(refuse(ErrorCode::Usage, message, format!("run it on {other}, without @{other}")));
@@ -168,9 +181,10 @@ fn with_options_first(mut args: Vec<OsString>) -> Vec<OsString> {
     };
     let place = after_options(1);
     let next = after_options(place + 1);
-    let attrib = commands.find_subcommand("attrib").filter(|_| args.get(place).is_some_and(|word| word == "attrib"));
-    let its_own = args.get(next).and_then(|word| attrib?.find_subcommand(word));
-    if its_own.is_some() {
+    if args.get(place).is_some_and(|word| word == "attrib")
+        && let Some(attrib) = commands.find_subcommand("attrib")
+        && args.get(next).is_some_and(|word| attrib.find_subcommand(word).is_some())
+    {
         args[place..next].rotate_left(1);
     }
     args
@@ -185,61 +199,37 @@ fn name_of(words: &ArgMatches) -> String {
 /// Runs the command.
 fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
     match command {
-        Command::Init(args) => members::init(cx, args),
-        Command::Gencert { rotate } => members::gencert(cx, rotate),
-        Command::Invite(args) => members::invite(cx, &args),
-        Command::Invites { action: None | Some(InvitesAction::List) } => members::invites(cx),
-        Command::Invites { action: Some(InvitesAction::Revoke { name }) } => members::revoke(cx, &name),
-        Command::Join(args) => members::join(cx, args),
-        Command::Leave => members::leave(cx),
-        Command::Delete { member, force, dry_run } => members::delete(cx, &member, force, dry_run),
-        Command::Recover(args) => members::recover(cx, args),
-        Command::Show => members::show(cx),
-        Command::Status { watch } => watch::status(cx, watch),
-        Command::Members { expression } => members::members(cx, expression),
-        Command::View { matrix } => members::view(cx, matrix),
-        Command::Quorum { without } => members::quorum(cx, without),
-        Command::Ping { member, count } => members::ping(cx, &member, count),
-        Command::Wait(args) => watch::wait(cx, &args),
-        Command::Check => watch::check(cx),
-        Command::Role { member, role } => members::role(cx, &member, role.into()),
-        Command::Rename { member, to } => members::rename(cx, &member, &to),
-        Command::Address { member, addresses } => members::address(cx, &member, addresses),
-        Command::Voters { ideal, replace_after } => members::voters(cx, ideal, replace_after),
-        Command::Drain { member, now } => members::each(cx, &member, |cx, name| members::drain(cx, name, now)),
-        Command::Undrain { member } => members::each(cx, &member, members::undrain),
-        Command::Attrib(args) => match args.action {
-            Some(AttribAction::Conflicts { noderange, stale }) => attrib::conflicts(cx, noderange, stale),
-            Some(AttribAction::History(args)) => history::show(cx, &args),
-            Some(AttribAction::Undo(args)) => history::undo(cx, &args),
-            None => attrib::attrib(cx, args),
-        },
-        Command::Node { action } => match action {
-            NodeAction::List { noderange, delimiter, stale, states } if states.are_wanted() => {
-                monitor::list_nodes(cx, noderange, delimiter, stale, &states)
-            }
-            NodeAction::List { noderange, delimiter, stale, .. } => data::list_nodes(cx, noderange, delimiter, stale),
-            NodeAction::Find { text, stale } => find::find(cx, &text, stale),
-            NodeAction::Define { nodes, assignments } => data::define_nodes(cx, nodes, assignments),
-            NodeAction::Remove { noderange, dry_run, yes, maxnodes } => {
-                data::remove_nodes(cx, noderange, dry_run, yes, maxnodes)
-            }
-            NodeAction::Rename { node, to } => renaming::rename(cx, &node, &to),
-            NodeAction::Import(args) => import::import(cx, &args),
-            NodeAction::Export(args) => export::export(cx, &args),
-        },
-        Command::Group { action } => match action {
-            GroupAction::List { stale } => data::list_groups(cx, stale),
-            GroupAction::Define { groups, assignments } => data::define_groups(cx, groups, assignments),
-            GroupAction::Rename { group, to } => renaming::rename_group(cx, &group, &to),
-            GroupAction::Remove { groups, dry_run, yes } => data::remove_groups(cx, groups, dry_run, yes),
-        },
+        Command::Init(args) => init::run(cx, args),
+        Command::Gencert(args) => gencert::run(cx, args),
+        Command::Invite(args) => invite::run(cx, &args),
+        Command::Invites(args) => invites::run(cx, args),
+        Command::Join(args) => join::run(cx, args),
+        Command::Leave => leave::run(cx),
+        Command::Delete(args) => delete::run(cx, args),
+        Command::Recover(args) => recover::run(cx, args),
+        Command::Show => show::run(cx),
+        Command::Status(args) => status::run(cx, args),
+        Command::Members(args) => members::run(cx, args),
+        Command::View(args) => view::run(cx, args),
+        Command::Quorum(args) => quorum::run(cx, args),
+        Command::Ping(args) => ping::run(cx, args),
+        Command::Wait(args) => wait::run(cx, &args),
+        Command::Check => check::run(cx),
+        Command::Role(args) => role::run(cx, args),
+        Command::Rename(args) => rename::run(cx, args),
+        Command::Address(args) => address::run(cx, args),
+        Command::Voters(args) => voters::run(cx, args),
+        Command::Drain(args) => drain::run(cx, args),
+        Command::Undrain(args) => undrain::run(cx, args),
+        Command::Attrib(args) => attrib::run(cx, args),
+        Command::Node { action } => node::run(cx, action),
+        Command::Group { action } => group::run(cx, action),
         Command::Backup(args) => backup::backup(cx, &args),
         Command::Restore(args) => backup::restore(cx, &args),
-        Command::Managers { noderange, why, by_member } => data::managers(cx, noderange, why, by_member),
-        Command::Move { noderange, to, dry_run } => data::move_nodes(cx, noderange, &to, dry_run),
-        Command::Rebalance(args) => rebalance::rebalance(cx, args),
-        Command::Range { action } => data::range(cx, action),
+        Command::Managers(args) => managers::run(cx, args),
+        Command::Move(args) => r#move::run(cx, args),
+        Command::Rebalance(args) => rebalance::run(cx, args),
+        Command::Range { action } => range::run(cx, action),
         Command::Run(args) => run::run(cx, args),
         Command::Power(args) => hardware::power(cx, args),
         Command::Setboot(args) => hardware::set_boot(cx, args),
@@ -252,22 +242,22 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Shell(args) => hardware::shell(cx, args),
         Command::Bmcreset(args) => hardware::act(cx, "bmcreset", args),
         Command::Console(args) => console::console(cx, args),
-        Command::Events(args) => watch::events(cx, &args),
+        Command::Events(args) => events::run(cx, &args),
         Command::Action { action } => action::run(cx, action),
-        Command::WhatIf(args) => what_if::what_if(cx, &args),
-        Command::Claim { node, assignments } => claim::claim(cx, &node, assignments),
-        Command::MayDeploy { node } => claim::may_deploy(cx, &node),
-        Command::Log(args) => log::log(cx, &args),
-        Command::Rights(args) => rights::rights(cx, args),
-        Command::Jobs => log::jobs(cx),
-        Command::Reserve(args) => reserve::reserve(cx, args),
-        Command::Release { noderange, anyway } => reserve::release(cx, noderange, anyway),
+        Command::WhatIf(args) => what_if::run(cx, &args),
+        Command::Claim(args) => claim::run(cx, args),
+        Command::MayDeploy(args) => may_deploy::run(cx, args),
+        Command::Log(args) => log::run(cx, &args),
+        Command::Rights(args) => rights::run(cx, args),
+        Command::Jobs => jobs::run(cx),
+        Command::Reserve(args) => reserve::run(cx, args),
+        Command::Release(args) => release::run(cx, args),
         Command::Monitor(args) => monitor::monitor(cx, args),
-        Command::Hooks { action } => hooks::hooks(cx, action),
-        Command::Config { action } => local::config(cx, action),
-        Command::Gen { action } => local::generate(cx, action),
+        Command::Hooks { action } => hooks::run(cx, action),
+        Command::Config { action } => config::run(cx, action),
+        Command::Gen { action } => r#gen::run(cx, action),
         Command::Demo(args) => Ok((cx.offline.demo)(args)),
-        Command::Help { words } => help::help(cx, &words),
+        Command::Help(args) => help::run(cx, &args),
     }
 }
 

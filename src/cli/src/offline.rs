@@ -8,7 +8,7 @@ use collective_api::Response;
 use collective_config::{Config, ConfigError, DaemonArgs, Environment, Profile};
 use collective_types::name::MemberName;
 
-/// What `collective init` is told.
+/// The arguments of `collective init`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct InitArgs {
     /// This member's name; default: the host name
@@ -53,7 +53,7 @@ impl InitArgs {
     }
 }
 
-/// What `collective recover` is told.
+/// The arguments of `collective recover`.
 #[derive(Clone, Debug, Args)]
 pub struct RecoverArgs {
     /// The members that continue, including this one: names, brackets and exclusions as in a noderange
@@ -82,7 +82,7 @@ impl RecoverArgs {
     }
 }
 
-/// What `collective demo` is told.
+/// The arguments of `collective demo`.
 #[derive(Clone, Debug, Default, Args)]
 pub struct DemoArgs {
     /// Keep the members running and print how to use them

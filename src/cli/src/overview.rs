@@ -2,10 +2,6 @@
 
 use std::fmt::Write as _;
 
-use clap::CommandFactory;
-
-use super::args::Cli;
-
 /// What `collective help` prints. It fits a terminal of 24 lines and 80 columns, with the prompt after it.
 pub(super) const FIRST_SCREEN: &str = "\
 Usage: collective [OPTIONS] COMMAND
@@ -55,8 +51,7 @@ pub(super) fn is_command(word: &str) -> bool {
 }
 
 /// Returns what `collective help all` prints.
-pub(super) fn all() -> String {
-    let commands = Cli::command();
+pub(super) fn all(commands: clap::Command) -> String {
     let mut text = "Usage: collective [OPTIONS] [@MEMBER] COMMAND\n".to_owned();
     for (heading, names) in SUBJECTS {
         let _ = writeln!(text, "\n{heading}:");
@@ -70,7 +65,10 @@ pub(super) fn all() -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
+    use crate::args::Cli;
 
     #[test]
     fn every_command_is_under_one_heading() {

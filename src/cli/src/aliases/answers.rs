@@ -3,14 +3,14 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{AttributeValue, Attributes, EntityAttributes, Request, Response, Target};
+use collective_api::{AttributeValue, Attributes, EntityAttributes, Request, Target, call};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES, parse_assignment};
 use collective_nodes::expression::Expression;
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, Values};
 use collective_types::name::AttributeName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 
 /// What a change affects. This is determined before the change, because removed nodes cannot be listed afterwards.
 #[derive(Debug)]
@@ -37,8 +37,8 @@ impl Changed {
             }
             Request::RemoveGroups { groups, dry_run: false } => Self::Names(spelt(groups), "deleted"),
             Request::RemoveNodes { nodes, dry_run: false, .. } => {
-                let request = Request::Expand { expression: nodes.clone(), stale: false };
-                let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+                let request = call::Expand { expression: nodes.clone(), stale: false };
+                let found = cx.call(request, ANSWER_TIMEOUT)?;
                 Self::Names(found.nodes.iter().map(ToString::to_string).collect(), "deleted")
             }
             Request::RenameNode { node, to } => Self::Renamed(node.to_string(), to.to_string()),
@@ -63,10 +63,8 @@ impl Changed {
             Self::Silent => String::new(),
             Self::Values(nodes, names) => {
                 let target = Target::Nodes(nodes);
-                let request = Request::Attributes { target, names: names.clone(), blame: false, stale: false };
-                let Response::Attributes(mut found) = cx.ask(&request, ANSWER_TIMEOUT)? else {
-                    return Err(unexpected());
-                };
+                let request = call::Attributes { target, names: names.clone(), blame: false, stale: false };
+                let mut found = cx.call(request, ANSWER_TIMEOUT)?;
                 rewrite(&mut found, false);
                 let mut lines = String::new();
                 for node in &found.nodes {
@@ -132,7 +130,10 @@ pub(crate) fn complete(found: &mut Attributes, names: &[String], is_group: bool)
                 entity.attributes.insert(name.clone(), AttributeValue::default());
             }
         }
-        for value in entity.attributes.values_mut().filter(|_| !is_group) {
+        if is_group {
+            continue;
+        }
+        for value in entity.attributes.values_mut() {
             let text = value.value.take().map(|text| text.trim_end().to_owned());
             value.value = text.filter(|text| !text.is_empty());
         }
@@ -150,7 +151,7 @@ pub(crate) fn rewrite(found: &mut Attributes, is_group: bool) {
             }
             let Some(text) = &mut value.value else { continue };
             let is_boolean = schema::definition(name).is_some_and(|found| found.values == Values::Boolean);
-            if let Some(yes) = schema::boolean(text).filter(|_| is_boolean) {
+            if is_boolean && let Some(yes) = schema::boolean(text) {
                 *text = if yes { "True" } else { "False" }.to_owned();
             } else if name == GROUPS {
                 text.push_str(if text.is_empty() { EVERYTHING } else { ",everything" });

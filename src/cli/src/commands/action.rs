@@ -3,16 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Request, call};
 
-use super::rights;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::input::read_definition;
+use crate::permissions::check_permission;
 use crate::render::Form;
-
-/// How long a change may take.
-const WRITE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
-/// Bytes of the longest definition.
-const BYTES_MAX: u64 = 64 << 10;
+use crate::timeouts::WRITE_TIMEOUT;
 
 /// What to do with actions.
 #[derive(Debug, Subcommand)]
@@ -43,12 +40,12 @@ pub(crate) enum ActionAction {
 
 pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, Failure> {
     match action {
-        ActionAction::List => cx.ask_and_print(&Request::Actions, Form::Plain),
+        ActionAction::List => cx.request_and_print(&Request::Actions, Form::Plain),
         ActionAction::Show { action } => show(cx, &action),
         ActionAction::Add { file } => {
             let request = share(&file, false)?;
-            if let (Request::ShareAction { action, .. }, Response::Actions(known)) =
-                (&request, cx.ask(&Request::Actions, ANSWER_TIMEOUT)?)
+            let known = cx.call(call::Actions, ANSWER_TIMEOUT)?;
+            if let Request::ShareAction { action, .. } = &request
                 && known.actions.iter().any(|known| known.action == *action && known.shared.is_none())
             {
                 cx.note(&format!("{action} is in place of the action of that name that members have already"))?;
@@ -64,21 +61,21 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ActionAction) -> Result<u8, 
 
 /// Prints the definition that counts on a member: its own file, or else the shared one, or else the shipped one.
 fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
-    let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let found = cx.call(call::Actions, ANSWER_TIMEOUT)?;
     let (mut sources, file) = (found.sources.unwrap_or_default(), format!("{action}.toml"));
     let known = found.actions.into_iter().find(|known| known.action == action);
     let missing = |message: String| refuse(ErrorCode::NotFound, message, "collective action list");
     let text = if sources.actions.iter().any(|own| own.file == file) {
         let path = sources.actions_dir.join(file);
         // A file may have a password in it, so only those see it who may read it.
-        if cx.asks_other_member() {
+        if cx.is_remote() {
             let hint = format!("on that member: cat {}", path.display());
             return Err(refuse(ErrorCode::NotFound, format!("{action} is a file of that member"), hint));
         }
         cx.note(&format!("{action} is the file {} of this member", path.display()))?;
         read_definition(&path)?
     } else if let Some(text) = known.ok_or_else(|| missing(format!("there is no action {action}")))?.shared {
-        rights::may(cx, Request::ShareAction { action: action.to_owned(), definition: None, dry_run: true })?;
+        check_permission(cx, Request::ShareAction { action: action.to_owned(), definition: None, dry_run: true })?;
         text
     } else {
         let older = || missing(format!("{action} is not shared, and an older release shows no other definitions"));
@@ -96,14 +93,4 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
 fn share(file: &Path, dry_run: bool) -> Result<Request, Failure> {
     let action = file.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default().to_owned();
     Ok(Request::ShareAction { action, definition: Some(read_definition(file)?), dry_run })
-}
-
-/// Reads the text of an action or a hook that is to be shared.
-pub(crate) fn read_definition(file: &Path) -> Result<String, Failure> {
-    let unreadable = |why: String| refuse(ErrorCode::BadData, format!("{}: {why}", file.display()), "");
-    if std::fs::metadata(file).is_ok_and(|found| found.is_file() && found.len() > BYTES_MAX) {
-        return Err(unreadable(format!("it is longer than {BYTES_MAX} bytes")));
-    }
-    let bytes = std::fs::read(file).map_err(|error| unreadable(error.to_string()))?;
-    String::from_utf8(bytes).map_err(|_| unreadable("it is not UTF-8: save it as UTF-8".to_owned()))
 }

@@ -2,48 +2,42 @@
 
 pub(crate) mod args;
 mod batch;
-mod short;
+mod conflicts;
+mod history;
+mod undo;
 mod watch;
 
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
-use collective_api::{ErrorCode, Refusal, Request, Response, Target};
+use collective_api::{Attributes, ErrorCode, Refusal, Request, Response, Target, call};
 use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::millis;
 
-use super::attrib::args::AttribArgs;
+use self::args::{AttribAction, AttribArgs};
 use crate::aliases::{self, answers};
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse, unexpected};
+use crate::attribute_names::{expand_short_names, name_of};
+use crate::changes::change_many;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, moment, refuse};
+use crate::prompts::confirm_node_limit;
 use crate::render::Form;
-use crate::shared::{OWN_COPY, PAST_TIMEOUT, ask_above, change_many};
-pub(crate) use short::in_full;
+use crate::timeouts::HISTORY_TIMEOUT;
 
 /// The maximum size of a file of assignments in bytes.
 const SET_BYTES_MAX: u64 = 512 << 10;
 
-/// Prints the values that concurrent writers left.
-pub(crate) fn conflicts(cx: &mut Context<'_, '_>, nodes: Option<String>, stale: bool) -> Result<u8, Failure> {
-    let mut ask = |nodes, groups| match cx.ask(&Request::Conflicts { nodes, groups, stale }, ANSWER_TIMEOUT)? {
-        Response::Conflicts(found) => Ok(found),
-        _ => Err(unexpected()),
-    };
-    let of_groups = if nodes.is_none() { ask(None, true)?.conflicts } else { Vec::new() };
-    let mut found = ask(nodes, false)?;
-    found.conflicts.extend(of_groups);
-    if found.stale {
-        cx.note_stale(None, OWN_COPY)?;
+/// Runs a subcommand, or reads, sets or clears attributes.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Failure> {
+    match args.action {
+        Some(AttribAction::Conflicts(args)) => return conflicts::run(cx, args),
+        Some(AttribAction::History(args)) => return history::run(cx, &args),
+        Some(AttribAction::Undo(args)) => return undo::run(cx, &args),
+        None => {}
     }
-    cx.print(&Response::Conflicts(found), Form::Plain)?;
-    Ok(0)
-}
-
-/// Reads, sets or clears attributes.
-pub(crate) fn attrib(cx: &mut Context<'_, '_>, args: AttribArgs) -> Result<u8, Failure> {
     let words = if args.group.is_none() { args.words.clone() } else { Vec::new() };
     match execute(cx, args) {
-        Err(Failure::Refused(refusal)) => Err(short::with_order_hint(cx, &words, refusal).into()),
+        Err(Failure::Refused(refusal)) => Err(with_order_hint(cx, &words, refusal).into()),
         done => done,
     }
 }
@@ -124,7 +118,7 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     let (request, usual) = match &args.at {
         Some(time) => {
             let at_ms = moment(time, "--at")?.duration_since(UNIX_EPOCH).map_or(0, millis);
-            (Request::AttributesAt { target, names, at_ms, stale: args.stale }, PAST_TIMEOUT)
+            (Request::AttributesAt { target, names, at_ms, stale: args.stale }, HISTORY_TIMEOUT)
         }
         None if args.reveal => {
             (Request::Reveal { target, names, blame: args.blame, stale: args.stale }, ANSWER_TIMEOUT)
@@ -139,23 +133,23 @@ fn read(cx: &mut Context<'_, '_>, args: &AttribArgs, target: Target, names: Vec<
     if args.watch {
         return watch::watch(cx, &request, form);
     }
-    let mut response = match cx.ask(&request, usual) {
+    let response = match cx.request(&request, usual) {
         Err(Failure::Refused(refusal)) if !cx.is_confluent => meant_otherwise(cx, &request, usual, refusal)?,
         answer => answer?,
     };
-    let Response::Attributes(found) = &mut response else { return Err(unexpected()) };
+    let mut found = Attributes::try_from(response)?;
     if cx.is_confluent {
-        if let Some(name) = answers::missing(found, &asked) {
+        if let Some(name) = answers::missing(&found, &asked) {
             let message = format!("{name}: none of these nodes has such an attribute");
             return Err(refuse(ErrorCode::NotFound, message, ""));
         }
-        answers::complete(found, &asked, args.group.is_some());
-        answers::rewrite(found, args.group.is_some());
+        answers::complete(&mut found, &asked, args.group.is_some());
+        answers::rewrite(&mut found, args.group.is_some());
     }
     if found.stale {
         cx.note_stale(found.stale_for_ms, OWN_COPY)?;
     }
-    cx.print(&response, form)?;
+    cx.print(&Response::Attributes(found), form)?;
     Ok(0)
 }
 
@@ -176,9 +170,8 @@ fn meant_otherwise(
     };
     if let Target::Nodes(nodes) = target {
         for (index, name) in names.iter().enumerate().filter(|(_, name)| NodeName::new(name).is_ok()) {
-            let expand = Request::Expand { expression: name.clone(), stale: true };
-            if matches!(cx.ask(&expand, ANSWER_TIMEOUT), Ok(Response::Nodes(found)) if found.nodes.iter().any(|node| node.as_str() == name))
-            {
+            let expand = call::Expand { expression: name.clone(), stale: true };
+            if cx.call(expand, ANSWER_TIMEOUT).is_ok_and(|found| found.nodes.iter().any(|node| node.as_str() == name)) {
                 let rest = names[index + 1..].join(" ");
                 let hint = format!("commas separate nodes: collective attrib {nodes},{name} {rest}");
                 return Err(refuse(ErrorCode::Usage, format!("{name} is a node"), hint.trim_end()));
@@ -192,7 +185,7 @@ fn meant_otherwise(
     for name in names.iter_mut().filter(|name| !name.contains(['.', '*']) && !schema::is_known(schema::resolve(name))) {
         *name = format!("custom.{name}");
     }
-    match cx.ask(&again, usual) {
+    match cx.request(&again, usual) {
         Ok(Response::Attributes(found))
             if found.nodes.iter().any(|entity| entity.attributes.values().any(|one| one.value.is_some())) =>
         {
@@ -210,14 +203,14 @@ fn set(
     mut assignments: Vec<String>,
     mut clear: Vec<String>,
 ) -> Result<u8, Failure> {
-    in_full(cx, &mut assignments)?;
-    in_full(cx, &mut clear)?;
+    expand_short_names(cx, &mut assignments)?;
+    expand_short_names(cx, &mut clear)?;
     let mut is_allowed = args.yes;
     if let Target::Nodes(nodes) = &target
         && !args.dry_run
         && !args.yes
     {
-        is_allowed = ask_above(cx, args.maxnodes, nodes)?;
+        is_allowed = confirm_node_limit(cx, args.maxnodes, nodes)?;
     }
     let wait = args.wait.into();
     let request = |yes| Request::SetAttributes {
@@ -260,7 +253,7 @@ fn variable(cx: &Context<'_, '_>, name: &str) -> Result<String, Failure> {
 fn read_assignments(cx: &mut Context<'_, '_>, file: &Path) -> Result<Vec<String>, Failure> {
     let text = cx.read_file(file, SET_BYTES_MAX)?;
     let is_cut = aliases::NAMES.contains(&cx.command.as_str());
-    let end = |line: &'_ str| -> usize { line.find('#').filter(|_| is_cut).unwrap_or(line.len()) };
+    let end = |line: &'_ str| -> usize { if is_cut { line.find('#').unwrap_or(line.len()) } else { line.len() } };
     let mut assignments = Vec::new();
     for (number, line) in text.lines().enumerate().map(|(number, line)| (number + 1, line[..end(line)].trim())) {
         if line.is_empty() || line.starts_with('#') {
@@ -272,4 +265,19 @@ fn read_assignments(cx: &mut Context<'_, '_>, file: &Path) -> Result<Vec<String>
         })?);
     }
     Ok(assignments)
+}
+
+/// Adds a hint to the refusal if the nodes were given after the attributes.
+fn with_order_hint(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal) -> Refusal {
+    let Some((last, others)) = words.split_last().filter(|(_, others)| !others.is_empty()) else { return refusal };
+    let are_attributes = others.iter().all(|word| schema::is_known(schema::resolve(name_of(word))));
+    if refusal.code != ErrorCode::NotFound || !are_attributes || last.contains('=') {
+        return refusal;
+    }
+    match cx.call(call::Expand { expression: last.clone(), stale: true }, ANSWER_TIMEOUT) {
+        Ok(_) => {
+            Refusal { hint: format!("the nodes come first: collective attrib {last} {}", others.join(" ")), ..refusal }
+        }
+        _ => refusal,
+    }
 }

@@ -1,24 +1,35 @@
-//! Commands that need no daemon: configuration, completions, man pages, links.
-
-mod pages;
+//! `collective config`: validates or prints the configuration. It needs no daemon.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use clap::{Args, CommandFactory};
+use clap::Subcommand;
 use collective_api::{ErrorCode, Request};
-use collective_config::{Config, ConfigError, DaemonArgs, KEYS, Origins, Overrides};
+use collective_config::{Config, ConfigError, KEYS, Origins, Overrides};
 use collective_types::subnet::Subnet;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::help;
-use crate::args::{Cli, ConfigAction, GenAction};
 use crate::context::{Context, Failure, refuse};
 use crate::format::table;
 use crate::render::Form;
-use crate::{aliases, completion};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigAction {
+    /// Check the configuration; the exit code is 78 if it has an error
+    Check {
+        /// The file; conf.d in the same directory is read too
+        file: Option<PathBuf>,
+    },
+    /// Show the configuration in force
+    Show {
+        /// The file; conf.d in the same directory is read too
+        file: Option<PathBuf>,
+        /// Show where each value comes from
+        #[arg(long)]
+        origin: bool,
+    },
+}
 
 impl From<ConfigError> for Failure {
     fn from(error: ConfigError) -> Self {
@@ -34,7 +45,7 @@ pub(crate) fn load(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(Confi
 }
 
 /// Checks or prints the configuration.
-pub(crate) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, Failure> {
     match action {
         ConfigAction::Check { file } => {
             let (config, _) = load(cx, file.clone())?;
@@ -53,8 +64,8 @@ pub(crate) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u
             let document = BTreeMap::from([("schema", "collective.config-check/1"), ("state", "ok")]);
             cx.print_document(&document, "the configuration is valid\n")?;
         }
-        ConfigAction::Show { .. } if cx.asks_other_member() => {
-            cx.ask_and_print(&Request::Configuration, Form::Plain)?;
+        ConfigAction::Show { .. } if cx.is_remote() => {
+            cx.request_and_print(&Request::Configuration, Form::Plain)?;
         }
         ConfigAction::Show { file, origin } => {
             let (config, origins) = load(cx, file)?;
@@ -89,48 +100,4 @@ fn show_config(cx: &mut Context<'_, '_>, config: &Config, origins: &Origins, ori
         values.insert(*key, ShownValue { value, origin: from });
     }
     cx.print_document(&ShownConfig { schema: "collective.config/1", values }, &table(None, rows))
-}
-
-/// Generates the files that packages ship.
-pub(crate) fn generate(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Failure> {
-    match action {
-        GenAction::Completions { shell } => {
-            completion::write_script(&shell.to_string(), cx.io.stdout)?;
-        }
-        GenAction::Man { dir: None } => clap_mangen::Man::new(Cli::command()).render(&mut cx.io.stdout)?,
-        GenAction::Man { dir: Some(dir) } => {
-            let failed = |error| cannot_write(&dir, &error);
-            std::fs::create_dir_all(&dir).map_err(failed)?;
-            clap_mangen::generate_to(Cli::command(), &dir).map_err(failed)?;
-            let daemon = clap_mangen::Man::new(daemon_command()).section("8");
-            let mut page = Vec::new();
-            daemon.render(&mut page).and_then(|()| std::fs::write(dir.join("collectived.8"), page)).map_err(failed)?;
-            let configuration = pages::configuration(help::FILES, help::ENVIRONMENT);
-            std::fs::write(dir.join("collective.toml.5"), configuration).map_err(failed)?;
-            std::fs::write(dir.join("bmc.1"), pages::bmc()).map_err(failed)?;
-            std::fs::write(dir.join("noderange.7"), pages::noderange(help::NODERANGE)).map_err(failed)?;
-        }
-        GenAction::Links { dir } => {
-            let program = std::env::current_exe().map_err(|error| cannot_write(&dir, &error))?;
-            for name in aliases::NAMES {
-                let link = dir.join(name);
-                if std::fs::read_link(&link).is_ok_and(|target| target == program) {
-                    continue;
-                }
-                std::os::unix::fs::symlink(&program, &link).map_err(|error| cannot_write(&link, &error))?;
-            }
-        }
-    }
-    Ok(0)
-}
-
-/// The daemon's command line, for its man page.
-fn daemon_command() -> clap::Command {
-    let command = clap::Command::new("collectived").version(env!("CARGO_PKG_VERSION"));
-    // Set last, because the flags have a description of their own.
-    DaemonArgs::augment_args(command).about("The daemon of one member of a collective")
-}
-
-fn cannot_write(path: &Path, error: &io::Error) -> Failure {
-    refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "")
 }

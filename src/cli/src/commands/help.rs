@@ -1,23 +1,30 @@
 //! `collective help`: explains a command, or a topic that concerns several commands.
 
-use clap::CommandFactory;
+use clap::Args;
 use collective_api::ErrorCode;
 use collective_nodes::schema;
 
-use crate::args::Cli;
 use crate::context::{Context, Failure, refuse};
 use crate::format::table;
 use crate::overview;
 
+#[derive(Debug, Args)]
+pub(crate) struct HelpArgs {
+    /// A command, or: all, actions, attributes, exit-codes, noderange, expressions, environment, files
+    #[arg(value_name = "COMMAND|TOPIC")]
+    pub(super) words: Vec<String>,
+}
+
 /// Prints help.
-pub(crate) fn help(cx: &mut Context<'_, '_>, words: &[String]) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &HelpArgs) -> Result<u8, Failure> {
+    let words = args.words.as_slice();
     let topic = match words {
         [topic] => topic.as_str(),
         _ => "",
     };
     let text = match topic {
         _ if words.is_empty() => overview::FIRST_SCREEN.to_owned(),
-        "all" => overview::all(),
+        "all" => overview::all((cx.command_tree)()),
         "exit-codes" => EXIT_CODES.to_owned(),
         "actions" => ACTIONS.to_owned(),
         "attributes" => attributes(),
@@ -25,15 +32,14 @@ pub(crate) fn help(cx: &mut Context<'_, '_>, words: &[String]) -> Result<u8, Fai
         "expressions" => EXPRESSIONS.to_owned(),
         "environment" => ENVIRONMENT.to_owned(),
         "files" => FILES.to_owned(),
-        _ => command_help(words)?,
+        _ => command_help((cx.command_tree)(), words)?,
     };
     cx.print_text(&text)?;
     Ok(0)
 }
 
 /// Returns the long help of a command.
-fn command_help(words: &[String]) -> Result<String, Failure> {
-    let mut command = Cli::command();
+fn command_help(mut command: clap::Command, words: &[String]) -> Result<String, Failure> {
     command.build();
     let mut found = &mut command;
     for word in words {

@@ -7,15 +7,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use collective_api::{Actions, BATCH_DIR, ErrorCode, OwnFile, Request, Response, SERVICE_DIR, is_hook_file};
+use collective_api::{Actions, BATCH_DIR, ErrorCode, OwnFile, Request, SERVICE_DIR, call, is_hook_file};
 use serde::Serialize;
 
-use super::action::read_definition;
-use super::local::load;
-use super::rights;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use super::config::load;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::table;
-use crate::shared::WRITE_TIMEOUT;
+use crate::input::read_definition;
+use crate::permissions::check_permission;
+use crate::timeouts::WRITE_TIMEOUT;
 
 /// What to do with hooks.
 #[derive(Debug, Subcommand)]
@@ -89,13 +89,13 @@ impl Hook {
     }
 }
 
-pub(crate) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8, Failure> {
     match action {
         HooksAction::List { config } => list(cx, config),
         HooksAction::Compare => compare::compare(cx),
         HooksAction::Show { hook } => {
-            rights::may(cx, Request::ShareHook { hook: hook.clone(), script: None })?;
-            let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+            check_permission(cx, Request::ShareHook { hook: hook.clone(), script: None })?;
+            let found = cx.call(call::Actions, ANSWER_TIMEOUT)?;
             let missing = || refuse(ErrorCode::NotFound, format!("no hook {hook} is shared"), "collective hooks list");
             cx.print_text(found.shared_hooks.get(&hook).ok_or_else(missing)?)?;
             Ok(0)
@@ -115,9 +115,9 @@ pub(crate) fn hooks(cx: &mut Context<'_, '_>, action: HooksAction) -> Result<u8,
 }
 
 fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure> {
-    let running = match config.is_none().then(|| cx.ask(&Request::Actions, ANSWER_TIMEOUT)) {
-        Some(Ok(Response::Actions(found))) => found,
-        Some(Err(failure)) if cx.asks_other_member() => return Err(failure),
+    let running = match config.is_none().then(|| cx.call(call::Actions, ANSWER_TIMEOUT)) {
+        Some(Ok(found)) => found,
+        Some(Err(failure)) if cx.is_remote() => return Err(failure),
         Some(Err(Failure::Refused(refusal))) => {
             cx.note(&format!("these are only the files here, without shared hooks: {}", refusal.message))?;
             Actions::default()
@@ -125,7 +125,7 @@ fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure
         _ => Actions::default(),
     };
     let Actions { hooks_dir, shared_hooks: shared, sources, .. } = running;
-    if sources.is_none() && cx.asks_other_member() {
+    if sources.is_none() && cx.is_remote() {
         let message = "that member runs an older release, which does not tell others its hooks";
         return Err(refuse(ErrorCode::VersionMismatch, message, "on that member: collective hooks list"));
     }

@@ -1,4 +1,4 @@
-//! `log` and `jobs`: what was done and changed, and what is under way, on all members.
+//! `collective log`: prints the audit log of actions and changes, merged from all members.
 
 mod history;
 mod summary;
@@ -7,27 +7,26 @@ mod table;
 use std::time::Duration;
 
 use clap::Args;
-use collective_api::{ErrorCode, Log, LogFilter, Outcome, Request, Response};
+use collective_api::{ErrorCode, Log, LogFilter, Outcome, Response, call};
 use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::name::MemberName;
-use serde::Serialize;
 
 use self::table::Table;
 use crate::context::clock::{Clock, ms_of};
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
 use crate::render::Form;
 
 /// How long the members may take to read their receipts.
-const ASK_WITHIN: Duration = Duration::from_secs(12);
+const LOG_TIMEOUT: Duration = Duration::from_secs(12);
 /// How many lines each member reads at least: without a beginning, and with one.
 const LINES_MIN: (usize, usize) = (10_000, 50_000);
 /// How far a summary looks back unless it is told.
 const SUMMARY_SINCE: &str = "24h";
 
-/// What `collective log` is told.
+/// The arguments of `collective log`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 collective log --since 18:00 --summary    the hand-over for the next shift
@@ -65,7 +64,7 @@ pub(crate) struct LogArgs {
 }
 
 /// Prints what was done and changed.
-pub(crate) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failure> {
     let clock = Clock::new();
     let since = args.since.as_deref().or(args.summary.then_some(SUMMARY_SINCE));
     let since = since.map(|text| clock.period(text, "--since")).transpose()?.map(|period| period.begin_ms);
@@ -90,11 +89,14 @@ pub(crate) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
     // Most entries have two lines, and managers have one.
     let last = Some(args.limit.saturating_mul(3).max(if since.is_some() { LINES_MIN.1 } else { LINES_MIN.0 }));
     let since_ms = since.unwrap_or_default();
-    let request = Request::Log { nodes: args.noderange.clone(), since_ms, last, filter: filter.clone() };
-    let Response::Log(mut log) = cx.ask(&request, ASK_WITHIN)? else { return Err(unexpected()) };
+    let request = call::Log { nodes: args.noderange.clone(), since_ms, last, filter: filter.clone() };
+    let mut log = cx.call(request, LOG_TIMEOUT)?;
     log.cut.entries = keep_latest(&mut log.entries, args.limit);
     let Some(lines) = &mut log.lines else { return print_earlier(cx, log, args) };
-    if let Some(nodes) = args.noderange.as_ref().filter(|_| args.grep.is_empty() && !args.failed) {
+    if let Some(nodes) = &args.noderange
+        && args.grep.is_empty()
+        && !args.failed
+    {
         let unread_ms = log.cut.unread_until.as_deref().and_then(ms_of).map_or(0, |at_ms| at_ms + 1_000);
         history::complete(cx, lines, nodes, since_ms.max(unread_ms), &filter);
     }
@@ -108,8 +110,11 @@ pub(crate) fn log(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
         summary::print(cx, table, (&log, since_ms), args.noderange.clone())?;
     } else if is_text {
         cx.print_text(&table.text(log.lines.iter().flatten()))?;
-        let is_empty = log.lines.as_ref().is_some_and(Vec::is_empty);
-        notes.extend(since.filter(|_| is_empty).map(|since| format!("nothing was found since {}", clock.words(since))));
+        if let Some(since) = since
+            && log.lines.as_ref().is_some_and(Vec::is_empty)
+        {
+            notes.push(format!("nothing was found since {}", clock.words(since)));
+        }
     } else {
         cx.print(&Response::Log(log), Form::Plain)?;
     }
@@ -165,58 +170,4 @@ fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String
         ));
     }
     notes
-}
-
-/// The answer of `jobs`, with `-o json`.
-#[derive(Debug, Serialize)]
-struct Jobs {
-    /// `collective.jobs/1`.
-    schema: &'static str,
-    jobs: Vec<Job>,
-}
-
-/// An action that is under way.
-#[derive(Debug, Serialize)]
-struct Job {
-    /// The member that runs it, or where its requester waits.
-    member: MemberName,
-    under_way: String,
-}
-
-/// Prints which actions are under way, on each member.
-pub(crate) fn jobs(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
-    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
-    let mut jobs = Vec::new();
-    let (alive, others): (Vec<_>, Vec<_>) = found.members.into_iter().partition(|member| member.state == "alive");
-    if !others.is_empty() {
-        let names = fold_for_people(others.iter().map(|member| member.name.as_str()));
-        cx.note(&format!("! {names} did not answer; what runs there is missing"))?;
-    }
-    for member in alive {
-        match cx.ask(&Request::Running { member: member.name.clone() }, ANSWER_TIMEOUT) {
-            Ok(Response::Ran(ran)) => {
-                let lines = ran.results.into_iter().flat_map(|result| result.output);
-                jobs.extend(lines.map(|under_way| Job { member: member.name.clone(), under_way }));
-            }
-            Ok(_) => return Err(unexpected()),
-            // Who may not ask about one member may ask about none.
-            Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
-                cx.note(&format!("{}: {}", member.name, refusal.message))?;
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-    if cx.format == Format::Jsonl {
-        jobs.iter().try_for_each(|job| cx.print_document(job, ""))?;
-    } else if cx.format == Format::Json {
-        cx.print_document(&Jobs { schema: "collective.jobs/1", jobs }, "")?;
-    } else if jobs.is_empty() {
-        cx.note("no action is under way")?;
-    } else {
-        let rows = jobs.into_iter().map(|job| vec![job.member.to_string(), job.under_way]).collect();
-        cx.print_table(&["MEMBER", "UNDER WAY"], rows)?;
-    }
-    Ok(0)
 }

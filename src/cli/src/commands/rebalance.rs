@@ -9,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::{
-    Balance, ErrorCode, HAND_OVER_MAX, NODES_UNASKED_MAX, NodeMoves, Refusal, Request, Response, StayingNodes,
+    Balance, ErrorCode, HAND_OVER_MAX, NODES_UNASKED_MAX, NodeMoves, Refusal, Request, Response, StayingNodes, call,
 };
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
 use crate::render::Form;
-use crate::shared::{SIGNALED, interrupted};
+use crate::signals::{SIGNALED, interrupted};
 
 /// How long the plan for a hundred thousand nodes may take on a slow machine.
 const PLAN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,7 +30,7 @@ const PLANS_MAX: u32 = 10;
 /// How often to check whether nodes are managed again.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// What `collective rebalance` is told.
+/// The arguments of `collective rebalance`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Nodes with collective.manager, or with the policy `ordered`, go to their first available
@@ -60,10 +60,10 @@ fn at_a_time(text: &str) -> Result<usize, String> {
 }
 
 /// Plans the moves, asks whether they are many, and makes them.
-pub(crate) fn rebalance(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result<u8, Failure> {
     exchange_first(cx)?;
-    let request = Request::PlanBalance { nodes: args.noderange.clone() };
-    let Response::Balance(plan) = cx.ask(&request, PLAN_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::PlanBalance { nodes: args.noderange.clone() };
+    let plan = cx.call(request, PLAN_TIMEOUT)?;
     if args.dry_run || plan.moves.is_empty() {
         cx.print(&Response::Balance(Balance { dry_run: args.dry_run, ..plan }), Form::Plain)?;
         return Ok(0);
@@ -104,7 +104,7 @@ pub(crate) fn rebalance(cx: &mut Context<'_, '_>, args: RebalanceArgs) -> Result
 
 /// Waits until the members know the same. The one that plans, or a manager, may not have heard of the last `undrain` yet.
 fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-    match cx.ask(&Request::Converge, ANSWER_TIMEOUT) {
+    match cx.request(&Request::Converge, ANSWER_TIMEOUT) {
         // One slow member is no reason to move nothing.
         Err(Failure::Refused(late)) if late.code == ErrorCode::TimedOut => {
             cx.note(&format!("{}; the plan may not follow the latest changes", late.message))
@@ -216,8 +216,8 @@ impl Work {
     /// Waits until nodes that others moved have arrived, and plans what is left to do then.
     fn plan_again(&mut self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
         wait_for_managers(cx, std::mem::take(&mut self.on_their_way).into_iter().map(|node| (node, None)).collect())?;
-        let request = Request::PlanBalance { nodes: self.selected.clone() };
-        let Response::Balance(plan) = cx.ask(&request, PLAN_TIMEOUT)? else { return Err(unexpected()) };
+        let request = call::PlanBalance { nodes: self.selected.clone() };
+        let plan = cx.call(request, PLAN_TIMEOUT)?;
         self.waiting = moves_of(&plan);
         // The new plan has these again, unless they are where they should be.
         self.refused.clear();
@@ -236,8 +236,8 @@ impl Work {
         let mut leaving = BTreeMap::new();
         for (to, nodes) in by_target {
             let nodes_to_move = nodes.keys().cloned().collect();
-            let request = Request::HandOver { nodes: nodes_to_move, to: to.clone(), wait: self.is_last_try };
-            let Response::Ran(ran) = cx.ask(&request, MOVE_TIMEOUT)? else { return Err(unexpected()) };
+            let request = call::HandOver { nodes: nodes_to_move, to: to.clone(), wait: self.is_last_try };
+            let ran = cx.call(request, MOVE_TIMEOUT)?;
             for result in ran.results {
                 let Some(from) = nodes.get(&result.node) else { continue };
                 match result.error {
@@ -325,23 +325,22 @@ fn wait_for_managers(
     let until = Instant::now() + cx.timeout.unwrap_or(MOVE_TIMEOUT);
     while !leaving.is_empty() {
         let nodes = fold(leaving.keys());
-        match cx.ask(&Request::Managers { nodes: Some(nodes.clone()), why: false }, ANSWER_TIMEOUT) {
-            Ok(Response::Managers(found)) if found.stale => {
+        match cx.call(call::Managers { nodes: Some(nodes.clone()), why: false }, ANSWER_TIMEOUT) {
+            Ok(found) if found.stale => {
                 let message = format!("quorum was lost while these nodes moved: {nodes}");
                 return Err(refuse(ErrorCode::NoQuorum, message, "collective status"));
             }
-            Ok(Response::Managers(found)) => {
+            Ok(found) => {
                 for status in found.nodes {
                     if status.manager.is_some() && leaving.get(&status.node) != Some(&status.manager) {
                         leaving.remove(&status.node);
                     }
                 }
             }
-            Ok(_) => return Err(unexpected()),
             // Somebody has removed a node.
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
-                let request = Request::ListNodes { nodes: None, stale: true };
-                let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+                let request = call::ListNodes { nodes: None, stale: true };
+                let found = cx.call(request, ANSWER_TIMEOUT)?;
                 let existing: BTreeSet<_> = found.nodes.into_iter().collect();
                 leaving.retain(|node, _| existing.contains(node));
             }

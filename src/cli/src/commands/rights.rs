@@ -4,17 +4,17 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 
 use clap::{Args, Subcommand};
-use collective_api::{ErrorCode, GrantedRight, Grantee, Request, Response, Right, Rights};
+use collective_api::{ErrorCode, GrantedRight, Grantee, Request, Response, Right, Rights, call};
 use collective_client::people::Account;
 use collective_client::transport::ADMIN_SOCKET;
 use nix::unistd::{Gid, Group, Uid, User};
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::options::Format;
 use crate::render::Form;
-use crate::shared::WRITE_TIMEOUT;
+use crate::timeouts::WRITE_TIMEOUT;
 
-/// What `collective rights` is told.
+/// The arguments of `collective rights`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
   look        ask for power, sensors, health and event logs; watch consoles; log and history
@@ -77,12 +77,12 @@ enum RightsAction {
 }
 
 /// Lists, changes or checks rights.
-pub(crate) fn rights(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, Failure> {
     match args.action.unwrap_or(RightsAction::List) {
         RightsAction::List => {
-            let found = ask(cx, &Request::Rights { person: None, right: None, nodes: None })?;
+            let found = cx.call(call::Rights { person: None, right: None, nodes: None }, ANSWER_TIMEOUT)?;
             let grantees: BTreeSet<_> = found.rights.iter().map(|granted| &granted.to).collect();
-            if !cx.asks_other_member() {
+            if !cx.is_remote() {
                 grantees.into_iter().filter_map(if_unknown).try_for_each(|note| cx.note(&note))?;
             }
             print(cx, found, "no rights are granted: only root and the group `collective` may do more than read")
@@ -98,15 +98,6 @@ pub(crate) fn rights(cx: &mut Context<'_, '_>, args: RightsArgs) -> Result<u8, F
             cx.change(&Request::Revoke { from: by_name(from), rights, nodes }, WRITE_TIMEOUT)
         }
         RightsAction::Check { user, right, noderange } => check(cx, user.as_deref(), right, noderange),
-    }
-}
-
-/// Fails as a request would for a missing right. That comes before a question to the user, and before a dry run.
-pub(crate) fn may(cx: &mut Context<'_, '_>, request: Request) -> Result<(), Failure> {
-    match cx.ask(&Request::May { question: Box::new(request) }, ANSWER_TIMEOUT) {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => Err(refusal.into()),
-        // Whatever else is wrong, the request itself will tell.
-        _ => Ok(()),
     }
 }
 
@@ -128,7 +119,7 @@ fn unknown_actions(cx: &mut Context<'_, '_>, rights: &[Right]) -> Vec<String> {
     let mut named: Vec<_> =
         rights.iter().filter_map(|it| if let Right::Run(action) = it { Some(action) } else { None }).collect();
     if !named.is_empty()
-        && let Some(Response::Actions(found)) = cx.ask_besides(&Request::Actions, ANSWER_TIMEOUT)
+        && let Some(found) = cx.call_optional(call::Actions, ANSWER_TIMEOUT)
     {
         named.retain(|action| !found.actions.iter().any(|known| known.action == **action));
         return named
@@ -169,20 +160,15 @@ fn check(
     let socket = std::fs::metadata(cx.socket().with_file_name(ADMIN_SOCKET));
     let user = person.user.clone();
     if uid == 0 || socket.is_ok_and(|socket| socket.uid() == uid || gids.contains(&socket.gid())) {
-        let nodes = ask(cx, &Request::Rights { person: None, right: None, nodes: None })?.nodes;
+        let nodes = cx.call(call::Rights { person: None, right: None, nodes: None }, ANSWER_TIMEOUT)?.nodes;
         cx.note(&format!("{user} is an administrator of this server: root, or in the group of {ADMIN_SOCKET}"))?;
         let all = GrantedRight { to: Grantee::User(user), right: Right::All, noderange: None, nodes, problem: None };
         return print(cx, Rights { rights: vec![all], nodes, ..Rights::default() }, "");
     }
     let groups = format!("{user} is in the groups {}", person.groups.join(", "));
-    let found = ask(cx, &Request::Rights { person: Some(person), right, nodes })?;
+    let found = cx.call(call::Rights { person: Some(person), right, nodes }, ANSWER_TIMEOUT)?;
     cx.note(&groups)?;
     print(cx, found, &format!("{user} has no rights, and may read nodes, attributes and status"))
-}
-
-fn ask(cx: &mut Context<'_, '_>, request: &Request) -> Result<Rights, Failure> {
-    let Response::Rights(found) = cx.ask(request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    Ok(found)
 }
 
 fn print(cx: &mut Context<'_, '_>, found: Rights, if_none: &str) -> Result<u8, Failure> {

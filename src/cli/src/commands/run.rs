@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
 use collective_api::{
-    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, only_read,
+    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, call, only_read,
 };
 use collective_types::name::NodeName;
 
@@ -24,13 +24,13 @@ use self::failures::Causes;
 use self::preview::Preview;
 use self::progress::Progress;
 pub(crate) use self::trailing::may_be_sent;
-use super::hardware::nodes_of;
-use super::rights;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::hints::with_socket;
+use crate::noderanges::nodes_of;
 use crate::options::{Format, Global, duration};
+use crate::permissions::check_permission;
 use crate::render::{self, Form};
-use crate::shared::{SIGNALED, interrupted};
+use crate::signals::{SIGNALED, interrupted};
 use crate::text::shown;
 
 /// How long the command may take. Each action has a deadline of its own.
@@ -89,7 +89,7 @@ impl RunOptions {
     }
 }
 
-/// What `collective run` is told.
+/// The arguments of `collective run`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The words after ACTION are its arguments. Put -- before the first one if it is also an option
@@ -152,7 +152,7 @@ impl Order {
 
     /// Fails if the user lacks the right for it.
     fn check_rights(&self, cx: &mut Context<'_, '_>) -> Result<(), Failure> {
-        rights::may(cx, Request::run(&self.nodes, &self.action, self.arguments.clone()))
+        check_permission(cx, Request::run(&self.nodes, &self.action, self.arguments.clone()))
     }
 
     /// Returns the action with its arguments.
@@ -195,18 +195,22 @@ impl Run {
         }
         let agreed = confirm::ask_first(cx, order, &manner)?;
         let is_paced = manner.at_once.is_some() || manner.every.is_some();
-        let deadline = cx.timeout.filter(|_| is_paced).map(|timeout| Instant::now() + timeout);
+        let deadline = if is_paced { cx.timeout.map(|timeout| Instant::now() + timeout) } else { None };
         exit_on_signal(cx, order.action.clone());
-        let is_in_action = cx.environment.contains_key("COLLECTIVE_ACTION");
-        let part_of =
-            cx.environment.get("COLLECTIVE_NODE").filter(|_| is_in_action).and_then(|it| NodeName::new(it).ok());
+        let part_of = match cx.environment.get("COLLECTIVE_NODE") {
+            Some(node) if cx.environment.contains_key("COLLECTIVE_ACTION") => NodeName::new(node).ok(),
+            _ => None,
+        };
         let (so_far, order) = (Progress::new(cx, manner.fold), order.clone());
         Ok(Some(Self { manner, order, agreed, deadline, part_of, so_far, meant: None }))
     }
 
     /// Returns the nodes that the user has said yes to, if this is the noderange of the question.
     fn agreed_nodes(&self, noderange: &str) -> Option<&[NodeName]> {
-        self.agreed.as_ref().filter(|_| noderange == self.order.nodes).map(|agreed| &agreed.nodes[..])
+        match &self.agreed {
+            Some(agreed) if noderange == self.order.nodes => Some(&agreed.nodes),
+            _ => None,
+        }
     }
 
     /// Returns the nodes of a noderange that are to be hit.
@@ -249,7 +253,7 @@ impl Run {
         let request = self.request(order, nodes, number);
         let answer = match &mut self.so_far {
             Some(so_far) => so_far.ask(cx, &request, RUN_TIMEOUT),
-            None => cx.ask(&request, RUN_TIMEOUT),
+            None => cx.request(&request, RUN_TIMEOUT),
         };
         let mut ran = match answer {
             Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
@@ -264,8 +268,7 @@ impl Run {
                 return Err(refuse(refusal.code, message, hint));
             }
             Err(failure) => return Err(failure),
-            Ok(Response::Ran(ran)) => ran,
-            Ok(_) => return Err(unexpected()),
+            Ok(response) => Ran::try_from(response)?,
         };
         let left = limit.saturating_sub(start.elapsed());
         failover::run_on_late_nodes(cx, &mut ran, left, |nodes| self.request(order, nodes, number))?;
@@ -316,8 +319,9 @@ impl Run {
             // The one line of an action that has failed is its cause. What a command of the user prints stays as it is.
             let has_failed = result.status.is_some_and(|status| status != 0) && self.order.action != "shell";
             let lines: Vec<_> = result.lines(true).collect();
-            let cause = lines.first().filter(|_| has_failed && lines.len() == 1);
-            match (cause, trouble(result).filter(|_| !is_verdict || result.error.is_some())) {
+            let cause = if has_failed && lines.len() == 1 { lines.first() } else { None };
+            let problem = if is_verdict && result.error.is_none() { None } else { trouble(result) };
+            match (cause, problem) {
                 (Some(cause), Some(trouble)) if changes => said.add(&result.node, format!("{cause} ({trouble})")),
                 (cause, trouble) => {
                     cause.into_iter().for_each(|cause| said.add(&result.node, (*cause).to_owned()));
@@ -347,9 +351,10 @@ impl Run {
         let others: Vec<_> = ran.results.iter().filter(|result| !told.contains(&result.node)).collect();
         if fold {
             cx.io.stderr.write_all(render::folded(&others, true).as_bytes())?;
-        }
-        for result in others.iter().filter(|_| !fold) {
-            result.lines(true).try_for_each(|line| writeln!(cx.io.stderr, "{}: {line}", result.node))?;
+        } else {
+            for result in &others {
+                result.lines(true).try_for_each(|line| writeln!(cx.io.stderr, "{}: {line}", result.node))?;
+            }
         }
         for (nodes, cause) in common.into_iter().chain(troubles.into_lines()) {
             writeln!(cx.io.stderr, "{}: {}", failures::named(&nodes), shown(&cause))?;
@@ -401,10 +406,8 @@ fn with_options_first(nodes: &str, action: &str, arguments: &[String]) -> Option
 /// Adds a hint to the refusal if the action was given before the nodes.
 fn with_order_hint(cx: &mut Context<'_, '_>, request: &Request, refusal: Refusal) -> Refusal {
     let Request::Run { nodes, action, .. } = request else { return refusal };
-    match cx.ask(&Request::Expand { expression: action.clone(), stale: true }, ANSWER_TIMEOUT) {
-        Ok(Response::Nodes(_)) => {
-            Refusal { hint: format!("the nodes come first: collective run {action} {nodes}"), ..refusal }
-        }
+    match cx.call(call::Expand { expression: action.clone(), stale: true }, ANSWER_TIMEOUT) {
+        Ok(_) => Refusal { hint: format!("the nodes come first: collective run {action} {nodes}"), ..refusal },
         _ => refusal,
     }
 }
@@ -440,19 +443,15 @@ fn exit_code(ran: &Ran) -> u8 {
 
 /// Returns the actions of this member; none if it does not say.
 fn known_actions(cx: &mut Context<'_, '_>) -> Vec<ActionSummary> {
-    match cx.ask_besides(&Request::Actions, ANSWER_TIMEOUT) {
-        Some(Response::Actions(found)) => found.actions,
-        _ => Vec::new(),
-    }
+    cx.call_optional(call::Actions, ANSWER_TIMEOUT).map(|found| found.actions).unwrap_or_default()
 }
 
 /// Lists the actions, and the errors in definitions.
 fn list_actions(cx: &mut Context<'_, '_>, nodes: String) -> Result<u8, Failure> {
     let request = Request::run(nodes, LIST_ACTIONS, Vec::new());
-    let response = cx.ask(&request, RUN_TIMEOUT)?;
-    let Response::Ran(ran) = &response else { return Err(unexpected()) };
+    let ran = &Ran::try_from(cx.request(&request, RUN_TIMEOUT)?)?;
     if matches!(cx.format, Format::Json | Format::Jsonl) {
-        cx.print(&response, Form::Plain)?;
+        cx.print(&Response::Ran(ran.clone()), Form::Plain)?;
         return Ok(exit_code(ran));
     }
     // Most managers have the same actions.

@@ -76,8 +76,10 @@ impl Clock {
         let (word, time) = text.split_once([' ', 'T'])?;
         let time = time_of_day(time.trim())?;
         // A date with seconds is RFC 3339 without its zone, which is UTC.
-        let is_rfc = time.1 == 1 && word.contains('-');
-        on(day(word).filter(|_| !is_rfc)?, time)
+        if time.1 == 1 && word.contains('-') {
+            return None;
+        }
+        on(day(word)?, time)
     }
 
     fn format(&self, at_ms: u64, pattern: &str) -> String {

@@ -1,6 +1,7 @@
 //! Tests of the command line with a fake daemon, over real sockets.
 
 mod hints;
+mod imports;
 mod input;
 mod outcomes;
 mod printing;

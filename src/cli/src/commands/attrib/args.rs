@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 use collective_api::Wait;
 
-use crate::commands::history::{HistoryArgs, UndoArgs};
+use super::conflicts::ConflictsArgs;
+use super::history::HistoryArgs;
+use super::undo::UndoArgs;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -62,13 +64,7 @@ pub(crate) struct AttribArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum AttribAction {
     /// Show the values that concurrent writers left
-    Conflicts {
-        /// Only on these nodes
-        noderange: Option<String>,
-        /// Without quorum, read this member's own copy, which may be out of date
-        #[arg(long)]
-        stale: bool,
-    },
+    Conflicts(ConflictsArgs),
     /// Show the changes of a node or group, with author and time
     History(HistoryArgs),
     /// Undo the last change of a node or group

@@ -10,8 +10,8 @@ pub(super) fn pairs(line: &str) -> Result<Vec<String>, String> {
     let mut pairs = Vec::new();
     let mut rest = line.trim();
     while !rest.is_empty() {
-        let is_pair = rest.find('=').is_some_and(|at| at > 0 && !rest[..at].contains(char::is_whitespace));
-        let Some((name, after)) = rest.split_once('=').filter(|_| is_pair) else {
+        let is_name = |name: &str| !name.is_empty() && !name.contains(char::is_whitespace);
+        let Some((name, after)) = rest.split_once('=').filter(|(name, _)| is_name(name)) else {
             return Err(format!("{rest:?} is not an assignment"));
         };
         let (value, next) = match quoted(after) {

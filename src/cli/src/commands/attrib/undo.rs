@@ -1,37 +1,16 @@
-//! `attrib history` and `attrib undo`: list what was written for a node or group, and undo it.
+//! `collective attrib undo`: reverts the last change of a node or group, or a change named in the history.
 
 use clap::Args;
-use collective_api::{ErrorCode, History, NODES_UNASKED_MAX, Request, Response, Target, Undone, owner_of};
-use collective_types::name::GroupName;
+use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, Undone, call, owner_of};
 
+use super::history::subject;
 use crate::context::clock::Clock;
-use crate::context::{Context, Failure, refuse, unexpected};
-use crate::render::Form;
-use crate::shared::{OWN_COPY, PAST_TIMEOUT, is_attended};
+use crate::context::{Context, Failure, refuse};
+use crate::prompts::is_interactive;
 use crate::text::{Text, shown};
+use crate::timeouts::HISTORY_TIMEOUT;
 
-/// Whose history is meant, and of which attributes.
-#[derive(Debug, Args)]
-struct SubjectArgs {
-    /// The group, instead of a node
-    #[arg(long, value_name = "GROUP")]
-    group: Option<String>,
-    /// The node, then attributes; all when left out
-    #[arg(value_name = "NODE|ATTR", required_unless_present = "group")]
-    words: Vec<String>,
-}
-
-/// What `collective attrib history` is told.
-#[derive(Debug, Args)]
-pub(crate) struct HistoryArgs {
-    #[command(flatten)]
-    of: SubjectArgs,
-    /// Without quorum, answer from this member's own copy
-    #[arg(long)]
-    stale: bool,
-}
-
-/// What `collective attrib undo` is told.
+/// The arguments of `collective attrib undo`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 With --change and no node, it undoes everything that the change touched, with a noderange its part
@@ -55,39 +34,11 @@ pub(crate) struct UndoArgs {
     dry_run: bool,
 }
 
-/// Returns the node or group that is meant, and the attributes. Without any, a whole change is meant.
-fn subject(group: Option<&String>, words: &[String]) -> Result<(Target, Vec<String>), Failure> {
-    let (target, names) = match (group, words.split_first()) {
-        (Some(group), _) => {
-            let wrong = |error| refuse(ErrorCode::BadData, format!("{error}"), "collective group list");
-            (Target::Group(GroupName::new(group).map_err(wrong)?), words)
-        }
-        (None, Some((node, names))) => (Target::Nodes(node.clone()), names),
-        (None, None) => (Target::Nodes(String::new()), words),
-    };
-    Ok((target, names.to_vec()))
-}
-
-/// Prints what was written.
-pub(crate) fn show(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Failure> {
-    let (target, names) = subject(args.of.group.as_ref(), &args.of.words)?;
-    let response = cx.ask(&Request::History { target, names, stale: args.stale }, PAST_TIMEOUT)?;
-    if matches!(&response, Response::History(history) if history.stale) {
-        cx.note_stale(None, OWN_COPY)?;
-    }
-    if let Response::History(History { incomplete_until: Some(until), .. }) = &response {
-        let why = "too old, made while this member was away, or its files are damaged";
-        cx.note(&format!("changes until {until} may be missing: {why}"))?;
-    }
-    cx.print(&response, Form::Plain)?;
-    Ok(0)
-}
-
 /// Restores the values that attributes had before a change.
-pub(crate) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failure> {
     let (target, names) = subject(args.group.as_ref(), &args.words)?;
-    let request = Request::PlanUndo { target, names, change: args.change.clone() };
-    let Response::UndoPlan(plan) = cx.ask(&request, PAST_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::PlanUndo { target, names, change: args.change.clone() };
+    let plan = cx.call(request, HISTORY_TIMEOUT)?;
     for note in &plan.notes {
         cx.note(note)?;
     }
@@ -99,7 +50,7 @@ pub(crate) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
             cx.print_text(&Text::of_lines([plan.message]))?;
         }
         for request in plan.requests.iter().filter_map(tried) {
-            cx.change(&request, PAST_TIMEOUT)?;
+            cx.change(&request, HISTORY_TIMEOUT)?;
         }
         return Ok(0);
     }
@@ -108,10 +59,17 @@ pub(crate) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
         return Err(refuse(ErrorCode::NeedsForce, plan.message, "look with --dry-run, then insist with --yes"));
     }
     let is_of_other = plan.undone.as_ref().is_some_and(|it| owner_of(&author(it)) != owner_of(&cx.signature()));
-    let of_other = undone.as_ref().filter(|_| is_of_other).map(|undone| format!("this is not your change: {undone}"));
+    let mut reasons = Vec::new();
     // Scripts cannot answer, and go on.
-    let asked = of_other.filter(|_| is_attended(cx));
-    let reasons: Vec<_> = asked.into_iter().chain((plan.nodes > NODES_UNASKED_MAX).then_some(plan.message)).collect();
+    if let Some(undone) = &undone
+        && is_of_other
+        && is_interactive(cx)
+    {
+        reasons.push(format!("this is not your change: {undone}"));
+    }
+    if plan.nodes > NODES_UNASKED_MAX {
+        reasons.push(plan.message);
+    }
     let reasons = reasons.join("; ");
     if !args.yes && !reasons.is_empty() && !cx.confirm(&format!("{}. Go on?", shown(&reasons)))? {
         return Err(refuse(ErrorCode::NeedsForce, reasons, "look with --dry-run, then insist with --yes"));
@@ -124,20 +82,27 @@ pub(crate) fn undo(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Fail
             Request::RemoveNodes { nodes, dry_run, .. } => Request::RemoveNodes { nodes, dry_run, yes: true },
             request => request,
         };
-        let response = match (cx.ask(&request, PAST_TIMEOUT), request) {
+        let response = match (cx.request(&request, HISTORY_TIMEOUT), request) {
             // A definition names secrets and addresses. If the daemon takes them from the history, that needs no right to them.
             (Err(Failure::Refused(refusal)), Request::DefineNodes { nodes, .. })
                 if refusal.code == ErrorCode::Permission =>
             {
-                cx.ask(&Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false }, PAST_TIMEOUT)
+                cx.request(
+                    &Request::Undo { change: plan.undoes.clone(), nodes: Some(nodes), dry_run: false },
+                    HISTORY_TIMEOUT,
+                )
             }
             (answer, _) => answer,
         }?;
         is_idle &= matches!(&response, Response::Done(done) if done.message.starts_with("nothing changed"));
         cx.print_change(&response)?;
     }
-    let whose = if is_of_other { " (not your change)" } else { "" };
-    undone.iter().filter(|_| !is_idle).try_for_each(|undone| cx.note(&format!("undone: {undone}{whose}")))?;
+    if let Some(undone) = undone
+        && !is_idle
+    {
+        let whose = if is_of_other { " (not your change)" } else { "" };
+        cx.note(&format!("undone: {undone}{whose}"))?;
+    }
     Ok(0)
 }
 

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{Attributes, EntityAttributes, ErrorCode, EventKind, Request, Response, Target};
+use collective_api::{Attributes, EntityAttributes, ErrorCode, EventKind, Request, Response, Target, call};
 use collective_types::name::NodeName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::polling::{is_transient, pause};
 use crate::render::Form;
-use crate::shared::{may_pass, pause};
 
 /// How often to check for changes.
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -25,7 +25,7 @@ pub(super) fn watch(cx: &mut Context<'_, '_>, request: &Request, form: Form) -> 
             Ok(None) => continue,
             Ok(Some(seq)) => last = seq,
             // A restarted daemon counts its events from the beginning.
-            Err(Failure::Refused(refusal)) if may_pass(&refusal) => {
+            Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
                 last = 0;
                 continue;
             }
@@ -39,7 +39,7 @@ pub(super) fn watch(cx: &mut Context<'_, '_>, request: &Request, form: Form) -> 
         };
         let now = match now {
             // Another node may have been removed meanwhile. Its event follows.
-            Err(Failure::Refused(refusal)) if may_pass(&refusal) || refusal.code == ErrorCode::NotFound => continue,
+            Err(Failure::Refused(refusal)) if is_transient(&refusal) || refusal.code == ErrorCode::NotFound => continue,
             now => now?,
         };
         let changed = Attributes { nodes: difference(&shown.nodes, &now.nodes), ..now.clone() };
@@ -51,21 +51,16 @@ pub(super) fn watch(cx: &mut Context<'_, '_>, request: &Request, form: Form) -> 
 }
 
 fn read(cx: &mut Context<'_, '_>, request: &Request) -> Result<Attributes, Failure> {
-    match cx.ask(request, ANSWER_TIMEOUT)? {
-        Response::Attributes(found) => Ok(found),
-        _ => Err(unexpected()),
-    }
+    Ok(Attributes::try_from(cx.request(request, ANSWER_TIMEOUT)?)?)
 }
 
 /// Reads the attributes of those nodes that still exist, after a node that the request names was removed.
 fn read_remaining(cx: &mut Context<'_, '_>, request: &Request, shown: &Attributes) -> Result<Attributes, Failure> {
     let mut request = request.clone();
     let (Request::Attributes { target, stale, .. } | Request::Reveal { target, stale, .. }) = &mut request else {
-        return Err(unexpected());
+        return Err(refuse(ErrorCode::Internal, "only current attributes can be watched", ""));
     };
-    let Response::Nodes(found) = cx.ask(&Request::ListNodes { nodes: None, stale: *stale }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
+    let found = cx.call(call::ListNodes { nodes: None, stale: *stale }, ANSWER_TIMEOUT)?;
     let exists: BTreeSet<&str> = found.nodes.iter().map(NodeName::as_str).collect();
     let remaining: Vec<&str> =
         shown.nodes.iter().map(|shown| shown.node.as_str()).filter(|name| exists.contains(name)).collect();
@@ -78,11 +73,9 @@ fn read_remaining(cx: &mut Context<'_, '_>, request: &Request, shown: &Attribute
 
 /// Returns the number of the last event about changed attributes.
 fn last_change(cx: &mut Context<'_, '_>, after: Option<u64>) -> Result<Option<u64>, Failure> {
-    let request = Request::Events { after, kinds: vec![EventKind::AttributeChanged], limit: Some(1) };
-    match cx.ask(&request, ANSWER_TIMEOUT)? {
-        Response::Events(found) => Ok(found.events.last().map(|event| event.seq)),
-        _ => Err(unexpected()),
-    }
+    let request = call::Events { after, kinds: vec![EventKind::AttributeChanged], limit: Some(1) };
+    let found = cx.call(request, ANSWER_TIMEOUT)?;
+    Ok(found.events.last().map(|event| event.seq))
 }
 
 /// Returns the attributes that have changed. Removed attributes have no value.

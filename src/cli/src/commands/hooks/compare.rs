@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, OwnFile, Request, Response, Sources};
+use collective_api::{ErrorCode, OwnFile, Sources, call};
 use collective_types::name::MemberName;
 use serde::Serialize;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::format::{fold_for_people, table};
 
 /// The checksums of one member's files, by their names.
@@ -32,14 +32,12 @@ struct Version {
 
 /// Asks every member for its files, and prints those that differ.
 pub(super) fn compare(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
-    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
+    let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
     let (mut known, mut not_compared) = (BTreeMap::new(), Vec::new());
     for member in found.members {
-        let request = Request::At { member: member.name.clone(), question: Box::new(Request::Actions) };
-        let sources = match (member.state == "alive").then(|| cx.ask(&request, ANSWER_TIMEOUT)) {
-            Some(Ok(Response::Actions(found))) => found.sources.ok_or("it runs an older release"),
+        let request = call::At { member: member.name.clone(), call: call::Actions };
+        let sources = match (member.state == "alive").then(|| cx.call(request, ANSWER_TIMEOUT)) {
+            Some(Ok(found)) => found.sources.ok_or("it runs an older release"),
             Some(Err(Failure::Refused(refusal))) if refusal.code == ErrorCode::Permission => return Err(refusal.into()),
             _ => Err("it does not answer"),
         };

@@ -1,9 +1,9 @@
 //! Changes of a few nodes that have no receipt: a member of an earlier release made them, or their receipts are gone.
 
-use collective_api::{History, LineKind, LogFilter, LogLine, PastValue, Request, Response, Target};
+use collective_api::{History, LineKind, LogFilter, LogLine, PastValue, Target, call};
 use collective_types::name::{MemberName, NodeName};
 
-use super::ASK_WITHIN;
+use super::LOG_TIMEOUT;
 use crate::context::clock::ms_of;
 use crate::context::{ANSWER_TIMEOUT, Context};
 
@@ -22,12 +22,16 @@ pub(super) fn complete(
     since_ms: u64,
     filter: &LogFilter,
 ) {
-    let expand = Request::Expand { expression: nodes.to_owned(), stale: true };
-    let Some(Response::Nodes(found)) = cx.ask_besides(&expand, ANSWER_TIMEOUT) else { return };
+    let expand = call::Expand { expression: nodes.to_owned(), stale: true };
+    let Some(found) = cx.call_optional(expand, ANSWER_TIMEOUT) else { return };
+    if found.nodes.len() > NODES_MAX {
+        lines.sort_by_key(|line| line.at_ms);
+        return;
+    }
     let mut more: Vec<(LogLine, Vec<&str>)> = Vec::new();
-    for node in found.nodes.iter().filter(|_| found.nodes.len() <= NODES_MAX) {
-        let request = Request::History { target: Target::Nodes(node.to_string()), names: Vec::new(), stale: true };
-        let Some(Response::History(history)) = cx.ask_besides(&request, ASK_WITHIN) else { continue };
+    for node in &found.nodes {
+        let request = call::History { target: Target::Nodes(node.to_string()), names: Vec::new(), stale: true };
+        let Some(history) = cx.call_optional(request, LOG_TIMEOUT) else { continue };
         for line in history.written.chunk_by(|a, b| a.change == b.change).filter_map(|values| line_of(node, values)) {
             let is_wanted = line.at_ms >= since_ms
                 && filter.until_ms.is_none_or(|until| line.at_ms < until)

@@ -1,7 +1,7 @@
 //! `log --summary`: the hand-over for the next shift. What was done, what failed, what is off or reserved, and what is wrong.
 
 use collective_api::{
-    ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, Request, ReservedNodes, Response, STATE_UNKNOWN,
+    ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, ReservedNodes, STATE_UNKNOWN, call,
 };
 use collective_types::count::count;
 use collective_types::name::MemberName;
@@ -9,8 +9,8 @@ use collective_types::time::{WallTime, time_text};
 use serde::Serialize;
 
 use super::table::Table;
-use crate::commands::watch::judge;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::health::evaluate_health;
 use crate::text::Text;
 
 /// The states that the next shift should know of.
@@ -52,9 +52,8 @@ pub(super) fn print(
     (log, since_ms): (&Log, u64),
     nodes: Option<String>,
 ) -> Result<(), Failure> {
-    let machines = match cx.ask(&Request::Machines { nodes, each: false }, ANSWER_TIMEOUT) {
-        Ok(Response::Machines(found)) => found,
-        Ok(_) => return Err(unexpected()),
+    let machines = match cx.call(call::Machines { nodes, each: false }, ANSWER_TIMEOUT) {
+        Ok(found) => found,
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
             return Err(refuse(
                 refusal.code,
@@ -64,8 +63,8 @@ pub(super) fn print(
         }
         Err(failure) => return Err(failure),
     };
-    let Response::Status(status) = cx.ask(&Request::Status, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    let (verdict, findings, _) = judge(&status);
+    let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let (verdict, findings, _) = evaluate_health(&status);
     let lines =
         |is_meant: &dyn Fn(&LogLine) -> bool| log.lines.iter().flatten().filter(|it| is_meant(it)).cloned().collect();
     let states = machines.summary.states;

@@ -86,15 +86,19 @@ impl Table<'_> {
 
     /// Shortens a noderange, if possible after one of its parts.
     pub(super) fn nodes(self, range: &str) -> String {
-        let Some((end, _)) = range.char_indices().nth(NODES_CHARS_MAX).filter(|_| !self.is_wide) else {
-            return range.to_owned();
-        };
-        format!("{}...", &range[..range[..end].rfind(',').map_or(end, |comma| comma + 1)])
+        match range.char_indices().nth(NODES_CHARS_MAX) {
+            Some((end, _)) if !self.is_wide => {
+                format!("{}...", &range[..range[..end].rfind(',').map_or(end, |comma| comma + 1)])
+            }
+            _ => range.to_owned(),
+        }
     }
 
     fn cut(self, text: &str, most: usize) -> String {
-        let end = text.char_indices().nth(most).filter(|_| !self.is_wide);
-        end.map_or_else(|| text.to_owned(), |(end, _)| format!("{}...", &text[..end]))
+        match text.char_indices().nth(most) {
+            Some((end, _)) if !self.is_wide => format!("{}...", &text[..end]),
+            _ => text.to_owned(),
+        }
     }
 }
 

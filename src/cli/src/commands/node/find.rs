@@ -1,8 +1,9 @@
-//! `node find`: the node of which somebody knows only an address, a serial number or the like.
+//! `collective node find`: searches for nodes by IP address, serial number, MAC address or any other value.
 
 use std::collections::BTreeSet;
 
-use collective_api::{Attributes, EntityAttributes, ErrorCode, Nodes, Request, Response, Target};
+use clap::Args;
+use collective_api::{Attributes, EntityAttributes, ErrorCode, Nodes, Response, Target, call};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, CONTROLLER};
@@ -10,10 +11,10 @@ use collective_nodes::search_key::SearchKey;
 use collective_types::name::NodeName;
 use serde::Serialize;
 
-use crate::context::{Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, OWN_COPY, refuse};
 use crate::options::Format;
 use crate::render::Form;
-use crate::shared::{MANY_TIMEOUT, OWN_COPY};
+use crate::timeouts::MANY_TIMEOUT;
 
 /// The attributes that tell one machine from all others. The rest is only read if these do not have the text.
 const IDENTIFYING: [&str; 6] = ["id.serial", "id.uuid", CONTROLLER, "net.*_address", "net.*hwaddr", "net.*hostname"];
@@ -43,8 +44,19 @@ struct Hit {
     note: Option<String>,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct FindArgs {
+    /// What is known of the node; if nothing is equal to it, a part of a value will do
+    text: String,
+    /// Without quorum, read this member's own copy, which may be out of date
+    #[arg(long)]
+    stale: bool,
+}
+
 /// Prints the nodes that have a text as their name or among their values.
-pub(crate) fn find(cx: &mut Context<'_, '_>, text: &str, stale: bool) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: FindArgs) -> Result<u8, Failure> {
+    let text = args.text.as_str();
+    let stale = args.stale;
     if text.trim().is_empty() {
         return Err(refuse(ErrorCode::Usage, "there is nothing to look for", "collective node find 10.0.1.1"));
     }
@@ -78,11 +90,8 @@ pub(crate) fn find(cx: &mut Context<'_, '_>, text: &str, stale: bool) -> Result<
 
 /// Returns these attributes of all nodes; all attributes if none is named.
 fn read(cx: &mut Context<'_, '_>, names: Vec<String>, stale: bool) -> Result<Attributes, Failure> {
-    let request = Request::Attributes { target: Target::Nodes(EVERYTHING.to_owned()), names, blame: false, stale };
-    match cx.ask(&request, MANY_TIMEOUT)? {
-        Response::Attributes(found) => Ok(found),
-        _ => Err(unexpected()),
-    }
+    let request = call::Attributes { target: Target::Nodes(EVERYTHING.to_owned()), names, blame: false, stale };
+    cx.call(request, MANY_TIMEOUT)
 }
 
 /// Returns the names and values that `fits` accepts. It gets the attribute and the value.

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::corrections::Corrections;
 use self::progress::Progress;
-use crate::context::{Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, refuse};
 use crate::options::Format;
 
 /// How long an import may take.
@@ -34,7 +34,7 @@ const DUMP_FILES: [&str; 3] = ["main.json", "main.yaml", "main.yml"];
 /// The file beside it that contains the key of its secrets.
 const KEY_FILES: [&str; 3] = ["keys.json", "keys.yaml", "keys.yml"];
 
-/// What `collective node import` is told.
+/// The arguments of `collective node import`.
 #[derive(Debug, Args)]
 #[command(after_long_help = HELP)]
 pub(crate) struct ImportArgs {
@@ -130,7 +130,7 @@ impl From<ImportArg> for FileFormat {
 }
 
 /// Imports an inventory.
-pub(crate) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
     let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };
@@ -184,9 +184,9 @@ pub(crate) fn import(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, 
     let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
     let progress =
         is_shown.then(|| Progress::start(cx.socket().to_owned(), Arc::clone(&request), file.display().to_string()));
-    let answer = cx.ask(&request, IMPORT_TIMEOUT);
+    let answer = cx.request(&request, IMPORT_TIMEOUT);
     drop(progress);
-    let Response::Done(mut done) = answer? else { return Err(unexpected()) };
+    let mut done = Done::try_from(answer?)?;
     if is_shown {
         let is_told =
             |note: &String| note.starts_with("read as ") || note.starts_with("guessed: ") || told.contains(note);
@@ -263,7 +263,8 @@ pub(crate) fn note_undo(done: &mut Done) {
     if let (Some(change), Some(at)) = (&done.change, done.notes.iter().position(|note| note.starts_with("  and "))) {
         done.notes.insert(at + 1, format!("  all earlier values: collective attrib undo --change {change} --dry-run"));
     }
-    if let Some(change) = done.change.as_ref().filter(|_| !done.notes.iter().any(|note| note.starts_with("to undo it")))
+    if let Some(change) = &done.change
+        && !done.notes.iter().any(|note| note.starts_with("to undo it"))
     {
         done.notes.push(format!("to undo it: collective attrib undo --change {change}"));
     }

@@ -1,25 +1,36 @@
-//! `node rename`: one node, or several, whose new names an expression makes. `group rename`: one group.
+//! `collective node rename`: renames one node, or several whose new names are computed by an expression.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Attributes, ErrorCode, Request, Response, Target};
+use clap::Args;
+use collective_api::{Attributes, ErrorCode, Request, Target, call};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
-use crate::shared::WRITE_TIMEOUT;
+use crate::timeouts::WRITE_TIMEOUT;
 
 /// Attributes whose values are names of other nodes.
 const REFERENCES: [&str; 4] = ["net.*switch", "power.*pdu", "enclosure.manager", "enclosure.extends"];
 /// The command that shows the names in use.
 const LIST: &str = "collective node list";
 
+#[derive(Debug, Args)]
+pub(crate) struct RenameArgs {
+    /// The node; several if the new name is an expression
+    node: String,
+    /// The new name, or an expression such as 'web{n1}'
+    to: String,
+}
+
 /// Renames a node, or every node of a noderange if the new name is an expression, such as `web{n1}`.
-pub(crate) fn rename(cx: &mut Context<'_, '_>, nodes: &str, to: &str) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: RenameArgs) -> Result<u8, Failure> {
+    let nodes = args.node.as_str();
+    let to = args.to.as_str();
     let wrong = |problem: String| refuse(ErrorCode::BadData, problem, LIST);
     let renames = match Expression::parse(to).map_err(|error| wrong(error.to_string()))? {
         Some(expression) => new_names(cx, nodes, &expression)?,
@@ -46,36 +57,28 @@ pub(crate) fn rename(cx: &mut Context<'_, '_>, nodes: &str, to: &str) -> Result<
     outcome
 }
 
-/// Renames a group.
-pub(crate) fn rename_group(cx: &mut Context<'_, '_>, group: &str, to: &str) -> Result<u8, Failure> {
-    let name = |text: &str| {
-        GroupName::new(text).map_err(|error| refuse(ErrorCode::BadData, error.to_string(), "collective group list"))
-    };
-    cx.change(&Request::RenameGroup { group: name(group)?, to: name(to)? }, WRITE_TIMEOUT)
-}
-
 /// Returns each node with its new name. All are checked before the first node is renamed.
 fn new_names(
     cx: &mut Context<'_, '_>,
     nodes: &str,
     expression: &Expression,
 ) -> Result<Vec<(NodeName, NodeName)>, Failure> {
-    let request = Request::Expand { expression: nodes.to_owned(), stale: false };
-    let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::Expand { expression: nodes.to_owned(), stale: false };
+    let found = cx.call(request, ANSWER_TIMEOUT)?;
     let nodes = found.nodes;
     let names: Vec<String> = expression.attributes().into_iter().map(str::to_owned).collect();
     let attributes = if names.is_empty() || nodes.is_empty() {
         Attributes::default()
     } else {
         let target = Target::Nodes(nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(","));
-        let request = Request::Attributes { target, names, blame: false, stale: false };
-        let Response::Attributes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+        let request = call::Attributes { target, names, blame: false, stale: false };
+        let found = cx.call(request, ANSWER_TIMEOUT)?;
         found
     };
     let values: BTreeMap<&str, _> =
         attributes.nodes.iter().map(|found| (found.node.as_str(), &found.attributes)).collect();
-    let request = Request::ListNodes { nodes: None, stale: false };
-    let Response::Nodes(existing) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::ListNodes { nodes: None, stale: false };
+    let existing = cx.call(request, ANSWER_TIMEOUT)?;
     let mut taken: BTreeSet<NodeName> = existing.nodes.into_iter().collect();
     let mut renamed = Vec::new();
     for node in &nodes {
@@ -100,8 +103,8 @@ fn new_names(
 fn note_references(cx: &mut Context<'_, '_>, renames: &BTreeMap<&str, &str>) -> Result<(), Failure> {
     let names = REFERENCES.map(str::to_owned).to_vec();
     let target = Target::Nodes(EVERYTHING.to_owned());
-    let request = Request::Attributes { target, names, blame: true, stale: true };
-    let Ok(Response::Attributes(found)) = cx.ask(&request, ANSWER_TIMEOUT) else { return Ok(()) };
+    let request = call::Attributes { target, names, blame: true, stale: true };
+    let Ok(found) = cx.call(request, ANSWER_TIMEOUT) else { return Ok(()) };
     let mut places: BTreeMap<(&AttributeName, Option<&GroupName>, &str), Vec<&str>> = BTreeMap::new();
     for entity in &found.nodes {
         for (attribute, value) in &entity.attributes {

@@ -5,10 +5,9 @@ use collective_types::count::count;
 
 use super::preview::Preview;
 use super::{Order, RunOptions, known_actions};
-use crate::commands::data;
-use crate::commands::hardware::nodes_of;
 use crate::context::{Context, Failure, refuse};
-use crate::shared::{ask_above, is_attended};
+use crate::noderanges::{nodes_of, note_expansion};
+use crate::prompts::{confirm_node_limit, is_interactive};
 
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
 pub(super) fn ask_first(
@@ -20,17 +19,17 @@ pub(super) fn ask_first(
         if let Some(agreed) = ask_at_terminal(cx, order, manner)? {
             return Ok(Some(agreed));
         }
-        if !ask_above(cx, manner.maxnodes, &order.nodes)? && !is_attended(cx) {
+        if !confirm_node_limit(cx, manner.maxnodes, &order.nodes)? && !is_interactive(cx) {
             refuse_very_many(cx, order)?;
         }
     }
-    data::note_expansion(cx, &order.nodes, "means")?;
+    note_expansion(cx, &order.nodes, "means")?;
     Ok(None)
 }
 
 /// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.
 fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &RunOptions) -> Result<Option<Preview>, Failure> {
-    if !is_attended(cx) {
+    if !is_interactive(cx) {
         return Ok(None);
     }
     let nodes = match nodes_of(cx, &order.nodes) {

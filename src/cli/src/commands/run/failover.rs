@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{ActionResult, ErrorCode, Managers, Ran, Request, Response};
+use collective_api::{ActionResult, ErrorCode, Managers, Ran, Request, call};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 
 /// How long to wait for a manager. After a change of attributes it takes about two seconds.
 const WITHIN: Duration = Duration::from_secs(5);
@@ -30,10 +30,9 @@ pub(super) fn run_on_late_nodes(
         return Ok(());
     }
     let usual = cx.timeout.replace(left.saturating_sub(start.elapsed()));
-    let again = cx.ask(&request(fold(&managed)), ANSWER_TIMEOUT);
+    let again = cx.request(&request(fold(&managed)), ANSWER_TIMEOUT);
     cx.timeout = usual;
-    let Response::Ran(again) = again? else { return Err(unexpected()) };
-    replace(ran, again.results);
+    replace(ran, Ran::try_from(again?)?.results);
     Ok(())
 }
 
@@ -59,10 +58,10 @@ fn had_no_manager(result: &ActionResult) -> bool {
 
 /// Waits while some of the nodes are about to get a manager, and returns those that have one.
 fn wait_for_managers(cx: &mut Context<'_, '_>, nodes: &BTreeSet<&NodeName>, until: Instant) -> BTreeSet<NodeName> {
-    let request = Request::Managers { nodes: Some(fold(nodes.iter().copied())), why: false };
+    let request = call::Managers { nodes: Some(fold(nodes.iter().copied())), why: false };
     loop {
         // The first run has already reported any error.
-        let Ok(Response::Managers(Managers { nodes, stale: false, .. })) = cx.ask(&request, ANSWER_TIMEOUT) else {
+        let Ok(Managers { nodes, stale: false, .. }) = cx.call(request.clone(), ANSWER_TIMEOUT) else {
             return BTreeSet::new();
         };
         let is_awaited = nodes.iter().any(|node| node.manager.is_none() && node.desired.is_some());

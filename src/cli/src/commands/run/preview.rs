@@ -3,19 +3,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{
-    ActionResult, ActionSummary, ErrorCode, Request, ReservedNodes, Response, STATE_UNKNOWN, Target, owner_of,
-};
+use collective_api::{ActionResult, ActionSummary, ErrorCode, ReservedNodes, STATE_UNKNOWN, Target, call, owner_of};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{NodeName, natural_cmp};
 use serde::Serialize;
 
 use super::{Order, failover, trouble};
-use crate::commands::hardware::nodes_of;
-use crate::commands::reserve::under_way;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::noderanges::nodes_of;
 use crate::render::{machines, shortened};
+use crate::reservations::running_changes;
 use crate::text::Text;
 
 /// The attributes that say where a machine is, each with its word.
@@ -24,7 +22,7 @@ const PLACES: [(&str, &str); 4] =
 /// How many places of one kind are named.
 const NAMED_MAX: usize = 8;
 /// How long machines may take to say whether they are on. Somebody waits for the question.
-const ASKED_WITHIN: Duration = Duration::from_secs(3);
+const POWER_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// A monitor that looks at least this often, in milliseconds, spares asking the machines.
 const MONITOR_TRUSTED_MS: u64 = 120_000;
 const POWER: &str = "power";
@@ -146,13 +144,12 @@ impl Preview {
 
 /// Returns the reservations of nodes, and the actions under way that change them.
 fn reserved(cx: &mut Context<'_, '_>, range: &str) -> Result<Vec<ReservedNodes>, Failure> {
-    let request = Request::Machines { nodes: Some(range.to_owned()), each: false };
-    match cx.ask(&request, ANSWER_TIMEOUT) {
-        Ok(Response::Machines(found)) => Ok([found.summary.reserved, under_way(cx, Some(range.to_owned()))?].concat()),
+    let request = call::Machines { nodes: Some(range.to_owned()), each: false };
+    match cx.call(request, ANSWER_TIMEOUT) {
+        Ok(found) => Ok([found.summary.reserved, running_changes(cx, Some(range.to_owned()))?].concat()),
         // A daemon of an earlier release knows neither the request nor reservations.
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage => Ok(Vec::new()),
         Err(failure) => Err(failure),
-        Ok(_) => Err(unexpected()),
     }
 }
 
@@ -175,8 +172,8 @@ fn refusals(cx: &mut Context<'_, '_>, reserved: &[ReservedNodes]) -> BTreeMap<No
 /// Counts the machines that are on and off, and those among them of which a monitor has said so.
 fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) -> (BTreeMap<String, usize>, usize) {
     let (mut power, mut unknown) = (BTreeMap::new(), nodes.iter().collect::<BTreeSet<_>>());
-    let request = Request::Machines { nodes: Some(failover::fold(nodes)), each: true };
-    if let Some(Response::Machines(found)) = cx.ask_besides(&request, ANSWER_TIMEOUT) {
+    let request = call::Machines { nodes: Some(failover::fold(nodes)), each: true };
+    if let Some(found) = cx.call_optional(request, ANSWER_TIMEOUT) {
         let is_often = |every: &u64| (1..=MONITOR_TRUSTED_MS).contains(every);
         let watched =
             found.nodes.iter().filter(|it| it.manager.is_some() && it.monitors.get(POWER).is_some_and(is_often));
@@ -190,10 +187,17 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
     let last_known = nodes.len().saturating_sub(unknown.len());
     // An own action may stand in the place of the shipped one, and switch with any word.
     let may_ask = known.iter().any(|known| known.action == POWER && known.reads.iter().any(|word| word == "status"));
-    let question = Request::run(failover::fold(unknown.iter().copied()), POWER, vec!["status".to_owned()]);
+    let question = call::Run {
+        nodes: failover::fold(unknown.iter().copied()),
+        action: POWER.to_owned(),
+        arguments: vec!["status".to_owned()],
+        number: None,
+        anyway: false,
+        part_of: None,
+    };
     if may_ask
         && !unknown.is_empty()
-        && let Some(Response::Ran(ran)) = cx.ask_besides(&question, ASKED_WITHIN)
+        && let Some(ran) = cx.call_optional(question, POWER_QUERY_TIMEOUT)
     {
         for result in ran.results.iter().filter(|result| trouble(result).is_none()) {
             let said = result.lines(false).next().and_then(|line| line.split_whitespace().last());
@@ -210,9 +214,9 @@ fn power(cx: &mut Context<'_, '_>, nodes: &[NodeName], known: &[ActionSummary]) 
 /// Counts the nodes in each place.
 fn places(cx: &mut Context<'_, '_>, nodes: &[NodeName]) -> BTreeMap<&'static str, BTreeMap<String, usize>> {
     let (target, names) = (Target::Nodes(failover::fold(nodes)), PLACES.map(|(name, _)| name.to_owned()).into());
-    let request = Request::Attributes { target, names, blame: false, stale: false };
+    let request = call::Attributes { target, names, blame: false, stale: false };
     let mut places: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-    let Some(Response::Attributes(found)) = cx.ask_besides(&request, ANSWER_TIMEOUT) else { return places };
+    let Some(found) = cx.call_optional(request, ANSWER_TIMEOUT) else { return places };
     for (name, value) in found.nodes.iter().flat_map(|node| &node.attributes) {
         let Some((_, word)) = PLACES.iter().find(|(attribute, _)| *attribute == name.as_str()) else { continue };
         let value = value.value.as_deref().unwrap_or_default();

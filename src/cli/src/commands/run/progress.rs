@@ -8,11 +8,10 @@ use collective_api::{ActionResult, ErrorCode, Ran, Request, Response, RunSoFar};
 use collective_client::Client;
 use collective_types::name::NodeName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, Io};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, Io, unique_number};
 use crate::format::{fold_for_people, paint};
 use crate::options::Format;
 use crate::render::{self, Form, Style};
-use crate::shared::own_number;
 
 /// How often to look for results.
 const EVERY: Duration = Duration::from_millis(500);
@@ -58,7 +57,7 @@ impl Progress {
 
     /// Begins to count for another request, and returns the number that it must have.
     pub(super) fn begin(&mut self) -> u64 {
-        (self.number, self.after) = (own_number(), 0);
+        (self.number, self.after) = (unique_number(), 0);
         self.number
     }
 
@@ -69,7 +68,7 @@ impl Progress {
         request: &Request,
         usual: Duration,
     ) -> Result<Response, Failure> {
-        let answer = cx.ask_and_look(request, usual, EVERY, async |client: &mut Client, io: &mut Io<'_>| {
+        let answer = cx.request_with_progress(request, usual, EVERY, async |client: &mut Client, io: &mut Io<'_>| {
             let question = Request::RunSoFar { number: self.number, after: self.after };
             if let Ok(Response::RunSoFar(found)) = client.request(&question, ANSWER_TIMEOUT).await {
                 self.show(found, io);
@@ -120,7 +119,9 @@ impl Progress {
 fn tell_of_loss(found: &RunSoFar, io: &mut Io<'_>) {
     let is_lost = |result: &&ActionResult| result.error.as_ref().is_some_and(|it| it.code == ErrorCode::Indeterminate);
     let lost: Vec<_> = found.results.iter().filter(is_lost).collect();
-    if let Some(error) = lost.first().and_then(|result| result.error.as_ref()).filter(|_| found.left > 0) {
+    if let Some(error) = lost.first().and_then(|result| result.error.as_ref())
+        && found.left > 0
+    {
         let nodes = fold_for_people(lost.iter().map(|result| result.node.as_str()));
         let _ = writeln!(io.stderr, "! {nodes}: {}; what happened: collective log '{nodes}'", error.message);
     }

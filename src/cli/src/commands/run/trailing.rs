@@ -4,7 +4,7 @@ use collective_api::ErrorCode;
 
 use crate::commands::help;
 use crate::context::{Context, Failure, refuse};
-use crate::shared::is_attended;
+use crate::prompts::is_interactive;
 
 const HELP: &str = "--help";
 const DRY_RUN: &str = "--dry-run";
@@ -18,7 +18,7 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
             && cx.typed.iter().find(|word| *word == option || *word == PASS_ON).is_some_and(|word| word == option)
     };
     if is_asked(HELP) {
-        help::help(cx, &[command.to_owned()])?;
+        help::run(cx, &help::HelpArgs { words: vec![command.to_owned()] })?;
         // Also with --quiet: a script must not believe that it has run the command.
         writeln!(
             cx.io.stderr,
@@ -27,7 +27,7 @@ pub(crate) fn may_be_sent(cx: &mut Context<'_, '_>, command: &str, words: &[Stri
         return Ok(false);
     }
     // Scripts pass it on to programs such as rsync.
-    if is_asked(DRY_RUN) && is_attended(cx) {
+    if is_asked(DRY_RUN) && is_interactive(cx) {
         let message = format!("here {DRY_RUN} would go to the machines, which may ignore it; nothing was done");
         let hint = "to see what would be hit, put it before the nodes; to pass it on, write -- before the command";
         return Err(refuse(ErrorCode::Usage, message, hint));

@@ -7,17 +7,16 @@ mod simulate;
 use std::path::PathBuf;
 
 use clap::Args;
-use collective_api::{Forecast, Request, Response, Tolerance};
+use collective_api::{Forecast, Response, Tolerance, call};
 use collective_types::count::count;
-use collective_types::name::MemberName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
-use crate::format::fold_for_people;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::options::Format;
 use crate::render::{Form, shortened};
+use crate::stranded::describe_stranded;
 use crate::text::Text;
 
-/// What `collective what-if` is told.
+/// The arguments of `collective what-if`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 With --simulate, the simulator plays the faults of a scenario file on members with the votes and the
@@ -49,40 +48,24 @@ pub(crate) struct WhatIfArgs {
 }
 
 /// Prints what happens if members are lost. The exit code is 0 if writing goes on and every node keeps a manager.
-pub(crate) fn what_if(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Failure> {
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Failure> {
     if let Some(faults) = &args.simulate {
         return simulate::simulate(cx, faults);
     }
     let lose = args.lose.as_deref().unwrap_or_default();
-    let lost = Request::Members { expression: Some(lose.to_owned()) };
-    let Response::Members(lost) = cx.ask(&lost, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let lost = call::Members { expression: Some(lose.to_owned()) };
+    let lost = cx.call(lost, ANSWER_TIMEOUT)?;
     let lost: Vec<_> = lost.members.into_iter().map(|member| member.name).collect();
-    let forecast = forecast(cx, lost)?;
+    let forecast = cx.call(call::WhatIf { lose: lost }, ANSWER_TIMEOUT)?;
     let is_good = forecast.quorum.is_none_or(|then| then.quorate) && forecast.stranded.is_empty();
     if matches!(cx.format, Format::Table | Format::Wide) {
-        let tolerance = match cx.ask_besides(&Request::Quorum { without: Some(lose.to_owned()) }, ANSWER_TIMEOUT) {
-            Some(Response::Quorum(report)) => report.tolerance_then,
-            _ => None,
-        };
+        let report = cx.call_optional(call::Quorum { without: Some(lose.to_owned()) }, ANSWER_TIMEOUT);
+        let tolerance = report.and_then(|report| report.tolerance_then);
         cx.print_text(&text(&forecast, tolerance.as_ref()))?;
     } else {
         cx.print(&Response::Forecast(forecast), Form::Plain)?;
     }
     Ok(u8::from(!is_good))
-}
-
-/// Notes which nodes nobody can take over from a member, before it gives them up.
-pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
-    // A member of an older release cannot tell.
-    let Ok(forecast) = forecast(cx, vec![name.clone()]) else { return Ok(()) };
-    stranded(&forecast).iter().try_for_each(|line| cx.note(line))
-}
-
-fn forecast(cx: &mut Context<'_, '_>, lose: Vec<MemberName>) -> Result<Forecast, Failure> {
-    match cx.ask(&Request::WhatIf { lose }, ANSWER_TIMEOUT)? {
-        Response::Forecast(forecast) => Ok(forecast),
-        _ => Err(unexpected()),
-    }
 }
 
 fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {
@@ -112,7 +95,7 @@ fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {
             shortened(&moves.folded)
         ));
     }
-    stranded(forecast).iter().for_each(|line| text.line(line));
+    describe_stranded(forecast).iter().for_each(|line| text.line(line));
     if forecast.moves.is_empty() && forecast.stranded.is_empty() {
         text.line("No node moves.");
     }
@@ -121,23 +104,4 @@ fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {
 
 fn moved(nodes: usize) -> String {
     format!("{} {}", count(nodes, "node"), if nodes == 1 { "moves" } else { "move" })
-}
-
-fn stranded(forecast: &Forecast) -> Vec<String> {
-    let line = |group: &collective_api::StrandedNodes| {
-        let (nodes, names) = (count(group.nodes.len(), "node"), shortened(&group.folded));
-        let get = if group.nodes.len() == 1 { "gets" } else { "get" };
-        if !group.draining.is_empty() {
-            let draining = fold_for_people(group.draining.iter().map(|member| member.as_str()));
-            let is = if group.draining.len() == 1 { "is" } else { "are" };
-            return format!(
-                "{nodes} {get} no manager, because {draining} {is} draining: {names}; to end that: collective undrain {draining}"
-            );
-        }
-        format!(
-            "{nodes} {get} no manager, because only {} may manage: {names}; to allow others: collective attrib '{names}' collective.managercandidates=MEMBERS",
-            group.allowed
-        )
-    };
-    forecast.stranded.iter().map(line).collect()
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use collective_api::{MemberStatus, Request, Response};
+use collective_api::{MemberStatus, call};
 use collective_config::Profile;
 use collective_types::name::MemberName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 
 /// How many nodes are simulated. More behave alike, and take longer.
 const NODES_MAX: usize = 200;
@@ -36,9 +36,9 @@ pub(super) struct Model {
 impl Model {
     /// Asks the member for the collective as it is now.
     pub(super) fn read(cx: &mut Context<'_, '_>) -> Result<Self, Failure> {
-        let Response::Status(status) = cx.ask(&Request::Status, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-        let request = Request::Managers { nodes: None, why: false };
-        let Response::Managers(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+        let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+        let request = call::Managers { nodes: None, why: false };
+        let found = cx.call(request, ANSWER_TIMEOUT)?;
         let names = |is_meant: &dyn Fn(&MemberStatus) -> bool| -> Vec<_> {
             status.members.iter().filter(|member| is_meant(member)).map(|member| member.name.clone()).collect()
         };

@@ -21,10 +21,12 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
     };
     // Paths differ at their ends.
     let path = |text: &str, most: usize| -> String {
-        let Some(over) = text.chars().count().checked_sub(most + 1).filter(|_| !is_whole) else {
-            return text.to_owned();
-        };
-        text.chars().take(6).chain("...".chars()).chain(text.chars().skip(over + 10)).collect()
+        match text.chars().count().checked_sub(most + 1) {
+            Some(over) if !is_whole => {
+                text.chars().take(6).chain("...".chars()).chain(text.chars().skip(over + 10)).collect()
+            }
+            _ => text.to_owned(),
+        }
     };
     let most = |most: usize| if is_whole { usize::MAX } else { most };
     let part = if inventory.part.is_empty() { String::new() } else { format!(" at {}", inventory.part) };
@@ -57,8 +59,10 @@ pub(super) fn reading(file: &str, inventory: &Inventory, is_whole: bool) -> Vec<
     let (custom, others): (Vec<_>, Vec<_>) = rest.iter().copied().partition(is_custom);
     for (title, columns) in [("also read", others), ("also kept as custom.*", custom), ("left out", left_out)] {
         let mut line = format!("  {title}:");
-        let mut columns = columns.iter().peekable();
-        while let Some(column) = columns.next_if(|_| line.len() < most(LIST_MAX)) {
+        let mut columns = columns.iter();
+        while line.len() < most(LIST_MAX)
+            && let Some(column) = columns.next()
+        {
             line += &format!(" {},", path(&column.name, 28));
         }
         match columns.count() {

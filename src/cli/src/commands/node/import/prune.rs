@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Done, ErrorCode, NODES_UNASKED_MAX, Request, Response, Target};
+use collective_api::{Done, ErrorCode, NODES_UNASKED_MAX, Target, call};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_types::count::count;
 use collective_types::name::{GroupName, NodeName};
 
 use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, confirm, note_undo};
-use crate::context::{Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 
 /// So many nodes a script may remove even if they are most of their groups.
@@ -61,11 +61,8 @@ fn in_groups(cx: &mut Context<'_, '_>, inventory: &Inventory) -> Result<Vec<Node
         ));
     }
     let target = Target::Nodes(EVERYTHING.to_owned());
-    let request = Request::Attributes { target, names: vec![GROUPS.to_owned()], blame: false, stale: false };
-    let found = match cx.ask(&request, IMPORT_TIMEOUT)? {
-        Response::Attributes(found) => found.nodes,
-        _ => return Err(unexpected()),
-    };
+    let request = call::Attributes { target, names: vec![GROUPS.to_owned()], blame: false, stale: false };
+    let found = cx.call(request, IMPORT_TIMEOUT)?.nodes;
     let groups: BTreeSet<&str> =
         inventory.groups.iter().map(GroupName::as_str).filter(|name| *name != EVERYTHING).collect();
     let within = found.into_iter().filter(|node| {
@@ -77,10 +74,7 @@ fn in_groups(cx: &mut Context<'_, '_>, inventory: &Inventory) -> Result<Vec<Node
 }
 
 fn expand(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
-    match cx.ask(&Request::Expand { expression: noderange.to_owned(), stale: false }, IMPORT_TIMEOUT)? {
-        Response::Nodes(found) => Ok(found.nodes),
-        _ => Err(unexpected()),
-    }
+    Ok(cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, IMPORT_TIMEOUT)?.nodes)
 }
 
 /// Removes nodes, as a change of its own. Returns the answer, if there are any.
@@ -91,9 +85,7 @@ pub(super) fn remove(cx: &mut Context<'_, '_>, nodes: &[NodeName], dry_run: bool
     let nodes = collective_nodes::noderange::fold(nodes.iter().map(NodeName::as_str));
     // So the log and the history say what this part of the import does.
     cx.set_command("node import --prune: remove");
-    let Response::Done(mut done) = cx.ask(&Request::RemoveNodes { nodes, dry_run, yes: true }, IMPORT_TIMEOUT)? else {
-        return Err(unexpected());
-    };
+    let mut done = cx.call(call::RemoveNodes { nodes, dry_run, yes: true }, IMPORT_TIMEOUT)?;
     done.changes.retain(|line| line.ends_with(": removed"));
     note_undo(&mut done);
     Ok(Some(done))

@@ -1,0 +1,22 @@
+//! Expands short attribute names in the arguments of a command, such as `rack` for `location.rack`.
+
+use collective_nodes::schema;
+
+use crate::context::{Context, Failure};
+
+/// Replaces names that are the last word of exactly one known attribute by the full name, and prints a note: `rack=r7`
+/// sets `location.rack`. Each word is a name, or begins with a name and an equals sign.
+pub(crate) fn expand_short_names(cx: &mut Context<'_, '_>, words: &mut [String]) -> Result<(), Failure> {
+    for word in words {
+        let name = name_of(word);
+        let Some(full) = schema::by_last_word(name) else { continue };
+        cx.note(&format!("{name} is {full}"))?;
+        *word = format!("{full}{}", &word[name.len()..]);
+    }
+    Ok(())
+}
+
+/// Returns the name with which `NAME`, `NAME=VALUE`, `NAME,=ITEM` or `NAME^=ITEM` begins.
+pub(crate) fn name_of(word: &str) -> &str {
+    word.split('=').next().unwrap_or_default().trim_end_matches([',', '^'])
+}

@@ -1,0 +1,59 @@
+//! Sends write requests and prints their results, in the format of Confluent if the program was called by one of its
+//! names.
+
+use std::time::Duration;
+
+use collective_api::{Done, ErrorCode, Request, Response, call};
+
+use crate::aliases::answers::Changed;
+use crate::context::{Context, Failure};
+use crate::options::Format;
+use crate::render::{self, Form};
+use crate::timeouts::{MANY_TIMEOUT, WRITE_TIMEOUT};
+
+impl Context<'_, '_> {
+    /// Requests a change and prints what was done: the changes to stdout, and notes to stderr.
+    pub(crate) fn change(&mut self, request: &Request, usual: Duration) -> Result<u8, Failure> {
+        let changed = if self.is_confluent { Changed::by(self, request)? } else { None };
+        let response = self.request(request, usual)?;
+        let Some(changed) = changed else { return self.print_change(&response) };
+        let done = Done::try_from(response)?;
+        done.notes.iter().try_for_each(|note| self.note(note))?;
+        changed.print(self)?;
+        Ok(0)
+    }
+
+    /// Prints what was done.
+    pub(crate) fn print_change(&mut self, response: &Response) -> Result<u8, Failure> {
+        let Response::Done(done) = response else { return Err(call::unexpected_response().into()) };
+        for note in &done.notes {
+            self.note(note)?;
+        }
+        if self.format != Format::Table && self.format != Format::Wide {
+            self.print(response, Form::Plain)?;
+        } else if !self.quiet || done.dry_run {
+            // What would happen is all that a dry run is for.
+            self.io.stdout.write_all(render::done_text(done).as_bytes())?;
+        }
+        Ok(0)
+    }
+}
+
+/// Sends a change. If it is refused because it affects very many nodes, it needs `yes` or a confirmation.
+pub(crate) fn change_many(
+    cx: &mut Context<'_, '_>,
+    request: impl Fn(bool) -> Request,
+    yes: bool,
+) -> Result<u8, Failure> {
+    // Who allows it in advance expects many.
+    match cx.change(&request(yes), if yes { MANY_TIMEOUT } else { WRITE_TIMEOUT }) {
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce && !yes && !refusal.needs_flag => {
+            if cx.confirm(&format!("{}. Go on?", refusal.message))? {
+                cx.change(&request(true), MANY_TIMEOUT)
+            } else {
+                Err(refusal.into())
+            }
+        }
+        done => done,
+    }
+}

@@ -1,0 +1,58 @@
+//! `collective attrib history`: lists all changes of a node or group, with author and time.
+
+use clap::Args;
+use collective_api::{ErrorCode, Response, Target, call};
+use collective_types::name::GroupName;
+
+use crate::context::{Context, Failure, OWN_COPY, refuse};
+use crate::render::Form;
+use crate::timeouts::HISTORY_TIMEOUT;
+
+/// Whose history is meant, and of which attributes.
+#[derive(Debug, Args)]
+struct SubjectArgs {
+    /// The group, instead of a node
+    #[arg(long, value_name = "GROUP")]
+    group: Option<String>,
+    /// The node, then attributes; all when left out
+    #[arg(value_name = "NODE|ATTR", required_unless_present = "group")]
+    words: Vec<String>,
+}
+
+/// The arguments of `collective attrib history`.
+#[derive(Debug, Args)]
+pub(crate) struct HistoryArgs {
+    #[command(flatten)]
+    of: SubjectArgs,
+    /// Without quorum, answer from this member's own copy
+    #[arg(long)]
+    stale: bool,
+}
+
+/// Prints what was written.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &HistoryArgs) -> Result<u8, Failure> {
+    let (target, names) = subject(args.of.group.as_ref(), &args.of.words)?;
+    let history = cx.call(call::History { target, names, stale: args.stale }, HISTORY_TIMEOUT)?;
+    if history.stale {
+        cx.note_stale(None, OWN_COPY)?;
+    }
+    if let Some(until) = &history.incomplete_until {
+        let why = "too old, made while this member was away, or its files are damaged";
+        cx.note(&format!("changes until {until} may be missing: {why}"))?;
+    }
+    cx.print(&Response::History(history), Form::Plain)?;
+    Ok(0)
+}
+
+/// Returns the node or group that is meant, and the attributes. Without any, a whole change is meant.
+pub(super) fn subject(group: Option<&String>, words: &[String]) -> Result<(Target, Vec<String>), Failure> {
+    let (target, names) = match (group, words.split_first()) {
+        (Some(group), _) => {
+            let wrong = |error| refuse(ErrorCode::BadData, format!("{error}"), "collective group list");
+            (Target::Group(GroupName::new(group).map_err(wrong)?), words)
+        }
+        (None, Some((node, names))) => (Target::Nodes(node.clone()), names),
+        (None, None) => (Target::Nodes(String::new()), words),
+    };
+    Ok((target, names.to_vec()))
+}

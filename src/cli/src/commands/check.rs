@@ -1,0 +1,36 @@
+//! `collective check`: a Nagios plugin that reports the health of the collective in one line.
+
+use collective_api::call;
+use serde::Serialize;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::health::{Verdict, evaluate_health};
+use crate::text::Text;
+
+#[derive(Serialize)]
+struct Checked {
+    schema: &'static str,
+    state: Verdict,
+    code: u8,
+    message: String,
+}
+
+/// Checks the state as a Nagios plugin does: one line, and exit code 0 to 3.
+pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+    let (verdict, message, figures) = match cx.call(call::Status, ANSWER_TIMEOUT) {
+        Ok(status) => evaluate_health(&status),
+        Err(Failure::Refused(refusal)) => (Verdict::Unknown, refusal.message, String::new()),
+        Err(failure) => return Err(failure),
+    };
+    let word = match verdict {
+        Verdict::Ok => "OK",
+        Verdict::Warning => "WARNING",
+        Verdict::Critical => "CRITICAL",
+        Verdict::Unknown => "UNKNOWN",
+    };
+    let bar = if figures.is_empty() { "" } else { " | " };
+    let line = Text::of_lines([format!("COLLECTIVE {word} - {message}{bar}{figures}")]);
+    let document = Checked { schema: "collective.check/1", state: verdict, code: verdict as u8, message };
+    cx.print_document(&document, &line)?;
+    Ok(verdict as u8)
+}

@@ -1,0 +1,39 @@
+//! `collective delete`: permanently removes members from the collective.
+
+use clap::Args;
+use collective_api::{Request, call};
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, member};
+use crate::membership::{await_roster, even_votes, for_each_member};
+use crate::timeouts::EPOCH_TIMEOUT;
+
+#[derive(Debug, Args)]
+pub(crate) struct DeleteArgs {
+    /// The member, or several as in `collective members`
+    member: String,
+    /// Remove it even if it is alive
+    #[arg(long)]
+    force: bool,
+    /// Only show what would happen
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Removes members from the roster.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Failure> {
+    let DeleteArgs { member: names, force, dry_run } = args;
+    let code = for_each_member(cx, &names, |cx, name| {
+        let code = cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)?;
+        if !dry_run {
+            await_roster(cx, name, |_| true)?;
+        }
+        Ok(code)
+    })?;
+    let when = if dry_run { "afterwards: " } else { "" };
+    // After a dry run, or if this member could not store the new roster.
+    let is_listed = cx.call_optional(call::Members { expression: Some(names.clone()) }, ANSWER_TIMEOUT).is_some();
+    if let Some(warning) = even_votes(cx, is_listed.then_some(names)) {
+        cx.note(&format!("! {when}{warning}"))?;
+    }
+    Ok(code)
+}

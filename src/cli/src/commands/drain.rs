@@ -1,0 +1,73 @@
+//! `collective drain`: moves all nodes off members and waits until that is complete.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use collective_api::{ErrorCode, Request, call};
+use collective_types::count::count;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse};
+use crate::membership::for_each_member;
+use crate::stranded::note_stranded;
+use crate::timeouts::EPOCH_TIMEOUT;
+
+/// How long a member may take to be drained, and how often this is checked. Actions may take long.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
+const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    /// The member, or several as in `collective members`
+    member: String,
+    /// End the actions instead of waiting for them
+    #[arg(long)]
+    now: bool,
+}
+
+/// Drains the members one after the other.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: DrainArgs) -> Result<u8, Failure> {
+    for_each_member(cx, &args.member, |cx, name| drain(cx, name, args.now))
+}
+
+/// Makes a member hand over its nodes, and waits until it has none. Unless they are ended `now`, the actions under way
+/// there end first.
+fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
+    note_stranded(cx, &member(name)?)?;
+    let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
+    let drained = cx.request(&Request::Drain { member: member(name)?, drain: true, now }, EPOCH_TIMEOUT)?;
+    let mut told = Vec::new();
+    loop {
+        let running = if now { Vec::new() } else { running_on(cx, name)? };
+        if running != told && !running.is_empty() {
+            cx.note(&format!("waiting for {}", running.join(", ")))?;
+        }
+        let nodes = managed_by(cx, name)?;
+        if running.is_empty() && nodes == 0 {
+            return cx.print_change(&drained);
+        }
+        if start.elapsed() + DRAIN_INTERVAL > limit {
+            let left = if running.is_empty() { count(nodes, "node") } else { running.join(", ") };
+            let message = format!("{name} takes no new nodes, but still has {left}");
+            let hint = format!("wait longer with --timeout, or end the actions: collective drain {name} --now");
+            return Err(refuse(ErrorCode::TimedOut, message, hint));
+        }
+        told = running;
+        std::thread::sleep(DRAIN_INTERVAL);
+    }
+}
+
+/// Returns the actions under way on a member. Neither a member that is down nor an older release can tell.
+fn running_on(cx: &mut Context<'_, '_>, name: &str) -> Result<Vec<String>, Failure> {
+    match cx.call(call::Running { member: member(name)? }, ANSWER_TIMEOUT) {
+        Ok(ran) => Ok(ran.results.into_iter().flat_map(|result| result.output).collect()),
+        Err(Failure::Refused(_)) => Ok(Vec::new()),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns how many nodes a member manages.
+fn managed_by(cx: &mut Context<'_, '_>, name: &str) -> Result<usize, Failure> {
+    let request = call::Members { expression: Some(name.to_owned()) };
+    let found = cx.call(request, ANSWER_TIMEOUT)?;
+    Ok(found.members.iter().map(|member| member.manages).sum())
+}

@@ -1,0 +1,77 @@
+//! `collective gen`: generates shell completions, man pages and the symlinks with the command names of Confluent.
+
+mod pages;
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use collective_api::ErrorCode;
+use collective_config::DaemonArgs;
+
+use crate::commands::help;
+use crate::context::{Context, Failure, refuse};
+use crate::{aliases, completion};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum GenAction {
+    /// Print completions for a shell
+    Completions {
+        /// The shell
+        shell: clap_complete::Shell,
+    },
+    /// Print the man page, or write all pages into a directory
+    Man {
+        /// The directory
+        dir: Option<PathBuf>,
+    },
+    /// Create links with Confluent's command names to this program
+    Links {
+        /// The directory
+        dir: PathBuf,
+    },
+}
+
+/// Generates the files that packages ship.
+pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Failure> {
+    match action {
+        GenAction::Completions { shell } => {
+            completion::write_script(&shell.to_string(), cx.io.stdout)?;
+        }
+        GenAction::Man { dir: None } => clap_mangen::Man::new((cx.command_tree)()).render(&mut cx.io.stdout)?,
+        GenAction::Man { dir: Some(dir) } => {
+            let failed = |error| cannot_write(&dir, &error);
+            std::fs::create_dir_all(&dir).map_err(failed)?;
+            clap_mangen::generate_to((cx.command_tree)(), &dir).map_err(failed)?;
+            let daemon = clap_mangen::Man::new(daemon_command()).section("8");
+            let mut page = Vec::new();
+            daemon.render(&mut page).and_then(|()| std::fs::write(dir.join("collectived.8"), page)).map_err(failed)?;
+            let configuration = pages::configuration(help::FILES, help::ENVIRONMENT);
+            std::fs::write(dir.join("collective.toml.5"), configuration).map_err(failed)?;
+            std::fs::write(dir.join("bmc.1"), pages::bmc()).map_err(failed)?;
+            std::fs::write(dir.join("noderange.7"), pages::noderange(help::NODERANGE)).map_err(failed)?;
+        }
+        GenAction::Links { dir } => {
+            let program = std::env::current_exe().map_err(|error| cannot_write(&dir, &error))?;
+            for name in aliases::NAMES {
+                let link = dir.join(name);
+                if std::fs::read_link(&link).is_ok_and(|target| target == program) {
+                    continue;
+                }
+                std::os::unix::fs::symlink(&program, &link).map_err(|error| cannot_write(&link, &error))?;
+            }
+        }
+    }
+    Ok(0)
+}
+
+/// The daemon's command line, for its man page.
+fn daemon_command() -> clap::Command {
+    let command = clap::Command::new("collectived").version(env!("CARGO_PKG_VERSION"));
+    // Set last, because the flags have a description of their own.
+    DaemonArgs::augment_args(command).about("The daemon of one member of a collective")
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "")
+}

@@ -1,0 +1,65 @@
+//! `collective group remove`: removes groups, after a confirmation if they have nodes or attributes.
+
+use clap::Args;
+use collective_api::{ErrorCode, GroupSummary, Request, Target, call};
+use collective_nodes::attributes::NODES;
+use collective_nodes::noderange;
+use collective_types::count::count;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::prompts::is_interactive;
+use crate::text::Text;
+use crate::timeouts::WRITE_TIMEOUT;
+
+/// How many groups a question describes.
+const GROUPS_SHOWN_MAX: usize = 10;
+
+#[derive(Debug, Args)]
+pub(crate) struct RemoveArgs {
+    /// Names, with brackets
+    groups: String,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask, even if the groups have nodes or values
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// Removes groups.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: RemoveArgs) -> Result<u8, Failure> {
+    let RemoveArgs { groups, dry_run, yes } = args;
+    if is_interactive(cx) && !yes && !dry_run {
+        // What cannot be removed is refused before anybody is asked.
+        cx.request(&Request::RemoveGroups { groups: groups.clone(), dry_run: true }, WRITE_TIMEOUT)?;
+        let losses = losses(cx, &groups)?;
+        if !losses.is_empty() && !cx.confirm(&format!("{}The nodes stay. Remove {groups}?", Text::of_lines(losses)))? {
+            return Err(refuse(ErrorCode::NeedsForce, "nothing was removed", "--yes skips the question"));
+        }
+    }
+    cx.change(&Request::RemoveGroups { groups, dry_run }, WRITE_TIMEOUT)
+}
+
+/// Returns what goes with groups: for each that is not empty, the number of its nodes and its values.
+fn losses(cx: &mut Context<'_, '_>, groups: &str) -> Result<Vec<String>, Failure> {
+    let names = noderange::parse(groups).and_then(|parsed| noderange::expand_names(&parsed)).unwrap_or_default();
+    let mut found = cx.call(call::ListGroups { stale: false }, ANSWER_TIMEOUT)?;
+    found.groups.retain(|found| names.iter().any(|name| name == found.group.as_str()));
+    let mut lines = Vec::new();
+    for GroupSummary { group, nodes } in found.groups.iter().take(GROUPS_SHOWN_MAX) {
+        let target = Target::Group(group.clone());
+        let request = call::Attributes { target, names: Vec::new(), blame: false, stale: false };
+        let own = cx.call(request, ANSWER_TIMEOUT)?;
+        let values = own.nodes.iter().flat_map(|own| &own.attributes).filter(|(name, _)| name.as_str() != NODES);
+        let values: Vec<_> =
+            values.filter_map(|(name, one)| Some(format!("  {name}={}", one.value.as_ref()?))).collect();
+        if *nodes > 0 || !values.is_empty() {
+            let and = if values.is_empty() { "no values" } else { "these values:" };
+            lines.push(format!("the group {group} has {}, and {and}", count(*nodes, "node")));
+            lines.extend(values);
+        }
+    }
+    let more = found.groups.len().saturating_sub(GROUPS_SHOWN_MAX);
+    lines.extend((more > 0).then(|| format!("and {}", count(more, "more group"))));
+    Ok(lines)
+}

@@ -1,0 +1,26 @@
+//! `collective leave`: hands over this member's nodes and removes it from the collective.
+
+use collective_api::{Request, call};
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::membership::even_votes;
+use crate::stranded::note_stranded;
+use crate::timeouts::EPOCH_TIMEOUT;
+
+/// Leaves the collective.
+pub(crate) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+    let mut warning = None;
+    if let Some(me) = &cx.call(call::Status, ANSWER_TIMEOUT)?.me {
+        note_stranded(cx, me)?;
+        // Afterwards this member knows nothing of the others.
+        warning = even_votes(cx, Some(me.to_string()));
+    }
+    let code = cx.change(&Request::Leave, EPOCH_TIMEOUT)?;
+    // A note would name this member's socket in the commands.
+    if let Some(warning) = warning
+        && !cx.quiet
+    {
+        writeln!(cx.io.stderr, "! {warning} (on a member that stays)")?;
+    }
+    Ok(code)
+}

@@ -1,0 +1,30 @@
+//! `collective managers`: shows which member manages each node, and why.
+
+use clap::Args;
+use collective_api::Request;
+
+use crate::context::{Context, Failure};
+use crate::render::Form;
+
+#[derive(Debug, Args)]
+pub(crate) struct ManagersArgs {
+    /// The nodes; default: all
+    noderange: Option<String>,
+    /// Explain the choice for each node
+    #[arg(long)]
+    why: bool,
+    /// Count the nodes of each member
+    #[arg(long, conflicts_with = "why")]
+    by_member: bool,
+}
+
+/// Prints the managers of nodes.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: ManagersArgs) -> Result<u8, Failure> {
+    let ManagersArgs { noderange: nodes, why, by_member } = args;
+    let form = match (why, by_member) {
+        (true, _) => Form::Why,
+        (_, true) => Form::ByMember,
+        _ => Form::Plain,
+    };
+    cx.request_and_print(&Request::Managers { nodes, why }, form)
+}

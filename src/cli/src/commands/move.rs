@@ -1,0 +1,25 @@
+//! `collective move`: sets the preferred manager of nodes.
+
+use clap::Args;
+use collective_api::Request;
+
+use crate::context::{Context, Failure, member};
+use crate::timeouts::WRITE_TIMEOUT;
+
+#[derive(Debug, Args)]
+pub(crate) struct MoveArgs {
+    /// The nodes
+    noderange: String,
+    /// The member that should manage them
+    #[arg(long, value_name = "MEMBER")]
+    to: String,
+    /// Only show what would change
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Sets the preferred manager.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: MoveArgs) -> Result<u8, Failure> {
+    let MoveArgs { noderange: nodes, to, dry_run } = args;
+    cx.change(&Request::Move { nodes, to: member(&to)?, dry_run }, WRITE_TIMEOUT)
+}

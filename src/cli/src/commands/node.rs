@@ -1,0 +1,46 @@
+//! `collective node`: the subcommands that list, find, define, remove, rename, import and export nodes.
+
+mod define;
+mod find;
+pub(super) mod import;
+mod list;
+mod remove;
+mod rename;
+
+use clap::Subcommand;
+
+use crate::commands::export;
+use crate::context::{Context, Failure};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum NodeAction {
+    /// List the names of nodes
+    List(list::ListArgs),
+    /// Find nodes by address, serial number, MAC address, name or any other value, in any letter case
+    Find(find::FindArgs),
+    /// Create nodes
+    #[command(aliases = ["add", "create"])]
+    Define(define::DefineArgs),
+    /// Remove nodes
+    #[command(aliases = ["delete", "rm"])]
+    Remove(remove::RemoveArgs),
+    /// Rename a node; its attributes and history are kept
+    Rename(rename::RenameArgs),
+    /// Import an inventory
+    Import(import::ImportArgs),
+    /// Export nodes and groups: as a backup, for Confluent, Ansible or a spreadsheet
+    Export(export::ExportArgs),
+}
+
+/// Runs a subcommand.
+pub(crate) fn run(cx: &mut Context<'_, '_>, action: NodeAction) -> Result<u8, Failure> {
+    match action {
+        NodeAction::List(args) => list::run(cx, args),
+        NodeAction::Find(args) => find::run(cx, args),
+        NodeAction::Define(args) => define::run(cx, args),
+        NodeAction::Remove(args) => remove::run(cx, args),
+        NodeAction::Rename(args) => rename::run(cx, args),
+        NodeAction::Import(args) => import::run(cx, &args),
+        NodeAction::Export(args) => export::export(cx, &args),
+    }
+}

@@ -1,0 +1,31 @@
+//! `collective node define`: creates nodes with initial attributes.
+
+use clap::Args;
+use collective_api::Request;
+use collective_nodes::noderange;
+
+use crate::attribute_names::expand_short_names;
+use crate::context::{Context, Failure};
+use crate::timeouts::{MANY_TIMEOUT, WRITE_TIMEOUT};
+
+/// From how many nodes on it takes longer to define them.
+const MANY_NODES: usize = 1_000;
+
+#[derive(Debug, Args)]
+pub(crate) struct DefineArgs {
+    /// Names, with brackets in quotes: 'n[1-20]'
+    nodes: String,
+    /// Attributes, `name=value`
+    #[arg(value_name = "ATTR=VALUE")]
+    assignments: Vec<String>,
+}
+
+/// Defines nodes.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: DefineArgs) -> Result<u8, Failure> {
+    let DefineArgs { nodes, mut assignments } = args;
+    expand_short_names(cx, &mut assignments)?;
+    let names = noderange::parse(&nodes).and_then(|parsed| noderange::expand_names(&parsed));
+    let are_many = names.is_ok_and(|names| names.len() > MANY_NODES);
+    let limit = if are_many { MANY_TIMEOUT } else { WRITE_TIMEOUT };
+    cx.change(&Request::DefineNodes { nodes, assignments }, limit)
+}

@@ -1,0 +1,25 @@
+//! `collective ping`: probes another member directly.
+
+use clap::Args;
+use collective_api::Request;
+
+use crate::context::{Context, Failure, member};
+use crate::render::Form;
+
+#[derive(Debug, Args)]
+pub(crate) struct PingArgs {
+    /// The member
+    member: String,
+    /// How many times
+    #[arg(short, long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    count: u32,
+}
+
+/// Probes a member.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: PingArgs) -> Result<u8, Failure> {
+    let request = Request::Ping { member: member(&args.member)? };
+    for _ in 0..args.count {
+        cx.request_and_print(&request, Form::Plain)?;
+    }
+    Ok(0)
+}

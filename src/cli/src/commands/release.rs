@@ -1,0 +1,21 @@
+//! `collective release`: ends reservations of nodes.
+
+use clap::Args;
+use collective_api::Request;
+
+use crate::context::{Context, Failure};
+use crate::timeouts::MANY_TIMEOUT;
+
+#[derive(Debug, Args)]
+pub(crate) struct ReleaseArgs {
+    /// The nodes
+    noderange: String,
+    /// End those of others, too
+    #[arg(long)]
+    anyway: bool,
+}
+
+/// Ends reservations.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReleaseArgs) -> Result<u8, Failure> {
+    cx.change(&Request::Release { nodes: args.noderange, anyway: args.anyway }, MANY_TIMEOUT)
+}

@@ -1,0 +1,33 @@
+//! `collective voters`: shows the voters, or changes their target number.
+
+use std::time::Duration;
+
+use clap::Args;
+use collective_api::Request;
+
+use crate::context::{Context, Failure};
+use crate::membership::note_even_votes;
+use crate::options::duration;
+use crate::timeouts::EPOCH_TIMEOUT;
+
+#[derive(Debug, Args)]
+pub(crate) struct VotersArgs {
+    /// The number of voters; 0 means every member that was not invited as nonvoting
+    #[arg(long, value_name = "N")]
+    ideal: Option<usize>,
+    /// How long a voter must be dead before another member replaces it, such as 10m; 0s means never
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    replace_after: Option<Duration>,
+}
+
+/// Prints the voters, or changes how many there should be.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Failure> {
+    let VotersArgs { ideal, replace_after } = args;
+    let replace_after_ms = replace_after.map(|after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
+    let code = cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)?;
+    // The answer itself warns of an even wish.
+    if ideal.is_none_or(|ideal| ideal == 0 || !ideal.is_multiple_of(2)) {
+        note_even_votes(cx)?;
+    }
+    Ok(code)
+}

@@ -1,0 +1,174 @@
+//! `collective wait`: blocks until the collective reaches a state, such as quorum or converged data.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use collective_api::{ErrorCode, Managers, Refusal, Request, Response, Standing, Status, call};
+use collective_types::count::count;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::health::alive_count;
+use crate::options::Format;
+use crate::polling::{is_transient, pause};
+use crate::render::{Form, votes};
+
+/// How often `wait` checks the conditions.
+const WAIT_INTERVAL: Duration = Duration::from_millis(100);
+/// After how long `wait` says what it waits for, if the daemon answers.
+const REPORT_AFTER: Duration = Duration::from_secs(3);
+/// The default timeout of `wait`.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The shortest timeout of the first request for convergence.
+const CONVERGE_MIN: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Args)]
+#[command(group(clap::ArgGroup::new("condition").required(true).multiple(true)))]
+pub(crate) struct WaitArgs {
+    /// Until this member has quorum, and no voter has just started: then another one may stop
+    #[arg(long, group = "condition")]
+    quorum: bool,
+    /// Until this number of members is alive
+    #[arg(long, value_name = "N", group = "condition")]
+    members: Option<usize>,
+    /// Until this number of members has a vote
+    #[arg(long, value_name = "N", group = "condition")]
+    voters: Option<usize>,
+    /// Until this member and the other live ones have exchanged all data that was there when you asked
+    #[arg(long, group = "condition")]
+    converged: bool,
+    /// Until every node, or each of these, has its manager, if a member can manage it
+    #[arg(long, value_name = "NODERANGE", group = "condition", num_args = 0..=1)]
+    managed: Option<Option<String>>,
+}
+
+/// Waits until all conditions hold. The exit code is 124 if they do not hold in time.
+///
+/// A wait that lasts says once what it waits for: at once if there is no daemon, because nothing may happen then.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failure> {
+    let limit = cx.timeout.unwrap_or(WAIT_TIMEOUT);
+    let start = Instant::now();
+    let mut is_reported = false;
+    // Data that was exchanged once needs no further check: the condition is about what was there.
+    let mut is_exchanged = !args.converged;
+    loop {
+        let left = limit.saturating_sub(start.elapsed());
+        // The last request has a minimum timeout, so that even a short limit allows one response.
+        cx.timeout = Some(left.clamp(WAIT_INTERVAL, ANSWER_TIMEOUT));
+        let polled_at = Instant::now();
+        let found = poll(cx, args);
+        // The managers of a hundred thousand nodes take a while, and the daemon has other work, too.
+        let interval = WAIT_INTERVAL.max(polled_at.elapsed());
+        let missing = match found {
+            Ok((status, None)) if is_exchanged => {
+                if matches!(cx.format, Format::Json | Format::Jsonl) {
+                    cx.print(&Response::Status(status), Form::Plain)?;
+                }
+                return Ok(0);
+            }
+            Ok((status, None)) => {
+                // It is asked for a short time first, so that the wait can say what it waits for.
+                let left = limit.saturating_sub(start.elapsed()).max(WAIT_INTERVAL);
+                let patience = REPORT_AFTER.saturating_sub(start.elapsed()).max(CONVERGE_MIN);
+                cx.timeout = Some(if is_reported { left } else { left.min(patience) });
+                match exchange(cx, &status)? {
+                    None => {
+                        is_exchanged = true;
+                        continue;
+                    }
+                    Some(missing) => missing,
+                }
+            }
+            Ok((_, Some(missing))) => missing,
+            Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
+                if refusal.code == ErrorCode::Unreachable && !std::mem::replace(&mut is_reported, true) {
+                    let Refusal { message, hint, .. } = &refusal;
+                    cx.note(&format!("waiting for collectived: {message}"))?;
+                    cx.note(&format!("hint: {hint}"))?;
+                }
+                refusal.message
+            }
+            Err(failure) => return Err(failure),
+        };
+        if start.elapsed() >= REPORT_AFTER && !std::mem::replace(&mut is_reported, true) {
+            cx.note(&format!("waiting: {missing}"))?;
+        }
+        if start.elapsed() + interval > limit {
+            let message = format!("timed out after {}: {missing}", humantime::format_duration(limit));
+            return Err(refuse(ErrorCode::TimedOut, message, "collective status; or wait longer with --timeout"));
+        }
+        if pause(interval).is_err() {
+            // This is a failure, because the conditions do not hold.
+            return Err(refuse(ErrorCode::Failure, format!("the output was closed: {missing}"), ""));
+        }
+    }
+}
+
+/// Reads the state. Returns it with the condition that does not hold yet, if any.
+fn poll(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<(Box<Status>, Option<String>), Failure> {
+    let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let mut missing = missing(args, &status);
+    if let Some(nodes) = &args.managed
+        && missing.is_none()
+    {
+        let request = call::Managers { nodes: nodes.clone(), why: false };
+        let found = cx.call(request, ANSWER_TIMEOUT)?;
+        missing = unsettled(&found);
+        // The others report how many nodes they act for. Their claims are known before that.
+        let managed = found.nodes.iter().filter(|node| node.manager.is_some()).count();
+        if missing.is_none() && nodes.is_none() && status.managed < managed {
+            missing = Some(format!("{} of {} have an acting manager", status.managed, count(managed, "node")));
+        }
+    }
+    Ok((status, missing))
+}
+
+/// Lets the daemon exchange all data with the other live members. Returns what is missing if that takes longer than
+/// `--timeout`.
+fn exchange(cx: &mut Context<'_, '_>, status: &Status) -> Result<Option<String>, Failure> {
+    match cx.request(&Request::Converge, ANSWER_TIMEOUT) {
+        Ok(_) => Ok(None),
+        // A daemon of an older release only knows whether all documents are equal.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage => {
+            Ok((!status.data.converged).then(|| "the documents are not converged".to_owned()))
+        }
+        Err(Failure::Refused(refusal)) if is_transient(&refusal) || refusal.code == ErrorCode::NoQuorum => {
+            Ok(Some(refusal.message))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the condition that does not hold yet, if any, as far as the status tells.
+fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
+    if args.quorum && !status.quorum.quorate {
+        return Some(format!("no quorum, {}", votes(status.quorum, None)));
+    }
+    if let Some(starting) = status.members.iter().find(|member| member.starting)
+        && (args.quorum || args.managed.is_some())
+    {
+        return Some(format!("{} has just started and votes in a moment", starting.name));
+    }
+    let alive = alive_count(status);
+    if args.members.is_some_and(|wanted| alive < wanted) {
+        return Some(format!("{} alive", count(alive, "member")));
+    }
+    if args.voters.is_some_and(|wanted| status.quorum.expected < wanted) {
+        return Some(format!("{} of the members", count(status.quorum.expected, "vote")));
+    }
+    if (args.converged || args.managed.is_some()) && status.standing != Standing::Seated {
+        return Some("the documents are not converged".to_owned());
+    }
+    None
+}
+
+/// Returns which nodes have not settled with their manager, if any. Nodes that no member can manage now do not count.
+fn unsettled(managers: &Managers) -> Option<String> {
+    let mut moving = managers.nodes.iter().filter(|node| node.desired.is_some() && node.manager != node.desired);
+    let (first, more) = (moving.next()?, moving.count());
+    let to = first.desired.as_ref()?;
+    let what = match &first.manager {
+        Some(from) => format!("{} moves from {from} to {to}", first.node),
+        None => format!("{to} is to take {} over", first.node),
+    };
+    Some(if more == 0 { what } else { format!("{what}; {} wait", count(more + 1, "node")) })
+}

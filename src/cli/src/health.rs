@@ -1,0 +1,62 @@
+//! Evaluates the status of a member as a Nagios plugin does, for `check` and `log --summary`.
+
+use collective_api::{Standing, Status, Tolerance};
+use serde::Serialize;
+
+use crate::render::votes;
+
+/// The states that a Nagios plugin reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Verdict {
+    Ok = 0,
+    Warning = 1,
+    Critical = 2,
+    Unknown = 3,
+}
+
+/// Evaluates a state. Returns the verdict, a sentence and figures.
+pub(crate) fn evaluate_health(status: &Status) -> (Verdict, String, String) {
+    let quorum = status.quorum;
+    let mut findings = Vec::new();
+    let reports = |code: &str| status.health.iter().any(|health| health.code == code);
+    if !quorum.quorate && !reports("no-quorum") && !reports("removed") {
+        findings.push((Verdict::Critical, "no quorum".to_owned()));
+    } else if quorum.quorate && quorum.failure_tolerance == 0 && quorum.expected > 2 && !reports("quorum-at-risk") {
+        findings.push((Verdict::Warning, "one more failure stops writes".to_owned()));
+    }
+    // Advice does not justify an alarm.
+    for health in status.health.iter().filter(|health| health.severity != "info") {
+        let verdict = if health.severity == "critical" { Verdict::Critical } else { Verdict::Warning };
+        let hint = if health.hint.is_empty() { String::new() } else { format!(" ({})", health.hint) };
+        findings.push((verdict, format!("{}{hint}", health.message)));
+    }
+    if status.standing == Standing::Rejoining {
+        findings.push((Verdict::Warning, "documents are being resynced".to_owned()));
+    }
+    // Put the worst first, and otherwise keep the order.
+    findings.sort_by_key(|(verdict, _)| std::cmp::Reverse(*verdict));
+    let verdict = findings.first().map_or(Verdict::Ok, |(verdict, _)| *verdict);
+    let mut message: Vec<_> = findings.into_iter().map(|(_, sentence)| sentence).collect();
+    message.push(votes(quorum, status.tolerance.as_ref()));
+    message.extend(status.tolerance.as_ref().and_then(Tolerance::weak_spots));
+    let can_lose = status.tolerance.as_ref().map_or_else(|| "U".to_owned(), |tolerance| tolerance.servers.to_string());
+    // Nagios writes `U` for a figure that is not known.
+    let managed = if status.unknown_managers > 0 { "U".to_owned() } else { status.managed.to_string() };
+    let figures = format!(
+        "votes={};;;0;{} tolerance={} alive={};;;0;{} nodes={} managed={managed} can_lose={can_lose}",
+        quorum.votes,
+        quorum.expected,
+        quorum.failure_tolerance,
+        alive_count(status),
+        status.members.len(),
+        status.data.nodes
+    );
+    // A `|` would begin the figures.
+    (verdict, message.join("; ").replace(['|', '\n'], " "), figures)
+}
+
+/// Returns how many members are alive.
+pub(crate) fn alive_count(status: &Status) -> usize {
+    status.members.iter().filter(|member| member.state == "alive").count()
+}

@@ -1,0 +1,106 @@
+//! Queries about the members of the collective, and the checks that follow a membership change.
+
+use std::time::{Duration, Instant};
+
+use collective_api::call::Call;
+use collective_api::{ErrorCode, MemberStatus, call};
+use collective_types::name::MemberName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+
+/// How long another member may take with an answer that only adds to what is shown.
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a member may take to store a committed roster, and how often this is checked.
+const STORED_WITHIN: Duration = Duration::from_secs(5);
+const STORED_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Returns the name of this member.
+pub(crate) fn own_name(cx: &mut Context<'_, '_>) -> Result<MemberName, Failure> {
+    let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    status
+        .me
+        .ok_or_else(|| refuse(ErrorCode::NotFound, "this server was removed from the collective", "collective status"))
+}
+
+/// Returns the members that can be asked about themselves. Each is asked by its name, this one too.
+pub(crate) fn live_members(cx: &mut Context<'_, '_>) -> Result<Vec<Option<MemberName>>, Failure> {
+    let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
+    Ok(found.members.into_iter().filter(|member| member.state == "alive").map(|member| Some(member.name)).collect())
+}
+
+/// Asks each live member about itself. One that does not answer gets a note, which ends with `missing`.
+pub(crate) fn query_members<C: Call + Clone>(
+    cx: &mut Context<'_, '_>,
+    call: C,
+    missing: &str,
+) -> Result<Vec<C::Output>, Failure> {
+    if cx.is_remote() {
+        return Ok(vec![cx.call(call, ANSWER_TIMEOUT)?]);
+    }
+    let mut answers = Vec::new();
+    for member in live_members(cx)?.into_iter().flatten() {
+        match cx.call(call::At { member: member.clone(), call: call.clone() }, MEMBER_TIMEOUT) {
+            Ok(answer) => answers.push(answer),
+            // Who may not ask one member may ask none.
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Permission => {
+                cx.note(&format!("no member was asked: {}", refusal.message))?;
+                break;
+            }
+            Err(Failure::Refused(_)) => cx.note(&format!("{member} did not answer; {missing}"))?,
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(answers)
+}
+
+/// Does something to each member that an expression names, one after the other: a name, or as in `collective members`.
+pub(crate) fn for_each_member(
+    cx: &mut Context<'_, '_>,
+    expression: &str,
+    act: impl Fn(&mut Context<'_, '_>, &str) -> Result<u8, Failure>,
+) -> Result<u8, Failure> {
+    if !expression.contains(['[', ',', '~', '@', '(', ':']) && !matches!(expression, "all" | "everything") {
+        return act(cx, expression);
+    }
+    let request = call::Members { expression: Some(expression.to_owned()) };
+    let found = cx.call(request, ANSWER_TIMEOUT)?;
+    for member in found.members {
+        act(cx, member.name.as_str())?;
+    }
+    Ok(0)
+}
+
+/// Returns the warning that the number of votes is even: now, or once these members have left for good. A member of an
+/// older release gives none.
+pub(crate) fn even_votes(cx: &mut Context<'_, '_>, without: Option<String>) -> Option<String> {
+    let report = cx.call_optional(call::Quorum { without }, ANSWER_TIMEOUT)?;
+    report.even_votes.map(|finding| format!("{}. {}", finding.message, finding.hint))
+}
+
+/// Warns after a change of members if the number of votes is even.
+pub(crate) fn note_even_votes(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    even_votes(cx, None).map_or(Ok(()), |warning| cx.note(&format!("! {warning}")))
+}
+
+/// Waits while this member shows another one as it was before a change. The change is confirmed when a majority has
+/// accepted it, and this member stores the new roster only then; the next question would get the old one.
+///
+/// Returns false if the time ran out.
+pub(crate) fn await_roster(
+    cx: &mut Context<'_, '_>,
+    name: &str,
+    is_old: impl Fn(&MemberStatus) -> bool,
+) -> Result<bool, Failure> {
+    let limit = cx.timeout.unwrap_or(STORED_WITHIN).min(STORED_WITHIN);
+    let until = Instant::now() + limit;
+    while let Some(found) = cx.call_optional(call::Members { expression: Some(name.to_owned()) }, limit)
+        && found.members.iter().any(|member| member.name.as_str() == name && is_old(member))
+    {
+        if Instant::now() >= until {
+            cx.note(&format!("! the change holds, but this member still shows {name} as before: collective status"))?;
+            return Ok(false);
+        }
+        std::thread::sleep(STORED_INTERVAL);
+    }
+    Ok(true)
+}

@@ -1,0 +1,45 @@
+//! Resolves noderanges through the daemon, and prints lists of nodes.
+
+use collective_api::{ErrorCode, ManagerStatus, Nodes, Response, call};
+use collective_types::count::count;
+use collective_types::name::NodeName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::render::Form;
+
+/// The maximum length of a folded noderange in a note.
+const SHOWN_MAX: usize = 60;
+
+/// Returns the nodes of a noderange.
+pub(crate) fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+    Ok(cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)?.nodes)
+}
+
+/// Returns what is known about the manager of a node, and whether that may be outdated.
+pub(crate) fn manager_of(cx: &mut Context<'_, '_>, node: &NodeName) -> Result<(ManagerStatus, bool), Failure> {
+    let request = call::Managers { nodes: Some(node.to_string()), why: false };
+    let found = cx.call(request, ANSWER_TIMEOUT)?;
+    let is_stale = found.stale;
+    let found = found.nodes.into_iter().find(|found| found.node == *node);
+    Ok((found.ok_or_else(|| refuse(ErrorCode::NotFound, format!("{node} is a group"), "name one node"))?, is_stale))
+}
+
+/// Prints the names of nodes; on one line if there is a delimiter.
+pub(crate) fn print_nodes(cx: &mut Context<'_, '_>, found: Nodes, delimiter: Option<String>) -> Result<(), Failure> {
+    let Some(delimiter) = delimiter else { return cx.print(&Response::Nodes(found), Form::Plain) };
+    let names: Vec<_> = found.nodes.iter().map(NodeName::as_str).collect();
+    cx.print_text(&format!("{}\n", names.join(&delimiter)))
+}
+
+/// Prints which nodes a single name stands for, unless it is the node with that name.
+pub(crate) fn note_expansion(cx: &mut Context<'_, '_>, name: &str, verb: &str) -> Result<(), Failure> {
+    let Ok(node) = NodeName::new(name) else { return Ok(()) };
+    let request = call::Expand { expression: name.to_owned(), stale: true };
+    // The command itself reports errors in the name.
+    let Ok(found) = cx.call(request, ANSWER_TIMEOUT) else { return Ok(()) };
+    if found.nodes.is_empty() || found.nodes == [node] {
+        return Ok(());
+    }
+    let which = if found.folded.len() <= SHOWN_MAX { format!(": {}", found.folded) } else { String::new() };
+    cx.note(&format!("{name} {verb} {}{which}", count(found.nodes.len(), "node")))
+}

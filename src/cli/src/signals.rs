@@ -1,0 +1,21 @@
+//! Waits for the signals that interrupt a command: SIGINT, SIGTERM and SIGHUP.
+
+use tokio::signal::unix::{SignalKind, signal};
+
+/// What a shell adds to the number of the signal that ended a command, for the exit code.
+pub(crate) const SIGNALED: i32 = 128;
+
+/// Waits for a signal to end; none if the system does not allow it.
+pub(crate) fn interrupted() -> Option<SignalKind> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    runtime.block_on(async {
+        let mut interrupt = signal(SignalKind::interrupt()).ok()?;
+        let mut terminate = signal(SignalKind::terminate()).ok()?;
+        let mut hangup = signal(SignalKind::hangup()).ok()?;
+        Some(tokio::select! {
+            _ = interrupt.recv() => SignalKind::interrupt(),
+            _ = terminate.recv() => SignalKind::terminate(),
+            _ = hangup.recv() => SignalKind::hangup(),
+        })
+    })
+}

@@ -1,0 +1,36 @@
+//! Describes the nodes that would have no manager if a member failed, was drained or left.
+
+use collective_api::{Forecast, call};
+use collective_types::count::count;
+use collective_types::name::MemberName;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::format::fold_for_people;
+use crate::render::shortened;
+
+/// Notes which nodes nobody can take over from a member, before it gives them up.
+pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
+    // A member of an older release cannot tell.
+    let Ok(forecast) = cx.call(call::WhatIf { lose: vec![name.clone()] }, ANSWER_TIMEOUT) else { return Ok(()) };
+    describe_stranded(&forecast).iter().try_for_each(|line| cx.note(line))
+}
+
+/// Returns one line for each group of nodes that would have no manager.
+pub(crate) fn describe_stranded(forecast: &Forecast) -> Vec<String> {
+    let line = |group: &collective_api::StrandedNodes| {
+        let (nodes, names) = (count(group.nodes.len(), "node"), shortened(&group.folded));
+        let get = if group.nodes.len() == 1 { "gets" } else { "get" };
+        if !group.draining.is_empty() {
+            let draining = fold_for_people(group.draining.iter().map(|member| member.as_str()));
+            let is = if group.draining.len() == 1 { "is" } else { "are" };
+            return format!(
+                "{nodes} {get} no manager, because {draining} {is} draining: {names}; to end that: collective undrain {draining}"
+            );
+        }
+        format!(
+            "{nodes} {get} no manager, because only {} may manage: {names}; to allow others: collective attrib '{names}' collective.managercandidates=MEMBERS",
+            group.allowed
+        )
+    };
+    forecast.stranded.iter().map(line).collect()
+}

@@ -1,0 +1,15 @@
+//! Default timeouts of the requests that several commands send. `--timeout` overrides them.
+
+use std::time::Duration;
+
+/// How long a write may take: a majority has to store it.
+pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The same for a change of thousands of nodes, also on busy servers.
+pub(crate) const MANY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a search through all changes may take.
+pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long a change of the roster may take: two epochs, with the pause between them, on the slowest profile.
+pub(crate) const EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
