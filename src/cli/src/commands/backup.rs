@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use collective_api::call::{self, Call as _};
 use collective_api::{ErrorCode, Request, Response, SavedDocument, SavedDocuments, SecretKeys, Status, TokenText};
 use collective_db::{Entity, SHARDS, ShardId, Values};
 use collective_nodes::secrets::Keyring;
@@ -27,7 +28,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use self::restore::{RestoreArgs, restore};
 use super::export::write_file;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 
 /// How long importing all documents may take.
 const LONG_TIMEOUT: Duration = Duration::from_secs(120);
@@ -89,7 +90,7 @@ struct About {
 /// Saves the database.
 pub(crate) fn backup(cx: &mut Context<'_, '_>, args: &BackupArgs) -> Result<u8, Failure> {
     let what = BackupOptions { keys: args.secrets, stale: args.stale };
-    let (saved, bytes) = save(&mut |request, within| cx.ask(request, within), what)?;
+    let (saved, bytes) = save(&mut |request, within| cx.request(request, within), what)?;
     let things = format!("{} and {}", count(saved.nodes, "node"), count(saved.groups, "group"));
     if args.file == Path::new("-") {
         cx.io.stdout.write_all(&bytes)?;
@@ -130,9 +131,9 @@ pub struct BackupOptions {
 /// # Errors
 /// When the member refuses a request.
 pub fn save(ask: &mut Ask<'_>, wanted: BackupOptions) -> Result<(SavedDocuments, Vec<u8>), Failure> {
-    let Response::Status(status) = ask(&Request::Status, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let status = call::Status::parse(ask(&Request::Status, ANSWER_TIMEOUT)?)?;
     let request = Request::Documents { stale: wanted.stale };
-    let Response::Documents(mut saved) = ask(&request, SAVED_WITHIN)? else { return Err(unexpected()) };
+    let mut saved = call::Documents::parse(ask(&request, SAVED_WITHIN)?)?;
     let documents = std::mem::take(&mut saved.documents);
     let mut archive = tar::Builder::new(Vec::new());
     let mut add = |name: &str, bytes: &[u8]| -> Result<(), Failure> {
@@ -145,8 +146,8 @@ pub fn save(ask: &mut Ask<'_>, wanted: BackupOptions) -> Result<(SavedDocuments,
     add("README.txt", README.as_bytes())?;
     add(ABOUT, &json(&about(&status, &saved, &documents))?)?;
     for saved in documents {
-        let shard = ShardId::new(saved.document).ok_or_else(unexpected)?;
-        let bytes = BASE64.decode(saved.automerge.as_bytes()).map_err(|_| unexpected())?;
+        let shard = ShardId::new(saved.document).ok_or_else(call::unexpected_response)?;
+        let bytes = BASE64.decode(saved.automerge.as_bytes()).map_err(|_| call::unexpected_response())?;
         if bytes.is_empty() {
             let message = format!("document {shard} is damaged in memory; the daemon restarts to load it again");
             return Err(refuse(ErrorCode::TryAgain, message, "try again"));
@@ -154,7 +155,7 @@ pub fn save(ask: &mut Ask<'_>, wanted: BackupOptions) -> Result<(SavedDocuments,
         add(&format!("documents/{shard}.automerge"), &bytes)?;
     }
     if wanted.keys {
-        let Response::SecretKeys(keys) = ask(&Request::SecretKeys, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+        let keys = call::SecretKeys::parse(ask(&Request::SecretKeys, ANSWER_TIMEOUT)?)?;
         add(KEYS, &json(&keys)?)?;
     }
     Ok((saved, archive.into_inner()?))
@@ -173,7 +174,7 @@ fn about(status: &Status, saved: &SavedDocuments, documents: &[SavedDocument]) -
 }
 
 fn json(document: &impl Serialize) -> Result<Vec<u8>, Failure> {
-    serde_json::to_vec_pretty(document).map_err(|_| unexpected())
+    serde_json::to_vec_pretty(document).map_err(|_| call::unexpected_response().into())
 }
 
 /// A backup that was read from a file.

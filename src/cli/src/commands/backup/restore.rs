@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use clap::Args;
-use collective_api::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status};
+use collective_api::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status, call};
 use collective_db::{Entity, Values};
 use collective_inventory::{FileFormat, Reading, Replace};
 use collective_nodes::attributes::{self, GROUPS};
@@ -20,11 +20,12 @@ use collective_types::time::{WallTime, millis};
 use super::{BACKUP_BYTES_MAX, Backup, LONG_TIMEOUT};
 use crate::commands::export::confluent;
 use crate::commands::export::formats::{Group, Node, NodeValue, Site};
-use crate::commands::import::note_undo;
-use crate::commands::import::summary::{shorten, summary};
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
-use crate::shared::{MANY_TIMEOUT, is_attended};
+use crate::commands::node::import::note_undo;
+use crate::commands::node::import::summary::{shorten, summary};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::prompts::is_interactive;
 use crate::text::Text;
+use crate::timeouts::MANY_TIMEOUT;
 
 /// How many bytes of settings one request has at most, as JSON. The daemon takes a megabyte.
 const SETTINGS_BYTES_MAX: usize = 1_000_000;
@@ -57,8 +58,8 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
     let stale = if backup.about.stale { ", without quorum" } else { "" };
     cx.note(&format!("{path}: of {}, saved at {}{stale}", backup.about.member, backup.about.time))?;
     let noderange = args.noderange.as_deref();
-    let Response::Status(here) = cx.ask(&Request::Status, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-    if is_attended(cx) && !args.yes && !args.dry_run {
+    let here = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    if is_interactive(cx) && !args.yes && !args.dry_run {
         ask_first(cx, &backup, noderange, &here)?;
     }
     let (mut done, settings) = send(cx, &backup, noderange, args.dry_run)?;
@@ -105,13 +106,11 @@ fn send(
         Done { message: "nothing changed".to_owned(), dry_run, ..Done::default() }
     } else {
         let request = backup.restore(noderange, dry_run)?;
-        let Response::Done(done) = cx.ask(&request, LONG_TIMEOUT)? else { return Err(unexpected()) };
-        done
+        Done::try_from(cx.request(&request, LONG_TIMEOUT)?)?
     };
     for request in settings {
-        match cx.ask(&request, MANY_TIMEOUT) {
-            Ok(Response::Done(more)) => add(&mut done, more),
-            Ok(_) => return Err(unexpected()),
+        match cx.request(&request, MANY_TIMEOUT) {
+            Ok(more) => add(&mut done, Done::try_from(more)?),
             Err(Failure::Refused(refusal)) if refusal.message.contains("unknown variant") => {
                 let message =
                     "settings such as shared actions and hooks are not restored: the daemon is of an older release";

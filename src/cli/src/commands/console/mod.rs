@@ -9,7 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use collective_api::{
     CONSOLE_ACTION, ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, MemberStatus, Ran, Refusal, Refused, Request,
-    Response,
+    Response, call,
 };
 use collective_client::Client;
 use collective_types::name::{MemberName, NodeName};
@@ -17,10 +17,9 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use self::keyboard::{Key, Keys, RawTerminal};
-use crate::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node, refuse, unique_number};
 use crate::options::Format;
 use crate::render::Form;
-use crate::shared::own_number;
 
 /// How long one request keeps a console open. Another one follows.
 const HOLD: Duration = Duration::from_secs(3_000);
@@ -80,7 +79,7 @@ pub(crate) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8,
         return print_log(cx, node, args.since.as_deref(), args.limit);
     }
     let user = ["USER", "LOGNAME"].iter().find_map(|name| cx.environment.get(*name)).filter(|name| !name.is_empty());
-    let (viewer, name) = (own_number(), user.map_or("somebody", String::as_str).to_owned());
+    let (viewer, name) = (unique_number(), user.map_or("somebody", String::as_str).to_owned());
     let visit = Visit {
         dialer: cx.dialer(),
         node,
@@ -211,7 +210,7 @@ impl Visit<'_> {
                 }
                 // The node does not exist.
                 Ok(Response::Error(Refused { error })) => return Err(error.into()),
-                Ok(_) => return Err(unexpected()),
+                Ok(_) => return Err(call::unexpected_response().into()),
                 Err(refusal) => refusal,
             };
             let was_open = self.place.borrow().seen.is_some();
@@ -268,7 +267,7 @@ impl Visit<'_> {
             return Ok(match ended {
                 Ok(Response::Ran(ran)) => next(ran),
                 Ok(Response::Error(Refused { error })) => after(error),
-                Ok(_) => return Err(unexpected()),
+                Ok(_) => return Err(call::unexpected_response().into()),
                 Err(error) => Next::Again(error.into()),
             });
         }
@@ -512,7 +511,7 @@ fn typed() -> mpsc::Receiver<Vec<u8>> {
 
 /// Waits for a signal to end, so that the terminal is restored.
 async fn signalled() {
-    let wait = || tokio::task::spawn_blocking(crate::shared::interrupted);
+    let wait = || tokio::task::spawn_blocking(crate::signals::interrupted);
     if !matches!(wait().await, Ok(Some(_))) {
         std::future::pending::<()>().await;
     }
@@ -527,9 +526,7 @@ fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last
     let since = since.map(|text| moment(text, "--since")).transpose()?;
     let since = since.map(|since| humantime::format_rfc3339_millis(since).to_string()).unwrap_or_default();
     let mut log = ConsoleLog::default();
-    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
+    let found = cx.call(call::Members { expression: None }, ANSWER_TIMEOUT)?;
     if !found.quorum {
         cx.note_stale(None, "this is what the members within reach have recorded")?;
     }
@@ -539,14 +536,13 @@ fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last
             log.silent.push(member);
             continue;
         }
-        let question = Request::ConsoleLog { node: node.clone(), since: since.clone(), last };
-        let question = Request::At { member: member.clone(), question: Box::new(question) };
-        match cx.ask(&question, ANSWER_TIMEOUT) {
-            Ok(Response::ConsoleLog(found)) => log.lines.extend(found.lines.into_iter().map(|mut line| {
+        let question = call::ConsoleLog { node: node.clone(), since: since.clone(), last };
+        let question = call::At { member: member.clone(), call: question };
+        match cx.call(question, ANSWER_TIMEOUT) {
+            Ok(found) => log.lines.extend(found.lines.into_iter().map(|mut line| {
                 line.member = Some(member.clone());
                 line
             })),
-            Ok(_) => return Err(unexpected()),
             Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
                 cx.note(&format!("{member}: {}; what only it recorded is missing", refusal.message))?;
                 log.silent.push(member);
@@ -560,8 +556,8 @@ fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last
     log.lines.drain(..surplus);
     if log.lines.is_empty() {
         // A node that was removed may have lines, and another one should exist.
-        let request = Request::Expand { expression: node.to_string(), stale: true };
-        let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+        let request = call::Expand { expression: node.to_string(), stale: true };
+        let found = cx.call(request, ANSWER_TIMEOUT)?;
         if !found.nodes.contains(&node) {
             return Err(is_group(&node));
         }
