@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use collective_api::{EntityAttributes, ErrorCode, Request, Response, Target};
+use collective_api::{Attributes, EntityAttributes, ErrorCode, Request, Target, call};
 use collective_inventory::DumpKey;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
 use collective_nodes::schema;
@@ -24,7 +24,7 @@ use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
 use self::formats::{Group, Node, NodeValue, Site};
-use crate::context::{Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, refuse};
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -152,9 +152,7 @@ fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Site, Failur
             members.entry(group).or_default().push(node.name.clone());
         }
     }
-    let Response::Groups(found) = cx.ask(&Request::ListGroups { stale: args.stale }, EXPORT_TIMEOUT)? else {
-        return Err(unexpected());
-    };
+    let found = cx.call(call::ListGroups { stale: args.stale }, EXPORT_TIMEOUT)?;
     let mut groups = BTreeMap::new();
     for name in found.groups.into_iter().map(|found| found.group) {
         let own = attributes(cx, args, Target::Group(name.clone()))?.into_iter().flat_map(|found| found.attributes);
@@ -188,13 +186,9 @@ fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Site, Failur
 
 /// Requests the managers of the nodes.
 fn managers(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<BTreeMap<String, String>, Failure> {
-    match cx.ask(&Request::Managers { nodes: args.noderange.clone(), why: false }, EXPORT_TIMEOUT)? {
-        Response::Managers(found) => {
-            let managed = found.nodes.into_iter().filter_map(|node| Some((node.node.to_string(), node.manager?)));
-            Ok(managed.map(|(node, manager)| (node, manager.to_string())).collect())
-        }
-        _ => Err(unexpected()),
-    }
+    let found = cx.call(call::Managers { nodes: args.noderange.clone(), why: false }, EXPORT_TIMEOUT)?;
+    let managed = found.nodes.into_iter().filter_map(|node| Some((node.node.to_string(), node.manager?)));
+    Ok(managed.map(|(node, manager)| (node, manager.to_string())).collect())
 }
 
 /// Requests all attributes of nodes or a group.
@@ -205,10 +199,7 @@ fn attributes(cx: &mut Context<'_, '_>, args: &ExportArgs, target: Target) -> Re
     } else {
         Request::Attributes { target, names, blame: false, stale: args.stale }
     };
-    match cx.ask(&request, EXPORT_TIMEOUT)? {
-        Response::Attributes(found) => Ok(found.nodes),
-        _ => Err(unexpected()),
-    }
+    Ok(Attributes::try_from(cx.request(&request, EXPORT_TIMEOUT)?)?.nodes)
 }
 
 /// Requests which of the nodes are in a group that follows a noderange.
@@ -217,10 +208,8 @@ fn members_of(cx: &mut Context<'_, '_>, args: &ExportArgs, group: &str) -> Resul
         Some(wanted) => format!("({wanted})@{group}"),
         None => group.to_owned(),
     };
-    match cx.ask(&Request::Expand { expression, stale: args.stale }, EXPORT_TIMEOUT)? {
-        Response::Nodes(found) => Ok(found.nodes.into_iter().map(|node| node.to_string()).collect()),
-        _ => Err(unexpected()),
-    }
+    let found = cx.call(call::Expand { expression, stale: args.stale }, EXPORT_TIMEOUT)?;
+    Ok(found.nodes.into_iter().map(|node| node.to_string()).collect())
 }
 
 /// Converts the attributes that the daemon returned for a node. Secrets are included if `secrets` is set.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, call};
 use collective_nodes::schema;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Enumerator, Object, Value};
@@ -13,7 +13,7 @@ use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior};
 use super::formats::Site;
 use super::networks::{self, Network, is_word};
 use super::{EXPORT_TIMEOUT, ExportArgs, read_site, write_file};
-use crate::context::{Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, refuse};
 
 /// The attributes of a node, or those of one family of them, as a template sees them: `node.location.rack`.
 #[derive(Debug)]
@@ -54,9 +54,9 @@ impl Object for Attributes {
 pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -> Result<u8, Failure> {
     let template = cx.read_file(file, 1 << 20)?;
     let site = read_site(cx, args)?;
-    let Response::Status(status) = cx.ask(&Request::Status, EXPORT_TIMEOUT)? else { return Err(unexpected()) };
-    let request = Request::Managers { nodes: args.noderange.clone(), why: false };
-    let Response::Managers(found) = cx.ask(&request, EXPORT_TIMEOUT)? else { return Err(unexpected()) };
+    let status = cx.call(call::Status, EXPORT_TIMEOUT)?;
+    let request = call::Managers { nodes: args.noderange.clone(), why: false };
+    let found = cx.call(request, EXPORT_TIMEOUT)?;
     let candidates =
         found.nodes.iter().map(|node| (node.node.as_str(), node.candidates.iter().map(|name| name.as_str()).collect()));
     let mut notes = Vec::new();
