@@ -13,15 +13,14 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use collective_api::{ActionResult, ErrorCode, Ran, Request, Response};
-use collective_types::name::NodeName;
+use collective_api::{ActionResult, ErrorCode, Ran};
 
 pub(crate) use self::eventlog::{EventlogArgs, eventlog};
 pub(crate) use self::inventory::{InventoryArgs, inventory};
 pub(crate) use self::sensors::{SensorsArgs, sensors};
-pub(crate) use self::shell::{ShellArgs, quoted, shell};
+pub(crate) use self::shell::{ShellArgs, shell};
 use super::run::{Order, Run, RunOptions, trouble};
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{Context, Failure, refuse};
 
 /// How the line begins in which `bmc` names what it could not read.
 const NOT_READ: &str = "not read: ";
@@ -185,14 +184,6 @@ fn ask_in_any_words(cx: &mut Context<'_, '_>, run: &mut Run, order: &Order) -> R
         run.ask_again(cx, &mut ran, is_refused, (&order.action, &usual))?;
     }
     Ok(ran)
-}
-
-/// Returns the nodes of a noderange.
-pub(crate) fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
-    match cx.ask(&Request::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)? {
-        Response::Nodes(found) => Ok(found.nodes),
-        _ => Err(unexpected()),
-    }
 }
 
 /// Keeps those lines of the standard output for which `keep` is true, and all of standard error.

@@ -5,17 +5,19 @@ use std::time::Duration;
 
 use clap::Args;
 use collective_api::{
-    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Request, Response, STATE_UNKNOWN, Target, Wait,
+    Done, ErrorCode, KnownState, MachineStatus, Machines, Nodes, Response, STATE_UNKNOWN, Target, Wait, call,
 };
 use collective_nodes::noderange;
 use collective_nodes::schema::{MONITOR, MONITOR_OFF};
 use collective_types::name::NodeName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::{age, age_since};
+use crate::membership::query_members;
+use crate::noderanges::print_nodes;
 use crate::options::{Format, duration};
 use crate::render::Form;
-use crate::shared::{MANY_TIMEOUT, ask_members};
+use crate::timeouts::MANY_TIMEOUT;
 
 /// The monitors that are meant if none is named.
 const USUAL: [&str; 2] = ["power", "health"];
@@ -81,9 +83,8 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
     };
     let assignments = monitors.iter().map(|monitor| format!("{MONITOR}{monitor}={value}")).collect();
     let (target, clear) = (Target::Nodes(nodes.clone()), Vec::new());
-    let request =
-        Request::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: true };
-    let Response::Done(done) = cx.ask(&request, MANY_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::SetAttributes { target, assignments, clear, wait: Wait::Majority, dry_run: false, yes: true };
+    let done = cx.call(request, MANY_TIMEOUT)?;
     let monitors = monitors.join(" and ");
     let message = if off {
         format!("{nodes}: no more monitoring of {monitors}")
@@ -95,7 +96,7 @@ pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8,
 
 /// Checks that actions can be monitors.
 fn check_actions(cx: &mut Context<'_, '_>, monitors: &[&str]) -> Result<(), Failure> {
-    let Response::Actions(found) = cx.ask(&Request::Actions, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let found = cx.call(call::Actions, ANSWER_TIMEOUT)?;
     let able: Vec<_> = found.actions.iter().filter(|it| it.may_monitor).map(|it| it.action.as_str()).collect();
     let Some(wrong) = monitors.iter().find(|monitor| !able.contains(monitor)) else { return Ok(()) };
     let (code, message) = if found.actions.iter().any(|it| it.action == *wrong) {
@@ -127,8 +128,7 @@ fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> 
         return Ok(0);
     }
     let mut oldest = BTreeMap::new();
-    for answer in ask_members(cx, &Request::Actions, "it is not known when it last looked")? {
-        let Response::Actions(found) = answer else { continue };
+    for found in query_members(cx, call::Actions, "it is not known when it last looked")? {
         for (action, ms) in found.actions.into_iter().filter_map(|it| Some((it.action, it.looked_ms?))) {
             oldest.entry(action).and_modify(|oldest| *oldest = ms.max(*oldest)).or_insert(ms);
         }
@@ -140,9 +140,7 @@ fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> 
 }
 
 fn machines(cx: &mut Context<'_, '_>, nodes: Option<String>, each: bool) -> Result<Machines, Failure> {
-    let Response::Machines(found) = cx.ask(&Request::Machines { nodes, each }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
+    let found = cx.call(call::Machines { nodes, each }, ANSWER_TIMEOUT)?;
     if found.stale {
         cx.note_stale(None, "the states may have changed")?;
     }
@@ -160,8 +158,8 @@ pub(crate) fn list_nodes(
     let wrong = |text| refuse(ErrorCode::Usage, format!("{text:?} names no monitor"), "write --state power=off");
     let wanted = args.state.iter().map(|text| text.split_once('=').ok_or_else(|| wrong(text)));
     let wanted = wanted.collect::<Result<Vec<_>, _>>()?;
-    let request = Request::ListNodes { nodes: range.clone(), stale };
-    let Response::Nodes(Nodes { mut nodes, .. }) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::ListNodes { nodes: range.clone(), stale };
+    let Nodes { mut nodes, .. } = cx.call(request, ANSWER_TIMEOUT)?;
     let mut found = machines(cx, range, true)?;
     let monitors: BTreeSet<_> = found.nodes.iter().flat_map(|machine| machine.states.keys().cloned()).collect();
     if let Some((monitor, _)) = wanted.iter().find(|(monitor, _)| !monitors.contains(*monitor)) {
@@ -184,7 +182,7 @@ pub(crate) fn list_nodes(
         Format::Json | Format::Jsonl if args.long => cx.print(&Response::Machines(found), Form::Plain)?,
         _ => {
             let folded = noderange::fold(nodes.iter().map(NodeName::as_str));
-            super::data::print_nodes(cx, Nodes { nodes, folded, ..Nodes::default() }, delimiter)?;
+            print_nodes(cx, Nodes { nodes, folded, ..Nodes::default() }, delimiter)?;
         }
     }
     Ok(0)

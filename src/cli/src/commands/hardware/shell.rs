@@ -6,15 +6,14 @@ use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 
 use clap::Args;
-use collective_api::{EntityAttributes, Request, Response, Target};
+use collective_api::{EntityAttributes, Target, call};
 
 use self::command::Command;
-pub(crate) use self::command::quoted;
 use crate::commands::run::{Order, Run, RunOptions, may_be_sent};
-use crate::context::{Context, Failure, unexpected};
+use crate::context::{Context, Failure};
 use crate::options::Format;
-use crate::shared::MANY_TIMEOUT;
 use crate::text::Text;
+use crate::timeouts::MANY_TIMEOUT;
 
 /// A command for the operating systems of machines.
 #[derive(Debug, Args)]
@@ -93,8 +92,7 @@ fn attributes(
     if names.is_empty() {
         return Ok(BTreeMap::new());
     }
-    let request =
-        Request::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
-    let Response::Attributes(found) = cx.ask(&request, MANY_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::Attributes { target: Target::Nodes(noderange.to_owned()), names, blame: false, stale: false };
+    let found = cx.call(request, MANY_TIMEOUT)?;
     Ok(found.nodes.into_iter().map(|node| (node.node.clone(), node)).collect())
 }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ActionResult, Done, EntityAttributes, Import, ImportFormat, Ran, Request, Response, Target};
+use collective_api::{ActionResult, Done, EntityAttributes, Import, ImportFormat, Ran, Request, Target, call};
 use collective_inventory::{FileFormat, OUR_SECTION, Reading, hardware_address};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
@@ -15,11 +15,11 @@ use serde_json::json;
 
 use super::inventory::facts;
 use crate::commands::run::trouble;
-use crate::context::{Context, Failure, unexpected};
+use crate::context::{Context, Failure};
 use crate::format::fold_for_people;
 use crate::options::Format;
-use crate::shared::MANY_TIMEOUT;
 use crate::text::Text;
+use crate::timeouts::MANY_TIMEOUT;
 
 /// The facts that have one attribute each.
 const IDENTITY: [(&str, &str); 3] = [("model", "id.model"), ("serial", "id.serial"), ("uuid", "id.uuid")];
@@ -59,13 +59,11 @@ pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Resul
     // All nodes: another one may have a machine's address.
     let names = ["id.*", "net.*hwaddr", &format!("{NETWORK}*")].map(str::to_owned).to_vec();
     let target = Target::Nodes(format!("@{EVERYTHING}"));
-    let request = Request::Attributes { target, names, blame: false, stale: false };
-    let Response::Attributes(site) = cx.ask(&request, MANY_TIMEOUT)? else { return Err(unexpected()) };
+    let request = call::Attributes { target, names, blame: false, stale: false };
+    let site = cx.call(request, MANY_TIMEOUT)?;
     let mut stored = Stored { schema: "collective.stored/1", dry_run, ..compare(ran, &site.nodes) };
     if !dry_run && !stored.values.is_empty() {
-        let Response::Done(Done { change, .. }) = cx.ask(&import_of(&stored.values), MANY_TIMEOUT)? else {
-            return Err(unexpected());
-        };
+        let Done { change, .. } = Done::try_from(cx.request(&import_of(&stored.values), MANY_TIMEOUT)?)?;
         stored.change = change;
     }
     let nodes: BTreeSet<_> = stored.values.iter().map(|value| value.node).collect();

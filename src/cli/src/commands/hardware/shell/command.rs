@@ -10,6 +10,8 @@ use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 
+use crate::hints::quoted;
+
 /// Programs and keywords that read their arguments as a command once more, after the quotes are gone.
 const SHELLS: [&str; 24] = [
     "ash", "bash", "csh", "dash", "fish", "ksh", "sh", "tcsh", "zsh", "alias", "at", "eval", "flock", "let",
@@ -177,12 +179,6 @@ fn expression_at<'a>(before: &str, rest: &'a str, is_quoted: bool) -> Result<Opt
         expression.depends_on_node() && (may_be_short || expression.attributes().iter().all(|name| name.contains('.')))
     };
     Ok(Expression::parse(&format!("{{{name}}}")).ok().flatten().filter(is_ours).map(|expression| (typed, expression)))
-}
-
-/// Returns a text in single quotes. A backslash stands outside of them, because fish gives it a meaning within.
-pub(crate) fn quoted(text: &str) -> String {
-    let inner = text.chars().map(|sign| if matches!(sign, '\'' | '\\') { format!("'\\{sign}'") } else { sign.into() });
-    format!("'{}'", inner.collect::<String>())
 }
 
 #[cfg(test)]
