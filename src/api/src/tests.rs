@@ -211,7 +211,7 @@ fn import_keys() -> Vec<Described> {
         let path = format!("{}/../inventory/src/{file}.rs", env!("CARGO_MANIFEST_DIR"));
         std::fs::read_to_string(path).expect("the source")
     };
-    let mut keys = fields(&source("reading"), "Reading");
+    let mut keys = fields(&source("options"), "Reading");
     keys.extend(fields(&source("import"), "Import").into_iter().filter(|(key, _)| key != "format"));
     keys
 }
