@@ -39,23 +39,27 @@ cp -a %{tree}/. %{buildroot}/
 /usr/share/fish/vendor_completions.d/collective.fish
 
 %post
-systemd-sysusers collective.conf || :
+# A scriptlet that fails can leave two versions installed, so failures are reported as warnings.
+systemd-sysusers collective.conf || echo "collective: WARNING: cannot create the user collective" >&2
 if [ -d /run/systemd/system ]; then
-    systemctl daemon-reload || :
+    systemctl daemon-reload || echo "collective: WARNING: cannot reload systemd" >&2
 fi
 if [ "$1" -eq 1 ]; then
-    systemctl --no-reload preset collectived.service >/dev/null 2>&1 || :
+    systemctl --quiet --no-reload preset collectived.service || echo "collective: WARNING: cannot apply the preset of collectived" >&2
 fi
 
 %preun
 if [ "$1" -eq 0 ]; then
-    systemctl --no-reload disable --now collectived.service >/dev/null 2>&1 || :
+    if [ -d /run/systemd/system ]; then
+        systemctl stop collectived.service || echo "collective: WARNING: collectived failed to stop" >&2
+    fi
+    systemctl --quiet --no-reload disable collectived.service || echo "collective: WARNING: cannot disable collectived" >&2
 fi
 
 %postun
 if [ -d /run/systemd/system ]; then
-    systemctl daemon-reload || :
+    systemctl daemon-reload || echo "collective: WARNING: cannot reload systemd" >&2
     if [ "$1" -ge 1 ]; then
-        systemctl try-restart collectived.service >/dev/null 2>&1 || :
+        systemctl try-restart collectived.service || echo "collective: WARNING: collectived failed to restart" >&2
     fi
 fi
