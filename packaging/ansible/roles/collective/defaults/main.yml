@@ -5,6 +5,8 @@ collective_package: ""
 collective_settings: {}
 # Whether systemd runs the daemon.
 collective_service: true
+# How many seconds to wait for a member to return, or for the others to have quorum without it.
+collective_timeout: 300
 # Whether nodes are spread evenly after servers have restarted or joined.
 collective_rebalance: true
 # The member that the others join. Without one, it is a server that has joined others or has nodes, or else the first.

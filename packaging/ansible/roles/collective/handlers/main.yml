@@ -1,12 +1,4 @@
 ---
-# One member after the other, so that the collective keeps its quorum.
-- name: Restart the daemon
-  ansible.builtin.shell: "systemctl restart collectived && {{ collective_command }} wait --quorum"
-  throttle: 1
-  when: collective_service | bool
-  listen: restart the daemon
-  notify: spread the nodes
-
 # A member that stops hands its nodes to others, and they stay there. A new one has none.
 - name: Spread the nodes evenly
   ansible.builtin.shell: >-

@@ -1,35 +1,36 @@
 ---
-- name: Install the package
-  when: collective_package != ""
-  block:
-    - name: Copy the package
-      ansible.builtin.copy:
-        src: "{{ collective_package }}"
-        dest: "/var/cache/{{ collective_package | basename }}"
-        mode: "0644"
-    - name: Install it on Debian
-      ansible.builtin.apt:
-        deb: "/var/cache/{{ collective_package | basename }}"
-      when: collective_package is match('.*\.deb$')
-    - name: Install it on Red Hat
-      ansible.builtin.dnf:
-        name: "/var/cache/{{ collective_package | basename }}"
-        disable_gpg_check: true
-      when: collective_package is match('.*\.rpm$')
+# Nothing is changed on any server until the settings are valid on all of them.
+- name: Validate the settings
+  ansible.builtin.import_tasks: validate.yml
+  any_errors_fatal: true
+  when: collective_package != "" or collective_settings | length > 0
 
-- name: Write the settings
-  ansible.builtin.copy:
-    content: "{% for key, value in collective_settings.items() %}{{ key }} = {{ value | to_json }}\n{% endfor %}"
-    dest: /etc/collective/conf.d/ansible.toml
-    mode: "0644"
-  when: collective_settings | length > 0
-  notify: restart the daemon
+- name: Find the servers that have quorum together with others
+  ansible.builtin.command: "{{ collective_command }} -o json quorum"
+  register: collective_quorum
+  changed_when: false
+  failed_when: false
+  check_mode: false
+
+- name: Note what this server needs
+  ansible.builtin.set_fact:
+    collective_changes: "{{ collective_validation.stdout_lines | default([]) }}"
+    collective_is_active: "{{ collective_quorum.rc == 0 and (collective_quorum.stdout | from_json).quorum.expected > 1 }}"
+
+# These go first: the others can only spare a vote once these have joined or are back.
+- name: Update new and failed servers, one at a time
+  ansible.builtin.include_tasks: update.yml
+  loop: "{{ ansible_play_batch }}"
+  loop_control:
+    loop_var: collective_host
+  when: collective_host == inventory_hostname and collective_changes | length > 0 and not collective_is_active
 
 - name: Start the daemon
   ansible.builtin.service:
     name: collectived
     state: started
     enabled: true
+  any_errors_fatal: true
   when: collective_service | bool
 
 - name: Ask each server who it is
@@ -40,6 +41,7 @@
   retries: 20
   delay: 1
   until: collective_status.rc == 0
+  any_errors_fatal: true
 
 # One that has left, or was deleted, still knows its collective and its members.
 - name: Note whether this server is out of its collective
@@ -64,11 +66,22 @@
   ansible.builtin.command: "{{ hostvars[collective_founder].collective_command | default(collective_command) }} -o json status"
   delegate_to: "{{ collective_founder }}"
   register: collective_founded
+  any_errors_fatal: true
   changed_when: false
   check_mode: false
 
 - name: Invite the others, and let them join
-  ansible.builtin.include_tasks: join.yml
+  ansible.builtin.include_tasks:
+    file: join.yml
+    apply:
+      any_errors_fatal: true
   when: >-
     collective_is_out
     or (collective_founded.stdout | from_json).collective != (collective_status.stdout | from_json).collective
+
+- name: Update the active members, one at a time
+  ansible.builtin.include_tasks: update.yml
+  loop: "{{ ansible_play_batch }}"
+  loop_control:
+    loop_var: collective_host
+  when: collective_host == inventory_hostname and collective_changes | length > 0 and collective_is_active
