@@ -14,6 +14,7 @@
 #   lab_cable NAME NIC up|down                plugs or unplugs a cable
 #   on NAME COMMAND...                        runs a command in a host or container
 #   wait_for DESCRIPTION COMMAND...           retries a command until it succeeds, for at most $PATIENCE seconds (60)
+#   manual PAGE HEADING [NUMBER]              prints a code block of the manual
 #   say MESSAGE, fail MESSAGE
 #
 # Everything is removed on exit, including the test's background jobs. A failed test prints the end of every journal
@@ -209,7 +210,8 @@ lab_nspawn() { # NAME
         chmod 755 "$cgroup"
         echo "$BASHPID" >"$cgroup/cgroup.procs"
     done
-    exec systemd-nspawn --quiet --boot --directory="$work/$1/root" --machine="$lab_prefix$1" --hostname="$1" \
+    exec systemd-nspawn --quiet --boot --directory="$work/$1/root" --machine="$lab_prefix$1" \
+        --hostname="$(cat "$work/$1/root/etc/hostname")" \
         --register=no --keep-unit --console=passive --resolv-conf=off --timezone=off --link-journal=no \
         --network-namespace-path="/run/netns/$lab_prefix$1" --capability=CAP_NET_ADMIN
 }
@@ -269,4 +271,14 @@ lab_join() {
     for name in "$1" "${@:3}"; do
         wait_for "$name has quorum" on "$name" collective wait --quorum
     done
+}
+
+# The manual
+
+manual() {
+    awk -v heading="$2" -v wanted="${3:-1}" '
+        /^```/ { inside = !inside; if (inside && found) count++; next }
+        !inside && /^#+ / { sub(/^#+ /, ""); found = $0 == heading }
+        inside && found && count == wanted { print; printed = 1 }
+        END { exit !printed }' "$(dirname "${BASH_SOURCE[0]}")/../docs/$1" || fail "$1 has no code block under '$2'"
 }
