@@ -1,6 +1,6 @@
 //! The shipped templates and their hook, tried with the programs that read their files.
 
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -18,7 +18,7 @@ fn is_installed(program: &str) -> bool {
     is_there
 }
 
-fn script(path: &Path, text: &str) {
+pub(crate) fn script(path: &Path, text: &str) {
     std::fs::write(path, text).expect("our directory");
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o755)).expect("our file");
 }
@@ -127,21 +127,23 @@ fn dnsmasq_gives_a_machine_its_address_and_boot_file() {
     assert_eq!(answers, expected.concat() + "10.7.0.2 n2 10.7.0.254\n");
 }
 
+/// Installs the hook `files` with the template for dnsmasq. The member's home has both the templates and the files.
+fn install_hook(site: &Site) {
+    let home = site.home();
+    std::fs::create_dir(home.join("hooks.d/batch.d")).expect("our directory");
+    std::fs::copy(shipped("dnsmasq.conf.j2"), home.join("dnsmasq.conf.j2")).expect("our directory");
+    let hook = std::fs::read_to_string(shipped("files"))
+        .expect("the hook")
+        .replace("=/etc/collective/templates", &format!("={}", home.display()))
+        .replace("=/srv/collective", &format!("={}", home.display()))
+        .replace("collective node", &format!("{COLLECTIVE} --socket {} node", site.socket().display()));
+    script(&home.join("hooks.d/batch.d/files"), &hook);
+}
+
 #[test]
 fn the_hook_keeps_the_files_of_each_member_up_to_date() {
     let sites = three();
-    let hook = std::fs::read_to_string(shipped("files")).expect("the hook");
-    for site in &sites {
-        let home = site.home();
-        std::fs::create_dir(home.join("hooks.d/batch.d")).expect("our directory");
-        std::fs::copy(shipped("dnsmasq.conf.j2"), home.join("dnsmasq.conf.j2")).expect("our directory");
-        let folder = home.display().to_string();
-        let hook = hook
-            .replace("=/etc/collective/templates", &format!("={folder}"))
-            .replace("=/srv/collective", &format!("={folder}"));
-        let command = format!("{COLLECTIVE} --socket {} node", site.socket().display());
-        script(&home.join("hooks.d/batch.d/files"), &hook.replace("collective node", &command));
-    }
+    sites.iter().for_each(install_hook);
     let are_served = |expected: [bool; 3]| {
         wait_until(&format!("n1 is served by {expected:?}"), PATIENCE, || {
             let text = |site: &Site| std::fs::read_to_string(site.home().join("dnsmasq.conf")).ok();
@@ -155,4 +157,111 @@ fn the_hook_keeps_the_files_of_each_member_up_to_date() {
     are_served([true, true, false]);
     sites[2].ok(&["node", "remove", "n1"]);
     are_served([false; 3]);
+}
+
+#[test]
+fn a_member_without_quorum_offers_addresses_but_no_boot_file() {
+    let [first, mut second, mut third] = three();
+    install_hook(&first);
+    let wait_for_boot_file = |expected: bool| {
+        wait_until(&format!("the presence of the boot file is {expected}"), PATIENCE, || {
+            std::fs::read_to_string(first.home().join("dnsmasq.conf"))
+                .is_ok_and(|text| text.contains("10.7.0.1,n1") && text.contains("dhcp-boot=") == expected)
+        });
+    };
+    let values = ["net.ipv4_address=10.7.0.1", "net.hwaddr=02:00:00:00:00:01", "deployment.pendingprofile=rocky9"];
+    first.ok(&[&["node", "define", "n1"], &values[..]].concat());
+    wait_for_boot_file(true);
+    second.stop();
+    third.stop();
+    wait_for_boot_file(false);
+    let template = "{{ stale | int }} {{ nodes[0].deployment.pendingprofile }} \
+                    {{ leases[0].node.deployment.pendingprofile | default('none') }}";
+    assert_eq!(first.run_with(&["node", "export", "--stale", "--template", "-"], template).good(), "1 rocky9 none");
+    second.start();
+    wait_for_boot_file(true);
+}
+
+/// Creates a file with a mode, and with an owner and group that differ from ours if we are root.
+fn existing_file(path: &Path, mode: u32) -> (u32, u32, u32) {
+    std::fs::write(path, "old content, which is longer than the new content").expect("our directory");
+    if nix::unistd::geteuid().is_root() {
+        chown(path, Some(4001), Some(4002)).expect("we are root");
+    }
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("our file");
+    access(path)
+}
+
+/// Returns the mode, owner and group of a file.
+fn access(path: &Path) -> (u32, u32, u32) {
+    let metadata = std::fs::metadata(path).expect("the file exists");
+    (metadata.mode() & 0o777, metadata.uid(), metadata.gid())
+}
+
+#[test]
+fn an_export_keeps_mode_and_owner_but_never_exposes_secrets() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "n1", "bmcpass=secret"]);
+    let file = site.home().join("file");
+    let link = site.home().join("link");
+    symlink(&file, &link).expect("our directory");
+    let export = |options: &[&str]| {
+        let to = link.display().to_string();
+        site.run_with(&[&["node", "export", "--to", &to], options].concat(), "{{ nodes[0].name }}").good();
+        assert!(link.is_symlink() && std::fs::read_to_string(&file).expect("it was written").contains("n1"));
+        access(&file)
+    };
+    for mode in [0o600, 0o640, 0o664] {
+        for options in [&[][..], &["--template", "-"]] {
+            let before = existing_file(&file, mode);
+            assert_eq!(export(options), before, "{options:?}");
+        }
+    }
+    // The content is already up to date here.
+    assert_eq!(export(&["--template", "-", "--secrets"]).0, 0o600);
+    let before = existing_file(&file, 0o640);
+    assert_eq!(export(&["--secrets"]), before);
+    let (_, owner, group) = existing_file(&file, 0o644);
+    assert_eq!(export(&["--secrets"]), (0o600, owner, group));
+}
+
+#[test]
+fn an_export_respects_other_users_and_acls() {
+    if !nix::unistd::geteuid().is_root() {
+        return eprintln!("SKIPPED: files of other users need root");
+    }
+    if !["setpriv", "setfacl"].into_iter().all(is_installed) {
+        return;
+    }
+    let site = Site::on_loopback("mgt1");
+    let file = site.home().join("file");
+    let export = |privileges: &str, path: &Path| {
+        let mut command = clean("setpriv");
+        command.args(["--bounding-set", privileges, COLLECTIVE, "--socket"]).arg(site.socket());
+        let result = run(command.args(["node", "export", "--format", "prometheus", "--to"]).arg(path));
+        assert_eq!(std::fs::read_to_string(path).expect("it was written"), "[]\n", "{result:?}");
+        result.stderr
+    };
+
+    let before = existing_file(&file, 0o660);
+    export("-chown", &file);
+    assert_eq!(access(&file), before, "a writable file is overwritten in place");
+
+    existing_file(&file, 0o640);
+    assert!(export("-chown,-dac_override", &file).contains("has a new owner"));
+    assert_eq!(access(&file), (0o600, 0, 0), "our group gains no access");
+
+    existing_file(&file, 0o600);
+    run(clean("setfacl").args(["-m", "user:4003:r"]).arg(&file)).good();
+    let acl = || run(clean("getfacl").arg(&file)).good();
+    let before = acl();
+    export("+chown", &file);
+    assert_eq!(acl(), before);
+
+    let shared = site.home().join("shared");
+    std::fs::create_dir(&shared).expect("our directory");
+    std::fs::set_permissions(&shared, std::fs::Permissions::from_mode(0o1777)).expect("our directory");
+    existing_file(&shared.join("file"), 0o600);
+    export("+chown", &shared.join("file"));
+    assert_eq!(access(&shared.join("file")).1, 0, "another user cannot prepare a file for the export");
 }

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::site::{COLLECTIVE, Site, clean, run, three};
+use crate::templates::script;
 
 #[test]
 fn clustershell_knows_the_groups() {
@@ -36,6 +37,53 @@ fn prometheus_gets_the_controllers_with_their_managers() {
     assert_eq!(targets.as_array().map(Vec::len), Some(2), "{text}");
     assert_eq!(targets[1]["targets"], serde_json::json!(["10.0.0.2"]));
     assert_eq!(targets[1]["labels"]["manager"], "mgt1");
+}
+
+#[test]
+fn ansible_executes_no_value_and_the_export_reads_back() {
+    let site = Site::on_loopback("mgt1");
+    let marker = site.home().join("executed");
+    let lookup = format!("lookup('pipe', 'touch {}')", marker.display());
+    let values = [
+        ("statement", format!("{{% set x = {lookup} %}}")),
+        ("expression", format!("{{{{ {lookup} }}}}")),
+        ("nested", format!(r#"{{"list": ["{{{{ {lookup} }}}}"]}}"#)),
+        ("escaped", format!(r#"{{"key": "\u007b\u007b {lookup} \u007d\u007d"}}"#)),
+    ];
+    site.ok(&["node", "define", "n1", "location.rack=r1"]);
+    site.ok(&["group", "define", "rack1", "nodes=n1"]);
+    for (name, value) in &values {
+        site.ok(&["attrib", "n1", &format!("custom.host_{name}={value}")]);
+        site.ok(&["attrib", "--group", "rack1", &format!("custom.group_{name}={value}")]);
+        site.ok(&["attrib", "--group", "everything", &format!("custom.all_{name}={value}")]);
+    }
+    let file = site.home().join("inventory.json").display().to_string();
+    site.ok(&["node", "export", "--format", "ansible", "--to", &file]);
+    let other = Site::on_loopback("mgt2");
+    other.ok(&["node", "import", "--yes", &file]);
+    assert_eq!(other.ok(&["node", "export"]), site.ok(&["node", "export"]));
+
+    if Command::new("ansible-playbook").arg("--version").output().is_err() {
+        return eprintln!("SKIPPED: ansible-core is not installed");
+    }
+    let inventory = site.home().join("collective.sh");
+    let export = format!("{COLLECTIVE} --socket {} node export --format ansible", site.socket().display());
+    script(&inventory, &format!("#!/bin/sh\nexec {export}\n"));
+    let playbook = site.home().join("show.yml");
+    let text = format!(
+        "- hosts: n1
+  gather_facts: false
+  vars_files: [{file}]
+  tasks:
+    - set_fact: {{ parsed: '{{{{ custom_host_escaped | string | from_json }}}}' }}
+    - debug: {{ var: '[parsed, hostvars.n1, _meta, all, rack1]' }}
+"
+    );
+    std::fs::write(&playbook, text).expect("our directory");
+    let mut command = clean("ansible-playbook");
+    let shown = run(command.env("ANSIBLE_LOCAL_TEMP", site.home()).arg("-i").arg(&inventory).arg(&playbook)).good();
+    assert!(!marker.exists(), "{shown}");
+    assert!(shown.contains(&format!(r#""custom_group_expression": "{}""#, values[1].1)), "{shown}");
 }
 
 #[test]

@@ -185,11 +185,17 @@ impl<'a> Tree<'a> {
         matches!(&self.value, Value::List(_)) || matches!(&self.value, Value::Closed(raw) if raw.get().starts_with('['))
     }
 
-    /// Returns the text of a value that is neither a list nor a map.
+    /// Returns the text of a value that is neither a list nor a map, also if Ansible's JSON marks it as unsafe.
     pub(super) fn text(&self) -> Option<Cow<'a, str>> {
-        match &*self.open() {
+        let scalar = |value: &Value<'a>| match value {
             Value::Text(text) | Value::Plain(text) => Some(text.clone()),
             _ => None,
+        };
+        match &*self.open() {
+            Value::Map(entries) if entries.len() == 1 && entries[0].0 == "__ansible_unsafe" => {
+                scalar(&entries[0].1.open())
+            }
+            value => scalar(value),
         }
     }
 }

@@ -2,14 +2,14 @@
 
 mod ansible;
 pub(crate) mod confluent;
+mod file;
 pub(crate) mod formats;
 mod networks;
 mod template;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, Permissions};
-use std::io::{self, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,6 +23,7 @@ use collective_types::name::AttributeName;
 use ring::rand::{self, SystemRandom};
 use zeroize::Zeroizing;
 
+pub(crate) use self::file::write_file;
 use self::formats::{Group, Node, NodeValue, Site};
 use crate::context::{Context, Failure, refuse, unexpected};
 
@@ -30,7 +31,7 @@ use crate::context::{Context, Failure, refuse, unexpected};
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// What `collective node export` is told.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(after_long_help = HELP)]
 pub(crate) struct ExportArgs {
     /// Which nodes; all when left out
@@ -44,7 +45,7 @@ pub(crate) struct ExportArgs {
     /// Write this file instead of standard output; with confluent also a folder, as `confluentdbutil restore` takes it
     #[arg(long, value_name = "PATH")]
     to: Option<PathBuf>,
-    /// Write secrets, too, in clear; a new file is then readable by its owner only
+    /// Write secrets, too, in clear; the file is then never readable by all users
     #[arg(long)]
     secrets: bool,
     /// Write secrets, too, sealed; the password in this file protects their key. Only into a folder for confluent
@@ -80,6 +81,11 @@ impl ExportArgs {
         self.secrets || self.password_file.is_some()
     }
 
+    /// Returns the mode of a new output file.
+    fn mode(&self) -> u32 {
+        if self.has_secrets() { file::PRIVATE } else { file::PUBLIC }
+    }
+
     /// Returns the output folder, if this is an export for Confluent into a folder.
     fn folder(&self) -> Option<&Path> {
         let is_folder = |path: &Path| path.is_dir() || path.as_os_str().as_encoded_bytes().ends_with(b"/");
@@ -99,11 +105,8 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
             cx.note(&format!("the group {name} is left out: Ansible has a group of its own with this name"))?;
         }
     }
-    let mode = if args.has_secrets() { 0o600 } else { 0o666 };
     let (path, written) = if let Some(folder) = args.folder() {
-        let (notes, written) = write_dump(folder, &site, password.as_ref().map(|password| password.as_str()), mode);
-        notes.iter().try_for_each(|note| cx.note(note))?;
-        (folder, written)
+        (folder, write_dump(folder, &site, password.as_ref().map(|password| password.as_str()), args.mode()))
     } else {
         let text = match args.format {
             ExportFormat::Confluent => confluent::dump(&site, None).main,
@@ -115,15 +118,21 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
             cx.io.stdout.write_all(text.as_bytes())?;
             return Ok(0);
         };
-        (path.as_path(), write_file(path, text.as_bytes(), mode))
+        (path.as_path(), write_file(path, text.as_bytes(), args.mode()).map(Vec::from_iter))
     };
     if args.format != ExportFormat::Csv && path.extension().is_some_and(|end| end.eq_ignore_ascii_case("csv")) {
         cx.note(&format!("{} is no table, in spite of its name; for one: --format csv", path.display()))?;
     }
-    written.map_err(|error| refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), ""))?;
+    for note in written.map_err(|error| cannot_write(path, &error))? {
+        cx.note(&note)?;
+    }
     let (nodes, groups) = (count(site.nodes.len(), "node"), count(site.groups.len(), "group"));
     cx.note(&format!("{nodes} and {groups} are in {}", path.display()))?;
     Ok(0)
+}
+
+fn cannot_write(path: &Path, error: &io::Error) -> Failure {
+    refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "")
 }
 
 /// Reads the password that protects the secrets.
@@ -242,38 +251,19 @@ fn node(found: EntityAttributes, secrets: bool) -> Node {
 
 /// Writes a folder for `confluentdbutil restore`, and returns notes about it. The folder needs a key even if there is
 /// no secret.
-fn write_dump(folder: &Path, site: &Site, password: Option<&str>, mode: u32) -> (Vec<String>, io::Result<()>) {
+fn write_dump(folder: &Path, site: &Site, password: Option<&str>, mode: u32) -> io::Result<Vec<String>> {
     let random = || rand::generate::<[u8; 32]>(&SystemRandom::new()).map(rand::Random::expose);
     let (Ok(key), Ok(salt)) = (random(), random()) else {
-        return (Vec::new(), Err(io::Error::other("no randomness")));
+        return Err(io::Error::other("no randomness"));
     };
     let key = DumpKey::new(key);
     let dump = confluent::dump(site, password.map(|_| &key));
     let keys = password.map_or_else(|| key.to_file(), |password| key.to_protected_file(password, &salt));
     let files = [("keys.json", keys), ("globals.json", dump.globals), ("main.json", dump.main)];
-    let write = || {
-        fs::create_dir_all(folder)?;
-        files.iter().try_for_each(|(name, text)| write_file(&folder.join(name), text.as_bytes(), mode))
-    };
-    (dump.notes, write())
-}
-
-/// Writes a file atomically: after a failure, the old file is unchanged. A symbolic link stays, and its file is replaced.
-pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    if path.is_symlink() && !path.exists() {
-        // The link's file has to exist before it can be replaced.
-        File::options().write(true).create(true).truncate(false).mode(mode).open(path)?;
+    fs::create_dir_all(folder)?;
+    let mut notes = dump.notes;
+    for (name, text) in files {
+        notes.extend(write_file(&folder.join(name), text.as_bytes(), mode)?);
     }
-    let linked = fs::canonicalize(path).ok().filter(|_| path.is_symlink());
-    let path = linked.as_deref().unwrap_or(path);
-    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        // A device such as /dev/stdout cannot be replaced.
-        return File::options().write(true).open(path)?.write_all(content);
-    }
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    let mut file = tempfile::Builder::new().permissions(Permissions::from_mode(mode)).tempfile_in(folder)?;
-    file.write_all(content)?;
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    Ok(())
+    Ok(notes)
 }

@@ -80,7 +80,24 @@ pub(crate) fn ansible(site: &Site, exact_names: bool) -> String {
         meta[OUR_SECTION]["names"] = json!({"groups": groups.changed(), "variables": variables.changed()});
     }
     inventory["_meta"] = meta;
+    mark_unsafe(&mut inventory);
     pretty(&inventory)
+}
+
+/// Marks every string that Ansible could execute as a template. Other strings stay plain, for other readers of the file.
+fn mark_unsafe(value: &mut Json) {
+    match value {
+        Json::String(text) if may_be_template(text) => *value = json!({"__ansible_unsafe": text}),
+        Json::Array(items) => items.iter_mut().for_each(mark_unsafe),
+        Json::Object(entries) => entries.values_mut().for_each(mark_unsafe),
+        _ => {}
+    }
+}
+
+/// Returns whether a text is a template, or can become one: `#jinja2:` selects other delimiters, a brace at the end can
+/// be joined to the next value, and backslash escapes can hide braces until a playbook parses the value as JSON or YAML.
+fn may_be_template(text: &str) -> bool {
+    ["{{", "{%", "{#", "#jinja2:", "\\"].iter().any(|marker| text.contains(marker)) || text.ends_with('{')
 }
 
 fn inventory(site: &Site) -> Json {

@@ -10,10 +10,13 @@ use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Enumerator, Object, Value};
 use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior};
 
+use super::file::{is_up_to_date, write_file};
 use super::formats::Site;
 use super::networks::{self, Network, is_word};
-use super::{EXPORT_TIMEOUT, ExportArgs, read_site, write_file};
+use super::{EXPORT_TIMEOUT, ExportArgs, cannot_write, read_site};
 use crate::context::{Context, Failure, refuse, unexpected};
+
+const PENDING_PROFILE: &str = "deployment.pendingprofile";
 
 /// The attributes of a node, or those of one family of them, as a template sees them: `node.location.rack`.
 #[derive(Debug)]
@@ -26,6 +29,13 @@ struct Attributes {
 }
 
 impl Attributes {
+    /// Returns a copy that lacks one attribute.
+    fn without(&self, attribute: &str) -> Self {
+        let mut values = BTreeMap::clone(&self.values);
+        values.remove(attribute);
+        Self { values: Arc::new(values), family: self.family.clone(), more: self.more.clone() }
+    }
+
     /// Returns the names below a family, without it.
     fn below<'a>(&'a self, family: &'a str) -> impl Iterator<Item = &'a str> {
         self.values.range(family.to_owned()..).map_while(move |(name, _)| name.strip_prefix(family))
@@ -53,14 +63,19 @@ impl Object for Attributes {
 /// Fills in a template. A file that would stay the same is not written, so that nothing restarts because of it.
 pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -> Result<u8, Failure> {
     let template = cx.read_file(file, 1 << 20)?;
-    let site = read_site(cx, args)?;
+    let (site, is_stale) = match read_site(cx, &ExportArgs { stale: false, ..args.clone() }) {
+        // An error that has nothing to do with quorum occurs again.
+        Err(Failure::Refused(_)) if args.stale => (read_site(cx, args)?, true),
+        current => (current?, false),
+    };
     let Response::Status(status) = cx.ask(&Request::Status, EXPORT_TIMEOUT)? else { return Err(unexpected()) };
     let request = Request::Managers { nodes: args.noderange.clone(), why: false };
     let Response::Managers(found) = cx.ask(&request, EXPORT_TIMEOUT)? else { return Err(unexpected()) };
     let candidates =
         found.nodes.iter().map(|node| (node.node.as_str(), node.candidates.iter().map(|name| name.as_str()).collect()));
     let mut notes = Vec::new();
-    let known = variables(&site, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.collect(), &mut notes);
+    let known =
+        variables(&site, is_stale, status.me.as_ref().map_or("", |me| me.as_str()), &candidates.collect(), &mut notes);
     let text = fill(&template, known, &mut notes).map_err(|error| {
         let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
         let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
@@ -72,12 +87,13 @@ pub(super) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs, file: &Path) -
         cx.io.stdout.write_all(text.as_bytes())?;
         return Ok(0);
     };
-    if path.is_file() && std::fs::read(path).is_ok_and(|old| old == text.as_bytes()) {
+    if is_up_to_date(path, text.as_bytes(), args.mode()) {
         cx.note(&format!("{} is up to date", path.display()))?;
         return Ok(0);
     }
-    write_file(path, text.as_bytes(), if args.has_secrets() { 0o600 } else { 0o666 })
-        .map_err(|error| refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), ""))?;
+    if let Some(note) = write_file(path, text.as_bytes(), args.mode()).map_err(|error| cannot_write(path, &error))? {
+        cx.note(&note)?;
+    }
     cx.note(&format!("{} is written", path.display()))?;
     Ok(0)
 }
@@ -110,7 +126,13 @@ fn fill(template: &str, variables: Value, notes: &mut Vec<String>) -> Result<Str
 }
 
 /// Returns what a template knows on a member, given the candidates of each node.
-fn variables(site: &Site, member: &str, candidates: &BTreeMap<&str, Vec<&str>>, notes: &mut Vec<String>) -> Value {
+fn variables(
+    site: &Site,
+    is_stale: bool,
+    member: &str,
+    candidates: &BTreeMap<&str, Vec<&str>>,
+    notes: &mut Vec<String>,
+) -> Value {
     let (mut nodes, mut leases, mut taken) = (Vec::new(), Vec::new(), BTreeMap::new());
     for node in &site.nodes {
         // No value can begin a line of its own.
@@ -130,7 +152,11 @@ fn variables(site: &Site, member: &str, candidates: &BTreeMap<&str, Vec<&str>>, 
             ("networks", networks.iter().map(|network| Value::from_pairs(fields(network))).collect()),
             ("controller", controller.unwrap_or(Value::UNDEFINED)),
         ]);
-        let shown = Value::from_object(Attributes { values: Arc::new(values), family: String::new(), more });
+        let attributes = Attributes { values: Arc::new(values), family: String::new(), more };
+        // The node may have been installed since, so a stale pending profile must not reach a DHCP server.
+        let without_profile = is_stale.then(|| Value::from_object(attributes.without(PENDING_PROFILE)));
+        let shown = Value::from_object(attributes);
+        let in_lease = without_profile.as_ref().unwrap_or(&shown);
         for network in networks.iter().filter(|_| candidates.contains(&member)) {
             let (Some(hwaddr), Some(address)) = (&network.hwaddr, network.ipv4_address) else { continue };
             // A server refuses its whole file if an address is in it twice.
@@ -140,7 +166,7 @@ fn variables(site: &Site, member: &str, candidates: &BTreeMap<&str, Vec<&str>>, 
                 continue;
             }
             taken.extend(keys.map(|key| (key, &node.name)));
-            leases.push(Value::from_pairs(fields(network).into_iter().chain([("node", shown.clone())])));
+            leases.push(Value::from_pairs(fields(network).into_iter().chain([("node", in_lease.clone())])));
         }
         nodes.push(shown);
     }
@@ -151,6 +177,7 @@ fn variables(site: &Site, member: &str, candidates: &BTreeMap<&str, Vec<&str>>, 
         ("nodes", nodes.into()),
         ("leases", leases.into()),
         ("groups", groups),
+        ("stale", is_stale.into()),
     ])
 }
 

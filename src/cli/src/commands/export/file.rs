@@ -1,0 +1,117 @@
+//! Writes output files atomically, and preserves who may access an existing one.
+
+use std::fs::{self, File, Metadata, Permissions};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
+use std::path::Path;
+
+use rustix::fs::{XattrFlags, fremovexattr, fsetxattr, getxattr};
+use rustix::io::Errno;
+
+/// The mode of a new file with secrets.
+pub(super) const PRIVATE: u32 = 0o600;
+/// The mode of any other new file, before the umask.
+pub(super) const PUBLIC: u32 = 0o666;
+
+const GROUP_BITS: u32 = 0o070;
+const OTHER_BITS: u32 = 0o007;
+const ACL: &str = "system.posix_acl_access";
+const SELINUX_LABEL: &str = "security.selinux";
+
+/// Writes a file, following a symbolic link. `mode` is the mode of a new file, and [`PRIVATE`] marks the content as
+/// secret. Returns a note for the user if an existing file could not keep its owner or group.
+pub(crate) fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<Option<String>> {
+    if path.is_symlink() && !path.exists() {
+        // The link's target has to exist before it can be resolved.
+        File::options().write(true).create(true).truncate(false).mode(mode).open(path)?;
+    }
+    let old = fs::metadata(path).ok();
+    if old.as_ref().is_some_and(|old| !old.is_file()) {
+        // A device such as /dev/stdout cannot be replaced.
+        File::options().write(true).open(path)?.write_all(content)?;
+        return Ok(None);
+    }
+    let target = if path.is_symlink() { fs::canonicalize(path)? } else { path.to_owned() };
+    let directory = target.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let old = old.filter(|old| !may_be_planted(old, directory));
+
+    let initial_mode = if old.is_some() { PRIVATE } else { mode };
+    let mut new = tempfile::Builder::new().permissions(Permissions::from_mode(initial_mode)).tempfile_in(directory)?;
+    new.write_all(content)?;
+    let mut note = None;
+    if let Some(old) = old {
+        let keeps_group = fchown(new.as_file(), None, Some(old.gid())).is_ok();
+        let keeps_owner = fchown(new.as_file(), Some(old.uid()), None).is_ok();
+        if !keeps_group || !keeps_owner {
+            if mode != PRIVATE
+                && let Ok(file) = File::options().write(true).open(&target)
+            {
+                // The copy has shown that the disk has room for the content.
+                drop(new);
+                return overwrite(file, content).map(|()| None);
+            }
+            let lost = if keeps_owner { "group" } else { "owner" };
+            note = Some(format!("{} has a new {lost}: you are not permitted to keep the old one", path.display()));
+        }
+        if !exposes_secrets(&old, mode) {
+            copy_permissions(&target, &old, new.as_file(), keeps_group)?;
+        }
+        // Without permission to relabel, the file has the default label of its directory.
+        let _ = copy_attribute(&target, new.as_file(), SELINUX_LABEL);
+    }
+    new.as_file().sync_all()?;
+    new.persist(&target)?;
+    Ok(note)
+}
+
+/// Returns whether [`write_file`] would change neither the content nor the mode.
+pub(super) fn is_up_to_date(path: &Path, content: &[u8], mode: u32) -> bool {
+    fs::metadata(path).is_ok_and(|old| old.is_file() && !exposes_secrets(&old, mode))
+        && fs::read(path).is_ok_and(|old| old == content)
+}
+
+fn exposes_secrets(old: &Metadata, mode: u32) -> bool {
+    mode == PRIVATE && old.mode() & OTHER_BITS != 0
+}
+
+/// Returns whether another user may have created the file in a directory such as /tmp, in order to own what is written.
+fn may_be_planted(old: &Metadata, directory: &Path) -> bool {
+    const STICKY_AND_WORLD_WRITABLE: u32 = 0o1002;
+    old.uid() != rustix::process::geteuid().as_raw()
+        && fs::metadata(directory).is_ok_and(|directory| {
+            directory.mode() & STICKY_AND_WORLD_WRITABLE == STICKY_AND_WORLD_WRITABLE && directory.uid() != old.uid()
+        })
+}
+
+fn overwrite(mut file: File, content: &[u8]) -> io::Result<()> {
+    file.write_all(content)?;
+    file.set_len(content.len() as u64)?;
+    file.sync_all()
+}
+
+fn copy_permissions(path: &Path, old: &Metadata, new: &File, keeps_group: bool) -> io::Result<()> {
+    let mut mode = old.mode() & 0o777;
+    // The new file may have inherited the directory's default ACL.
+    match fremovexattr(new, ACL) {
+        Ok(()) | Err(Errno::NODATA | Errno::NOTSUP) => {}
+        Err(error) => return Err(error.into()),
+    }
+    if keeps_group {
+        copy_attribute(path, new, ACL)?;
+    } else {
+        // The members of another group get what they had before, as other users.
+        mode = (mode & !GROUP_BITS) | ((mode & OTHER_BITS) << 3);
+    }
+    new.set_permissions(Permissions::from_mode(mode))
+}
+
+/// Copies an extended attribute, if the old file has it.
+fn copy_attribute(from: &Path, to: &File, name: &str) -> io::Result<()> {
+    // Linux limits a value to 64 KiB.
+    let mut value = vec![0; 64 << 10];
+    match getxattr(from, name, &mut value[..]) {
+        Ok(length) => Ok(fsetxattr(to, name, &value[..length], XattrFlags::empty())?),
+        Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
