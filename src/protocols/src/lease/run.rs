@@ -29,11 +29,7 @@ impl VoterRun {
     pub(super) fn on_answer(&mut self, session: SessionId, verdict: &Verdict, is_renewal: bool, now: Instant) {
         self.on_session(session, now);
         match verdict {
-            Verdict::Granted { .. } => {
-                if !is_renewal || self.granting_since.is_none() {
-                    self.granting_since = Some(now);
-                }
-            }
+            Verdict::Granted { .. } if !is_renewal || self.granting_since.is_none() => self.granting_since = Some(now),
             Verdict::Quiet { .. } => self.granting_since = None,
             // After a change of the roster the two agree again within a round.
             _ => {}
