@@ -211,7 +211,7 @@ lab_nspawn() { # NAME
     done
     exec systemd-nspawn --quiet --boot --directory="$work/$1/root" --machine="$lab_prefix$1" --hostname="$1" \
         --register=no --keep-unit --console=passive --resolv-conf=off --timezone=off --link-journal=no \
-        --network-namespace-path="/run/netns/$lab_prefix$1"
+        --network-namespace-path="/run/netns/$lab_prefix$1" --capability=CAP_NET_ADMIN
 }
 
 lab_find_init() { # NAME
