@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::lab::Lab;
-use crate::site::{PATIENCE, Site, assemble, wait_for, wait_until};
+use crate::site::{PATIENCE, Site, assemble, clean, run, wait_for, wait_until};
 
 /// How long it may take until a dead network is reported: 20 s of silence, and a busy machine.
 const REPORTED_WITHIN: Duration = Duration::from_secs(60);
@@ -94,4 +94,33 @@ fn the_network_of_the_controllers_is_reported_unless_the_networks_are_chosen() {
     assert!(found.contains("10.78.0.0/16") && found.contains(r#"advertise = \"10.79.0.0/16\""#), "{found}");
     assert_eq!(findings(&sites[1], "controller-network"), [""; 0]);
     wait_until("the link is on the chosen network", PATIENCE, || in_use(&sites[0]) == ["10.79.0.2:7461"]);
+}
+
+#[test]
+fn links_keep_their_source_address_and_a_virtual_ip_is_not_advertised() {
+    let Some(lab) = Lab::build(2) else { return };
+    let sites = [1, 2].map(|member| lab.plan_on_both(member).wan().start());
+    assemble(&sites);
+    sites[0].ok(&["node", "define", "n1"]);
+    let lost = || sites.each_ref().map(|site| events(site, "quorum-lost"));
+    let before = lost();
+    let add = |member: usize, words: &str| {
+        run(clean("ip").args(["-n", &lab.namespace(member), "address", "add", "dev", "eth0"]).args(words.split(' ')))
+            .good();
+    };
+
+    // With their longer prefix, the kernel prefers these as source addresses. The metric marks them as virtual IPs.
+    add(1, "10.78.0.101/24 metric 4242");
+    add(2, "10.78.0.102/24 metric 4242");
+    add(2, "10.78.0.202/16");
+
+    let advertised = || addresses(&sites[0]).iter().map(|address| address["address"].to_string()).collect::<String>();
+    let mut writes = 0;
+    wait_until("the permanent address is advertised", REPORTED_WITHIN, || {
+        writes += 1;
+        sites[0].ok(&["attrib", "n1", &format!("custom.x={writes}")]);
+        advertised().contains("10.78.0.202")
+    });
+    assert!(!advertised().contains("10.78.0.102"), "{}", advertised());
+    assert_eq!(lost(), before);
 }

@@ -5,6 +5,7 @@
 
 mod interfaces;
 mod socket;
+mod virtual_ips;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -31,6 +31,7 @@ mod link;
 mod paths;
 mod route;
 mod slot;
+mod source;
 mod switch;
 pub mod tls;
 

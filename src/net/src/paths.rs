@@ -10,12 +10,13 @@
 //! ```
 //!
 //! So streams, frames under way and leases notice nothing. `route.rs` chooses the address. Handshakes pass unchanged, and
-//! so does everything of a peer with one address. Nothing here may ask a connection anything: quinn holds its lock.
+//! a peer with one address needs no route. `source.rs` chooses the source address. Nothing here may call a connection: quinn holds
+//! its lock.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, IoSliceMut};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
@@ -31,6 +32,7 @@ use super::endpoint::canonical;
 use super::ids::{ID_BYTES, Id, SeededIds};
 use super::limits::{CALL_LASTS, SIGN_INTERVAL, SIGNED_PEERS, TURNS_A_LEASE};
 use super::route::{Pace, Route};
+use super::source::SourceAddresses;
 
 /// Bytes in a sign of life: a zero, and a connection ID of the receiver. Every packet of QUIC is longer.
 const SIGN_BYTES: usize = 1 + ID_BYTES;
@@ -119,6 +121,7 @@ struct Table {
     links: BTreeMap<u64, RoutedLink>,
     /// The slot of each address of the routes that have a choice.
     slots: BTreeMap<SocketAddr, u64>,
+    sources: SourceAddresses,
     /// When the last packet of a handshake went to each address. QUIC may know another connection by that one.
     calls: BTreeMap<SocketAddr, Duration>,
     /// When old calls are forgotten next.
@@ -133,6 +136,7 @@ impl Table {
             published: BTreeMap::new(),
             links: BTreeMap::new(),
             slots: BTreeMap::new(),
+            sources: SourceAddresses::default(),
             calls: BTreeMap::new(),
             tidy_at: Duration::ZERO,
         }
@@ -171,6 +175,7 @@ impl Table {
                 self.slots.extend(link.route.addresses().map(|address| (address, *slot)));
             }
         }
+        self.sources.set_peers(self.links.values().flat_map(|link| link.route.addresses()));
     }
 
     /// Returns where a packet goes instead of `to`, and which addresses get a sign of life; none if it has no route.
@@ -185,6 +190,13 @@ impl Table {
         }
         let link = self.links.get_mut(self.slots.get(&to)?).filter(|link| link.route.known_as() == to)?;
         Some(link.route.target(self.pace, now))
+    }
+
+    /// Records the local address at which a packet arrived.
+    fn learn_source(&mut self, from: SocketAddr, at: Option<IpAddr>, packet: &[u8]) {
+        if let (Some(at), Some(id)) = (at, short_id(packet)) {
+            self.sources.on_packet(from, at, is_sign(packet), || self.own_ids.is_own(id));
+        }
     }
 
     /// Notes a packet. Returns the address that quinn must see instead of `from`, if there is one.
@@ -255,13 +267,15 @@ impl AsyncUdpSocket for Routed {
     fn try_send(&self, transmit: &Transmit<'_>) -> io::Result<()> {
         let (known_as, now) = (transmit.destination, self.paths.now());
         let routed = self.paths.lock().send(canonical(known_as), transmit.contents, now);
-        let (Some((target, signed)), Some(id)) = (routed, short_id(transmit.contents)) else {
-            return self.inner.try_send(transmit);
-        };
+        let Some(id) = short_id(transmit.contents) else { return self.inner.try_send(transmit) };
+        let (target, signed) = routed.unwrap_or((canonical(known_as), Vec::new()));
         let to = |address: SocketAddr| {
-            // On another network, the system chooses this machine's address there.
-            let src_ip = transmit.src_ip.filter(|_| address == canonical(known_as));
-            Transmit { destination: in_form_of(address, known_as), src_ip, ..transmit.clone() }
+            // QUIC's choice of a source address does not apply on another network.
+            let is_known = address == canonical(known_as);
+            let requested = if is_known { transmit.src_ip } else { None };
+            let src_ip = self.paths.lock().sources.select(address, requested, now);
+            let destination = if is_known { known_as } else { in_form_of(address, known_as) };
+            Transmit { destination, src_ip, ..transmit.clone() }
         };
         let mut sign = [0; SIGN_BYTES];
         sign[1..].copy_from_slice(&id);
@@ -285,6 +299,7 @@ impl AsyncUdpSocket for Routed {
         for (buffer, meta) in bufs.iter().zip(meta).take(count) {
             // The system may join several packets of one sender. The first tells whose they are.
             let packet = &buffer[..meta.stride.min(meta.len)];
+            table.learn_source(canonical(meta.addr), meta.dst_ip, packet);
             if let Some(known_as) = table.receive(canonical(meta.addr), packet, now) {
                 meta.addr = in_form_of(known_as, meta.addr);
             }

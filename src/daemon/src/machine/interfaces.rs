@@ -18,10 +18,15 @@ pub struct Interface {
     pub is_inner: bool,
 }
 
-/// Lists the addresses of this machine. An interface whose cable is pulled keeps its own.
+/// Lists the addresses of this machine, without virtual IPs. An interface whose cable is pulled keeps its own.
 pub(super) fn of_this_machine() -> Vec<Interface> {
     let interfaces = if_addrs::get_if_addrs().unwrap_or_else(|error| {
         tracing::debug!(%error, "the addresses of this machine cannot be listed");
+        Vec::new()
+    });
+    // Listed afterwards, so that it has those that were added meanwhile.
+    let virtual_ips = super::virtual_ips::list().unwrap_or_else(|error| {
+        tracing::debug!(%error, "the virtual IPs of this machine cannot be listed");
         Vec::new()
     });
     let is_up =
@@ -33,7 +38,7 @@ pub(super) fn of_this_machine() -> Vec<Interface> {
         };
         Interface { ip: found.ip(), prefix_bits, is_inner: is_inner(&found.name) }
     };
-    interfaces.into_iter().filter(is_up).map(describe).collect()
+    interfaces.into_iter().filter(is_up).map(describe).filter(|found| !virtual_ips.contains(&found.ip)).collect()
 }
 
 fn is_inner(interface: &str) -> bool {

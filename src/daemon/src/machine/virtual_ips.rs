@@ -1,0 +1,67 @@
+//! Recognises the virtual IPs on this machine. They move to other members, so none may be advertised as this member's address.
+//!
+//! The service hook `address` marks them with a metric, which only rtnetlink(7) reports.
+
+use std::io;
+use std::net::IpAddr;
+
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, recv, send, socket_with};
+
+/// The metric with which the hook marks an address.
+const MARK: u32 = 4242;
+
+const RTM_NEWADDR: u16 = 20;
+const RTM_GETADDR: u16 = 22;
+/// `NLM_F_REQUEST | NLM_F_DUMP`.
+const DUMP_REQUEST: u16 = 0x301;
+const IFA_ADDRESS: u16 = 1;
+const IFA_RT_PRIORITY: u16 = 9;
+/// The size of `nlmsghdr` and `ifaddrmsg`, which precede the attributes of a message.
+const HEADERS_BYTES: u8 = 24;
+/// The kernel sends a dump in datagrams of at most this size.
+const DATAGRAM_BYTES_MAX: usize = 32 << 10;
+
+/// Lists the virtual IPs.
+pub(super) fn list() -> io::Result<Vec<IpAddr>> {
+    let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?;
+    let length = u32::from(HEADERS_BYTES).to_ne_bytes();
+    let mut request = [&length[..], &RTM_GETADDR.to_ne_bytes(), &DUMP_REQUEST.to_ne_bytes()].concat();
+    request.resize(HEADERS_BYTES.into(), 0);
+    send(&socket, &request, SendFlags::empty())?;
+    let mut found = Vec::new();
+    let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
+    loop {
+        let (received, _) = recv(&socket, &mut buffer[..], RecvFlags::DONTWAIT)?;
+        let mut rest = &buffer[..received];
+        while let Some(&[a, b, c, d, e, f]) = rest.first_chunk() {
+            // Any other message ends the dump.
+            if u16::from_ne_bytes([e, f]) != RTM_NEWADDR {
+                return Ok(found);
+            }
+            let length = u32::from_ne_bytes([a, b, c, d]) as usize;
+            found.extend(marked_address(rest.get(HEADERS_BYTES.into()..length).ok_or(io::ErrorKind::InvalidData)?));
+            rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
+        }
+    }
+}
+
+/// Returns the address in the attributes of one message, if it has the mark.
+fn marked_address(attributes: &[u8]) -> Option<IpAddr> {
+    if attribute(attributes, IFA_RT_PRIORITY)? != MARK.to_ne_bytes() {
+        return None;
+    }
+    let address = attribute(attributes, IFA_ADDRESS)?;
+    <[u8; 4]>::try_from(address).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(address).map(IpAddr::from)).ok()
+}
+
+fn attribute(mut attributes: &[u8], kind: u16) -> Option<&[u8]> {
+    loop {
+        let &[a, b, c, d] = attributes.first_chunk()?;
+        let length = usize::from(u16::from_ne_bytes([a, b]));
+        let value = attributes.get(4..length)?;
+        if u16::from_ne_bytes([c, d]) == kind {
+            return Some(value);
+        }
+        attributes = attributes.get(length.next_multiple_of(4)..)?;
+    }
+}
