@@ -10,6 +10,7 @@
 //!
 //! `advertise` may have several entries, with commas. An advertised address that others cannot use is left out with a
 //! warning. If none is left, the interfaces' addresses replace it, unless networks are named: they rule the others out.
+//! A loopback address is published if `advertise` names it explicitly, but not if a host name merely resolves to it.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -46,6 +47,8 @@ struct Advertised {
     addresses: Vec<SocketAddr>,
     names: Vec<String>,
     has_networks: bool,
+    /// Whether an entry is a loopback address or `localhost`.
+    has_loopback: bool,
     /// Why entries stand for no address.
     problems: Vec<String>,
 }
@@ -58,6 +61,7 @@ impl Advertised {
             if entry.contains('/') {
                 found.add_network(entry, listen, interfaces);
             } else if let Some(place) = facts::host_port(entry, listen.port()) {
+                found.has_loopback |= facts::means_the_caller(&place);
                 match place.parse() {
                     Ok(address) => found.addresses.push(address),
                     Err(_) => found.names.push(place),
@@ -89,7 +93,7 @@ impl Advertised {
     /// Returns what to publish.
     fn publish(self, listen: SocketAddr, interfaces: &[Interface]) -> ReachableAt {
         let instead = if self.has_networks { Vec::new() } else { own(listen, interfaces) };
-        let mut found = choose(self.addresses.clone(), &instead, listen);
+        let mut found = choose(self.addresses.clone(), &instead, listen, self.has_loopback);
         let published = listed(&found.addresses);
         found.warnings.extend(self.problems.iter().map(|problem| format!("{problem}; advertising {published}")));
         let is_published = |interface: &&Interface| found.addresses.iter().any(|address| address.ip() == interface.ip);
@@ -152,12 +156,14 @@ async fn find(
 }
 
 /// Picks the addresses to publish: the advertised ones that others can use, or else those of this machine.
-fn choose(advertised: Vec<SocketAddr>, own: &[SocketAddr], listen: SocketAddr) -> ReachableAt {
+fn choose(advertised: Vec<SocketAddr>, own: &[SocketAddr], listen: SocketAddr, wants_loopback: bool) -> ReachableAt {
     // If this member listens on loopback only, all members are on this machine. One that listens everywhere has no other
     // address while its network is down.
     let is_alone = listen.ip().to_canonical().is_loopback();
     let problem = |address: &SocketAddr| {
-        facts::unusable(address.ip()).filter(|_| !(is_alone && address.ip().to_canonical().is_loopback()))
+        let is_served = listen.ip().is_unspecified() && (listen.is_ipv6() || address.is_ipv4());
+        let allows_loopback = is_alone || (wants_loopback && is_served && advertised.contains(address));
+        if allows_loopback && facts::is_loopback(address.ip()) { None } else { facts::unusable(address.ip()) }
     };
     let usable = |addresses: &[SocketAddr]| {
         let mut usable: Vec<SocketAddr> = Vec::new();
@@ -180,6 +186,9 @@ fn choose(advertised: Vec<SocketAddr>, own: &[SocketAddr], listen: SocketAddr) -
     }
     if addresses.is_empty() {
         addresses = own;
+    } else if !is_alone && addresses.iter().all(|address| facts::is_loopback(address.ip())) {
+        // Members on other machines cannot use a loopback address.
+        addresses = usable(&[addresses, own].concat());
     }
     if addresses.is_empty() {
         warnings.insert(
@@ -326,6 +335,22 @@ mod tests {
         assert_eq!(told("127.0.0.1:5", "127.0.0.1:99", &resolver).await.0, addresses(&["127.0.0.1:5"]));
     }
 
+    #[tokio::test]
+    async fn an_explicit_loopback_address_is_published_before_those_of_the_interfaces() {
+        let resolver = knows("localhost:1", &["127.0.0.1:1"]);
+        for (advertise, listen, first) in [
+            ("::1", "[::]:1", "[::1]:1"),
+            ("localhost", "0.0.0.0:1", "127.0.0.1:1"),
+            ("::1", "0.0.0.0:1", "10.1.0.7:1"),
+        ] {
+            let (found, ..) = told(advertise, listen, &resolver).await;
+            assert_eq!(found[0].to_string(), first, "{advertise} on {listen}");
+            assert!(found.ends_with(&addresses(&["10.1.0.7:1", "10.2.0.7:1", "10.3.0.7:1"])), "{found:?}");
+        }
+        let (found, ..) = told("mgt1", "[::]:1", &knows("mgt1:1", &["127.0.1.1:1"])).await;
+        assert_eq!(found[0].to_string(), "10.1.0.7:1");
+    }
+
     #[test]
     fn both_families_are_told_and_inner_interfaces_only_when_there_is_nothing_else() {
         let found = |texts: &[(&str, bool)]| {
@@ -345,6 +370,6 @@ mod tests {
         assert_eq!(in_turn(machine, four), addresses(&["10.0.0.1:1", "10.1.0.1:1"]));
         assert_eq!(in_turn(found(&[("127.0.0.1", false), ("10.9.0.1", true)]), four).len(), 2);
         let alone = in_turn(found(&[("127.0.0.1", false), ("::1", false)]), all);
-        assert_eq!(choose(Vec::new(), &alone, alone[0]).addresses, addresses(&["127.0.0.1:1", "[::1]:1"]));
+        assert_eq!(choose(Vec::new(), &alone, alone[0], false).addresses, addresses(&["127.0.0.1:1", "[::1]:1"]));
     }
 }
