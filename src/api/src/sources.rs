@@ -41,38 +41,46 @@ pub const SERVICE_DIR: &str = "service.d";
 
 /// Returns whether a file is meant as a hook: not a copy that an editor, a package manager or a person left beside it.
 pub fn is_hook_file(path: &Path) -> bool {
-    const COPIES: [&str; 26] = [
-        "bak",
-        "backup",
-        "swp",
-        "swo",
-        "tmp",
-        "orig",
-        "original",
-        "old",
-        "new",
-        "save",
-        "saved",
-        "copy",
-        "disabled",
-        "off",
-        "rpmnew",
-        "rpmsave",
-        "rpmorig",
-        "dpkg-old",
-        "dpkg-new",
-        "dpkg-dist",
-        "dpkg-tmp",
-        "ucf-old",
-        "ucf-new",
-        "ucf-dist",
-        "pacnew",
-        "pacsave",
-    ];
     let name = path.file_name().map(|name| name.to_string_lossy()).unwrap_or_default();
-    // A date is a copy of that day: `notify.20261221`.
-    let is_copy =
-        |end: &str| COPIES.contains(&end) || end.len() >= 6 && end.bytes().all(|digit| digit.is_ascii_digit());
     let is_plain = |letter: char| letter.is_alphanumeric() || matches!(letter, '.' | '-' | '_' | '+' | ':');
-    !name.starts_with('.') && name.chars().all(is_plain) && !name.rsplit_once('.').is_some_and(|(_, end)| is_copy(end))
+    !name.starts_with('.') && name.chars().all(is_plain) && !is_copy(&name.to_lowercase())
+}
+
+/// Returns whether a file name ends like that of a copy: `note.1`, `note.bak2`, `note.sh-old`, `note.2026-12-21`.
+fn is_copy(name: &str) -> bool {
+    const MARKERS: &str = "bak backup bkp swp swo tmp orig original old new save saved copy disabled off rej \
+        rpmnew rpmsave rpmorig dpkg-old dpkg-new dpkg-dist dpkg-tmp dpkg-bak dpkg-remove ucf-old ucf-new ucf-dist pacnew pacsave";
+    const SCRIPT_EXTENSIONS: [&str; 5] = ["sh", "bash", "py", "pl", "rb"];
+    const SEPARATORS: [char; 3] = ['-', '_', ':'];
+    let Some((stem, extension)) = name.rsplit_once('.') else { return false };
+    let suffix = match extension.split_once(SEPARATORS) {
+        Some((first, rest)) if SCRIPT_EXTENSIONS.contains(&first) => rest,
+        _ => extension,
+    };
+    let word = suffix.trim_end_matches(|letter: char| letter.is_ascii_digit() || SEPARATORS.contains(&letter));
+    if !word.is_empty() {
+        return MARKERS.split(' ').any(|marker| marker == word);
+    }
+    // A short number after a digit belongs to a version or an address, as in `ping-10.0.0.1`.
+    let continues_number = extension.len() < 6 && stem.ends_with(|letter: char| letter.is_ascii_digit());
+    !suffix.is_empty() && (!continues_number || is_copy(stem))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_of_a_hook_are_not_hooks() {
+        let suffixes =
+            [".1", ".1.2", ".bak2", ".BAK", ".bak.1", ".bak-20261221", ".2026-12-21", "-old", "_2", ".dpkg-new", "~"];
+        for suffix in suffixes {
+            assert!(!is_hook_file(Path::new(&format!("note.sh{suffix}"))), "{suffix}");
+        }
+        assert!(!is_hook_file(Path::new("note2.20261221")));
+        for name in ["note", "10-note.sh", "backup", "note-2", "note.new-node", "note.py3", "ping-10.0.0.1", "note-1.2"]
+        {
+            assert!(is_hook_file(Path::new(name)), "{name}");
+        }
+    }
 }

@@ -33,7 +33,9 @@ impl CoreView<'_> {
             Some((BATCH_DIR | SERVICE_DIR, name)) => name,
             _ => hook,
         };
-        if NodeName::new(name).is_err() || !is_hook_file(Path::new(name)) {
+        // An earlier release may have accepted the name, and such a hook can still be replaced or removed.
+        let is_valid = NodeName::new(name).is_ok() && is_hook_file(Path::new(name));
+        if !is_valid && !self.shared_hooks().contains_key(hook) {
             let hint = "use letters, digits, dots, dashes and underscores, and not the ending of a copy";
             return Err(Refusal::new(ErrorCode::BadData, format!("{hook:?} is no name for a hook"), hint));
         }
