@@ -1,10 +1,10 @@
 //! Services that follow the manager of a node: the shipped example for addresses, on real networks.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::actions::{manager, script};
 use crate::lab::Lab;
-use crate::site::{PATIENCE, Site, clean, run, settle, wait_until};
+use crate::site::{PATIENCE, Plan, Site, assemble, clean, run, settle, wait_until};
 use crate::switching::{lines_of, managed};
 
 const ADDRESS: &str = "192.0.2.50";
@@ -77,4 +77,94 @@ fn a_service_is_stopped_with_its_old_value_and_a_failure_is_its_state() {
         "manager-ceased stop bad",
     ];
     assert_eq!(lines_of(&told)[..4], expected);
+}
+
+/// Shares the service hook `name`. It appends "MEMBER VERB" to the returned file, and then runs `body`.
+fn share_hook(site: &Site, name: &str, body: &str) -> PathBuf {
+    let hook = site.home().join(name);
+    let calls = site.home().join(format!("{name}.calls"));
+    script(&hook, &format!("echo $COLLECTIVE_MEMBER $1 >>{}\n{body}", calls.display()));
+    site.ok(&["hooks", "add", "--service", &hook.to_string_lossy()]);
+    calls
+}
+
+/// Returns the members that were called with `start`, in order, each with the number of its attempts in a row.
+fn attempts(calls: &Path) -> Vec<(String, usize)> {
+    let lines = lines_of(calls);
+    let members: Vec<_> = lines.iter().filter_map(|line| line.strip_suffix(" start")).collect();
+    members.chunk_by(PartialEq::eq).map(|run| (run[0].to_owned(), run.len())).collect()
+}
+
+#[track_caller]
+fn await_state(site: &Site, node: &str, text: &str) {
+    wait_until(text, PATIENCE, || site.ok(&["node", "list", "-l", node]).contains(text));
+}
+
+/// Starts members with leases that outlast a busy machine.
+fn members<const N: usize>(names: [&str; N]) -> [Site; N] {
+    let sites = names.map(|name| Plan::new(name).wan().start());
+    assemble(&sites);
+    sites
+}
+
+#[test]
+fn only_a_hook_that_asks_for_health_checks_gets_them() {
+    let [site] = members(["mgt1"]);
+    let health = site.home().join("health");
+    let body = format!(
+        "# collective-check-interval: 1s\ncase $1 in start) echo true >{0} ;; check) . {0} ;; esac",
+        health.display()
+    );
+    let checked = share_hook(&site, "checked", &body);
+    let plain = share_hook(&site, "plain", "");
+    managed(&site, "n1", &["collective.manager=mgt1", "collective.service.checked=x", "collective.service.plain=x"]);
+    wait_until("it is checked", PATIENCE, || lines_of(&checked).contains(&"mgt1 check".to_owned()));
+
+    std::fs::write(&health, "echo warning: running hot").expect("our own directory");
+    await_state(&site, "n1", "running hot");
+    assert_eq!(attempts(&checked), [("mgt1".to_owned(), 1)], "a warning is no failure");
+
+    std::fs::write(&health, "exit 1").expect("our own directory");
+    wait_until("it is restarted, and checked for a while", PATIENCE, || {
+        lines_of(&checked).iter().rev().take_while(|line| *line == "mgt1 check").count() > 6
+    });
+    let mut calls = lines_of(&checked);
+    calls.dedup();
+    assert_eq!(calls, ["mgt1 start", "mgt1 check", "mgt1 stop", "mgt1 start", "mgt1 check"]);
+    assert!(site.ok(&["status"]).contains("service.checked: 1 started"));
+    assert_eq!(lines_of(&plain), ["mgt1 start"]);
+}
+
+#[test]
+fn a_failing_service_tries_each_candidate_once_unless_it_cannot_be_stopped() {
+    let sites = members(["mgt1", "mgt2", "mgt3"]);
+    let site = &sites[0];
+    let picky = share_hook(site, "picky", "[ $1 = stop ] || [ $COLLECTIVE_MEMBER = $2 ]");
+    let broken = share_hook(site, "broken", "[ $1 = stop ]");
+    let stuck_body = format!("# collective-check-interval: 1s\n[ $1 = start ] && mkdir {}/once", site.home().display());
+    let stuck = share_hook(site, "stuck", &stuck_body);
+    let placement =
+        ["collective.managercandidates=mgt[1-3]", "collective.managerpolicy=ordered", "collective.manager=mgt1"];
+    for (node, service) in [("n1", "picky=mgt3"), ("n2", "broken=x"), ("n3", "stuck=x")] {
+        managed(site, node, &[&placement[..], &[&format!("collective.service.{service}")]].concat());
+    }
+    let tried =
+        |counts: [usize; 3]| -> Vec<_> { sites.iter().map(|site| site.name().to_owned()).zip(counts).collect() };
+
+    await_state(site, "n1", "started");
+    assert_eq!(attempts(&picky), tried([3, 3, 1]));
+
+    // A member on which it has never failed is preferred.
+    site.ok(&["move", "n1", "--to", "mgt1"]);
+    wait_until("it is back on mgt3", PATIENCE, || attempts(&picky).len() > 4);
+    assert_eq!(attempts(&picky)[3..], [("mgt1".to_owned(), 3), ("mgt3".to_owned(), 1)]);
+
+    wait_until("the last candidate retries", PATIENCE, || {
+        attempts(&broken).last().is_some_and(|(_, count)| *count > 3)
+    });
+    let visited: Vec<_> = attempts(&broken).into_iter().map(|(member, _)| member).collect();
+    assert_eq!(visited, ["mgt1", "mgt2", "mgt3"]);
+
+    wait_until("it is retried", PATIENCE, || attempts(&stuck).iter().map(|(_, count)| count).sum::<usize>() > 3);
+    assert_eq!(attempts(&stuck).len(), 1, "it may still be running on mgt1");
 }

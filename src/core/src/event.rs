@@ -474,9 +474,15 @@ pub struct Service {
 /// What became of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceNews {
-    /// Its hook has started it.
+    /// Its hook has started it, or no longer reports a warning.
     Started,
-    /// Its hook has stopped it. The error tells why it could not be started, or stopped.
+    /// It runs, but its hook reports this warning.
+    Warning(String),
+    /// It has run for long enough that its earlier failures no longer count.
+    Stable,
+    /// Its start or a health check has failed for this reason. It is being stopped.
+    Failed(String),
+    /// Its hook has stopped it. The error is why the hook could not be run, or could not stop it.
     Ended(Result<(), String>),
 }
 

@@ -8,7 +8,7 @@
 //! | [`RENAMED_FROM`], [`RENAMED_TO`], [`FORMERLY`] | node, group | names from renames |
 //! | [`EDITS`], [`MOVED`] | node; group | recent changes of group membership; see [`List`](super::List) |
 //! | [`ManagerRecord::ATTRIBUTE`](collective_types::manager_record::ManagerRecord::ATTRIBUTE) | node | the manager and its fencing token |
-//! | [`RESERVATION_PREFIX`], [`STATE_PREFIX`] | node | JSON |
+//! | [`RESERVATION_PREFIX`], [`STATE_PREFIX`], [`SERVICE_FAILURES`] | node | JSON |
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
 //! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |
@@ -35,6 +35,8 @@ pub const RESERVATION_PREFIX: &str = "!reserved/";
 pub const STATE_PREFIX: &str = "!state/";
 /// The term of the last manager that stopped all services of the node before releasing it.
 pub const SERVICES_STOPPED: &str = "!stopped";
+/// The members from which the node has recently failed over because of a service.
+pub const SERVICE_FAILURES: &str = "!service-failures";
 /// Who requested a change.
 pub const REQUESTER: &str = "!requester";
 

@@ -9,6 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_db::{Entity, Put};
+use collective_nodes::attributes;
+use collective_nodes::schema::MANAGER;
 use collective_types::identity::MemberId;
 use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{MemberName, NodeName};
@@ -20,6 +22,7 @@ use crate::data::manager_records::record_ahead;
 use crate::election::{Candidates, ElectionResult, Expressions, Reason};
 use crate::ownership::Ownership;
 use crate::ownership::balance::{BalancePlan, Place, Places};
+use crate::ownership::service_failover::FailureHistory;
 
 /// How long this member must have had quorum, and the next manager been available, before a node moves by itself.
 pub(crate) const STABLE_FOR: Duration = Duration::from_secs(60);
@@ -155,7 +158,11 @@ impl Ownership {
         let count = (self.acting_count() / PART).max(1);
         let homes = self.fail_backs.homes.iter();
         let may_move = |node: &NodeName| self.is_acting(node) && !self.busy.contains(node);
-        let homes = homes.filter(|(node, home)| may_move(node) && self.fail_backs.is_stable(cx, home));
+        let homes = homes.filter(|(node, home)| {
+            may_move(node)
+                && self.fail_backs.is_stable(cx, home)
+                && !FailureHistory::of(cx, data, node).contains(cx, home)
+        });
         let mut going: Vec<_> = homes.take(count).map(|(node, home)| (node.clone(), home.clone())).collect();
         if going.len() < count {
             let more = self.nodes_to_balance(cx, data);
@@ -188,8 +195,11 @@ impl Ownership {
             self.fail_backs.is_even = true;
             return Vec::new();
         }
-        let moves = places
-            .moves(plan.only_from(me), |node| !self.busy.contains(node) && !self.fail_backs.homes.contains_key(node));
+        let moves = places.moves(plan.only_from(me), |node| {
+            !self.busy.contains(node)
+                && !self.fail_backs.homes.contains_key(node)
+                && FailureHistory::of(cx, data, node).is_empty()
+        });
         let own = moves.into_iter().filter(|((_, to), _)| self.fail_backs.is_stable(cx, to));
         own.flat_map(|((_, to), nodes)| nodes.into_iter().map(move |node| (node, to.clone()))).collect()
     }
@@ -198,8 +208,14 @@ impl Ownership {
     pub(super) fn handing_over(&mut self, cx: &Context, data: &Data, node: &NodeName, to: &MemberName) -> Option<Put> {
         let entity = Entity::Node(node.clone());
         let record = record_ahead(&data.documents, &entity)?;
-        // If the node is pinned to a member that is not available, the return of that member must not move it.
-        let despite = record.despite.filter(|pinned| pinned != to);
+        let pinned = attributes::effective(&data.documents, node, MANAGER).map(|found| found.value);
+        let despite = if pinned == Some(record.value.as_str()) {
+            // The node is pinned to this member, and would stay here unless the record overrules that.
+            Some(record.value.clone())
+        } else {
+            // If the node is pinned to a member that is not available, the return of that member must not move it.
+            record.despite.filter(|pinned| pinned != to)
+        };
         let record = ManagerRecord { despite, to: Some(to.clone()), ..record };
         self.fail_backs.leaving.insert(node.clone());
         self.fail_backs.leave_by = cx.now.boot + cx.roster.timing.lease();

@@ -10,6 +10,7 @@ pub(crate) mod failback;
 pub(crate) mod managers;
 mod quorum_regained;
 mod retention;
+mod service_failover;
 mod services;
 pub(crate) mod states;
 

@@ -5,8 +5,10 @@
 //!   the lease ends, or the daemon     ─> stop, beside the takeover                       ─> the next one waits first
 //! ```
 //! A member that is cut off cannot say that it has stopped. So R15: the next manager leaves it the time for that.
+//!
+//! A service that fails is stopped and started again. If it keeps failing, its node moves (`service_failover.rs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::SERVICE_STATE;
@@ -29,7 +31,11 @@ use crate::ownership::states::{Found, States};
 
 /// For how many nodes a member runs services. All of them must stop within a moment when it is cut off.
 const NODES_MAX: usize = 64;
-/// How long a service waits after its hook has failed.
+/// After how many failures in a row a service fails over to another member.
+const FAILURES_MAX: u32 = 3;
+/// How long a service waits after a failed start, until it has failed that often.
+const RETRY_SOON: Duration = Duration::from_secs(1);
+/// How long it waits after further failures, and after a failed stop.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
 /// The services of the nodes that this member manages, or has just managed.
@@ -40,6 +46,10 @@ pub(super) struct Services {
     pub(super) last_takeover: Instant,
     /// The services that do not run because there are too many.
     refused: Vec<(NodeName, String)>,
+    /// The nodes that are due for a failover.
+    failing: BTreeSet<NodeName>,
+    /// The nodes whose services have just become healthy, or have other values.
+    recovered: BTreeSet<NodeName>,
 }
 
 /// The services of one node.
@@ -54,8 +64,52 @@ struct OfNode {
     again_at: BTreeMap<String, Instant>,
     /// Whether the node is released once all have stopped.
     is_leaving: bool,
-    /// Whether one of them may have been left running here.
-    is_in_doubt: bool,
+    /// How often each has failed in a row.
+    failures: BTreeMap<String, u32>,
+    /// The names and values of those whose stop failed. They may still be running here.
+    unstopped: BTreeSet<(String, String)>,
+}
+
+impl OfNode {
+    /// Counts a failure of a service and schedules its next start, after `pause` unless it keeps failing.
+    fn count_failure(&mut self, name: &str, now: Instant, pause: Duration) {
+        let failures = self.failures.entry(name.to_owned()).or_default();
+        *failures = failures.saturating_add(1);
+        let pause = if *failures < FAILURES_MAX { pause } else { AGAIN_AFTER };
+        self.again_at.insert(name.to_owned(), now + pause);
+    }
+
+    /// Records the end of a service, and whether its hook stopped it.
+    fn on_ended(&mut self, name: &str, is_stopped: bool, now: Instant) {
+        let Some(Running { value, until, phase, .. }) = self.running.remove(name) else { return };
+        if is_stopped {
+            self.unstopped.remove(&(name.to_owned(), value));
+        } else if until.is_none() || matches!(phase, Phase::Started | Phase::Stable) {
+            self.unstopped.insert((name.to_owned(), value));
+            self.again_at.insert(name.to_owned(), now + AGAIN_AFTER);
+        } else if phase == Phase::Starting {
+            // The hook could not be run at all.
+            self.count_failure(name, now, RETRY_SOON);
+        }
+    }
+
+    /// Returns whether a service that has ended is due for a failover. That is unsafe while one may still be running here.
+    fn needs_failover(&self, name: &str) -> bool {
+        self.unstopped.is_empty() && self.failures.get(name).is_some_and(|failures| *failures >= FAILURES_MAX)
+    }
+
+    fn is_healthy(&self) -> bool {
+        self.wanted.keys().all(|name| self.running.get(name).is_some_and(|running| running.phase == Phase::Stable))
+    }
+}
+
+/// How far a service has come since its last start began.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Starting,
+    StartFailed,
+    Started,
+    Stable,
 }
 
 /// A service from before its start until after its stop.
@@ -65,6 +119,7 @@ struct Running {
     value: String,
     /// Its deadline; none once it is being stopped.
     until: Option<Instant>,
+    phase: Phase,
 }
 
 impl Services {
@@ -98,7 +153,7 @@ impl Ownership {
     pub(super) fn review_services(&mut self, cx: &Context, data: &Data, node: &NodeName) {
         let Some(token) = self.token(node) else { return };
         let wanted = family(data.documents.values(), node, SERVICE);
-        let Services { by_node, last_takeover, refused } = &mut self.services;
+        let Services { by_node, last_takeover, refused, recovered, .. } = &mut self.services;
         if !by_node.contains_key(node) && (wanted.is_empty() || by_node.len() >= NODES_MAX) {
             return refused.extend(wanted.into_keys().map(|name| (node.clone(), name.to_owned())));
         }
@@ -115,7 +170,11 @@ impl Ownership {
         let wanted: BTreeMap<_, _> =
             wanted.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         if of_node.wanted != wanted {
+            if !of_node.wanted.is_empty() {
+                recovered.insert(node.clone());
+            }
             of_node.again_at.clear();
+            of_node.failures.clear();
             of_node.wanted = wanted;
         }
     }
@@ -132,6 +191,12 @@ impl Ownership {
             let why = format!("a member runs the services of at most {NODES_MAX} nodes");
             states.note(cx, node, format!("{SERVICE_STATE}{name}"), Some(Found::new("failed", &why)));
         }
+        for node in std::mem::take(&mut self.services.recovered) {
+            self.reset_backoff(cx, data, &node);
+        }
+        for node in std::mem::take(&mut self.services.failing) {
+            self.fail_over(cx, leases, data, &node);
+        }
         for node in self.services.by_node.keys().cloned().collect::<Vec<_>>() {
             let Some(mut of_node) = self.services.by_node.remove(&node) else { continue };
             let OfNode { wanted, running, is_leaving, .. } = &mut of_node;
@@ -141,9 +206,10 @@ impl Ownership {
                 }
             }
             // After a stop that failed, the node stays for a while: only its manager can store and announce that.
-            let is_told = !of_node.is_in_doubt || of_node.again_at.values().all(|at| *at <= cx.now.boot);
+            let is_in_doubt = !of_node.unstopped.is_empty();
+            let is_told = !is_in_doubt || of_node.again_at.values().all(|at| *at <= cx.now.boot);
             if of_node.is_leaving && of_node.running.is_empty() && is_told {
-                self.release_stopped(cx, leases, data, &node, of_node.is_in_doubt);
+                self.release_stopped(cx, leases, data, &node, is_in_doubt);
             } else if of_node.is_leaving || !(of_node.wanted.is_empty() && of_node.running.is_empty()) {
                 self.start_services(cx, leases, &node, &mut of_node);
                 self.services.by_node.insert(node, of_node);
@@ -166,7 +232,9 @@ impl Ownership {
                 continue;
             }
             let id = JobId(cx.next_number());
-            of_node.running.insert(name.clone(), Running { id, value: value.clone(), until: Some(until) });
+            of_node
+                .running
+                .insert(name.clone(), Running { id, value: value.clone(), until: Some(until), phase: Phase::Starting });
             let service =
                 Service { node: node.clone(), name: name.clone(), value: value.clone(), token: token.to_string() };
             cx.out.push(Effect::Serve { id, service, until });
@@ -204,7 +272,7 @@ impl Ownership {
         }
     }
 
-    /// Notes that a service has started or ended.
+    /// Handles a report from the runner of a service.
     pub(crate) fn on_service(&mut self, cx: &Context, id: JobId, news: ServiceNews, states: &mut States) {
         let mut all = self.services.by_node.iter_mut();
         let found = all.find_map(|(node, of_node)| {
@@ -212,19 +280,44 @@ impl Ownership {
             Some((node, of_node, name))
         });
         let Some((node, of_node, name)) = found else { return };
+        let Some(running) = of_node.running.get_mut(&name) else { return };
+        let now = cx.now.boot;
         let mut note = |found| states.note(cx, node.clone(), format!("{SERVICE_STATE}{name}"), found);
         match news {
-            ServiceNews::Started => note(Some(Found::new("started", ""))),
+            ServiceNews::Started | ServiceNews::Warning(_) => {
+                if running.phase == Phase::Starting {
+                    running.phase = Phase::Started;
+                }
+                note(Some(match news {
+                    ServiceNews::Warning(warning) => Found::new("warning", &warning),
+                    _ => Found::new("started", ""),
+                }));
+            }
+            ServiceNews::Stable => {
+                running.phase = Phase::Stable;
+                of_node.failures.remove(&name);
+                if of_node.is_healthy() {
+                    self.services.recovered.insert(node.clone());
+                }
+            }
+            ServiceNews::Failed(why) => {
+                note(Some(Found::new("failed", &why)));
+                let (phase, pause) = match running.phase {
+                    Phase::Starting => (Phase::StartFailed, RETRY_SOON),
+                    _ => (Phase::Started, Duration::ZERO),
+                };
+                running.phase = phase;
+                of_node.count_failure(&name, now, pause);
+            }
             ServiceNews::Ended(outcome) => {
-                let was_stopped = of_node.running.remove(&name).is_some_and(|running| running.until.is_none());
+                of_node.on_ended(&name, outcome.is_ok(), now);
                 match outcome {
                     Ok(()) if of_node.wanted.contains_key(&name) => {}
                     Ok(()) => note(None),
-                    Err(why) => {
-                        note(Some(Found::new("failed", &why)));
-                        of_node.is_in_doubt |= was_stopped;
-                        of_node.again_at.insert(name, cx.now.boot + AGAIN_AFTER);
-                    }
+                    Err(why) => note(Some(Found::new("failed", &why))),
+                }
+                if of_node.needs_failover(&name) {
+                    self.services.failing.insert(node.clone());
                 }
             }
         }

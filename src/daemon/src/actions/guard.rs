@@ -58,6 +58,11 @@ impl Guard {
         Self { program: program.to_owned(), lines: Mutex::default() }
     }
 
+    /// Returns the path of the daemon's program.
+    pub(super) fn program(&self) -> &Path {
+        &self.program
+    }
+
     /// Sends a job's deadline to the guard. Starts the guard if none is running.
     ///
     /// # Errors

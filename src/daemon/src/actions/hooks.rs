@@ -1,12 +1,15 @@
 //! Hooks: executables in a directory, run for events.
 
 use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use collective_core::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 
-use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, script, trust};
+use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, health_check, script, trust};
 
 /// The hooks of one directory, and those that all members share. Clones have the same.
 #[derive(Clone, Debug)]
@@ -16,12 +19,26 @@ pub struct Hooks {
     shared: Arc<Mutex<BTreeMap<String, Arc<str>>>>,
 }
 
+/// The hook of a service.
+#[derive(Debug)]
+pub(super) struct ServiceHook {
+    /// The command that runs it, without the verb and the value.
+    pub(super) command: Vec<String>,
+    /// How often it wants to be called with `check`, if at all.
+    pub(super) check_interval: Option<Duration>,
+}
+
 /// Checks the script of a hook that is to be shared.
 ///
 /// # Errors
 /// Why it cannot run, in words for whoever wrote it.
 pub fn check_script(hook: &str, text: &str) -> Result<(), String> {
-    script::command(hook, text).map(drop).map_err(|reason| format!("the hook {hook} {reason}"))
+    let invalid = |reason| format!("the hook {hook} {reason}");
+    script::command(hook, text).map_err(invalid)?;
+    if Path::new(hook).starts_with(SERVICE_DIR) {
+        health_check::interval(text.as_bytes()).map_err(invalid)?;
+    }
+    Ok(())
 }
 
 impl Hooks {
@@ -48,19 +65,27 @@ impl Hooks {
         self.dir.join(name).symlink_metadata().is_ok()
     }
 
-    /// Returns the command that runs the hook of a service.
+    /// Returns the hook of a service. This blocks.
     ///
     /// # Errors
-    /// Why there is none.
-    pub(super) fn of_service(&self, service: &str) -> Result<Vec<String>, String> {
+    /// Why there is none, or why it cannot run.
+    pub(super) fn of_service(&self, service: &str) -> Result<ServiceHook, String> {
         let name = format!("{SERVICE_DIR}/{service}");
-        if self.has_file(&name) {
+        let (command, text) = if self.has_file(&name) {
             let path = self.dir.join(&name);
             trust::executable(&path).map_err(|reason| format!("{} {reason}", path.display()))?;
-            return Ok(vec![path.to_string_lossy().into_owned()]);
-        }
-        let text = self.shared().get(&name).cloned();
-        command_of(&name, &text.ok_or_else(|| format!("there is no hook {name}: collective hooks list"))?)
+            let mut head = Vec::new();
+            // A binary may be executable without being readable. It gets no health checks.
+            let _ =
+                File::open(&path).and_then(|file| file.take(health_check::HEAD_BYTES as u64).read_to_end(&mut head));
+            (vec![path.to_string_lossy().into_owned()], head)
+        } else {
+            let text = self.shared().get(&name).cloned();
+            let text = text.ok_or_else(|| format!("there is no hook {name}: collective hooks list"))?;
+            (command_of(&name, &text)?, text.as_bytes().to_vec())
+        };
+        let check_interval = health_check::interval(&text).map_err(|reason| format!("the hook {name} {reason}"))?;
+        Ok(ServiceHook { command, check_interval })
     }
 
     /// Returns the hooks that may run, sorted by name, and for each other hook the reason why it may not. Those in the

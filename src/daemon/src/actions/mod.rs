@@ -8,6 +8,7 @@ mod bmc_queue;
 mod clock;
 mod definition;
 mod guard;
+mod health_check;
 mod hook_runner;
 mod hooks;
 mod output;

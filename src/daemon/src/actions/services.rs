@@ -1,4 +1,5 @@
-//! Runs the hooks of services: `start` while the member may act for the node, and `stop` when that ends.
+//! Runs the hooks of services: `start` and `check` while the member may act for the node, and `stop` when that ends or one
+//! of them fails.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,11 +13,21 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::guard::Guard;
+use super::hooks::ServiceHook;
 use super::process::supervise;
 use super::runner::extend;
 use super::stops::{self, StopCommand};
 use super::watchdog::{Control, GRACE};
 use super::{Authority, Hooks, Job, OUTPUT_BYTES_MAX, Runner, Stop, Stops, TIMEOUT, clock, environment};
+
+/// How long a health check may run.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+/// A service that passes a health check this long after its start is stable.
+const STABLE_AFTER: Duration = Duration::from_secs(10);
+/// How often a hook without health checks is read again. It may be replaced by one that has them.
+const REREAD_INTERVAL: Duration = Duration::from_secs(5);
+/// The beginning of a line with which a successful hook reports a problem.
+const WARNING: &str = "warning: ";
 
 /// The services of a member, each from before its start until after its stop. Clones have the same.
 #[derive(Clone, Debug)]
@@ -30,13 +41,24 @@ pub struct ServiceRunner {
 /// The node and the control state of each service.
 type Running = BTreeMap<JobId, (NodeName, watch::Sender<Control>)>;
 
+/// The result of `start` or `check`.
+#[derive(Debug)]
+enum HookResult {
+    /// It succeeded, perhaps with a warning.
+    Passed(Option<String>),
+    /// It failed for this reason.
+    Failed(String),
+    /// It was ended because the service must stop, or because the lease was renewed late.
+    Interrupted,
+}
+
 impl ServiceRunner {
     /// Creates a runner for the services among some hooks. It shares the guard of another runner.
     pub fn new(hooks: Hooks, stops: Stops, beside: &Runner) -> Self {
         Self { hooks, stops, guard: beside.guard(), running: Arc::default() }
     }
 
-    /// Starts a service, and stops it at `until` unless that is extended. `tell` learns of both.
+    /// Starts a service, and stops it at `until` unless that is extended. `tell` receives every change of its state.
     pub fn serve(
         &self,
         (id, service): (JobId, Service),
@@ -49,11 +71,20 @@ impl ServiceRunner {
         let runner = self.clone();
         tokio::spawn(async move {
             let (node, name) = (&service.node, &service.name);
-            let on_started = || {
-                tracing::info!(%node, service = name, token = service.token, "service started");
-                tell(ServiceNews::Started);
+            let report = |news: ServiceNews| {
+                match &news {
+                    ServiceNews::Started => {
+                        tracing::info!(%node, service = name, token = service.token, "service started")
+                    }
+                    ServiceNews::Warning(trouble) => {
+                        tracing::warn!(%node, service = name, trouble, "service has a warning")
+                    }
+                    ServiceNews::Failed(trouble) => tracing::warn!(%node, service = name, trouble, "service failed"),
+                    _ => {}
+                }
+                tell(news);
             };
-            let ended = runner.run(&service, member, control, on_started).await;
+            let ended = runner.run(&service, member, control, report).await;
             match &ended {
                 Ok(()) => tracing::info!(%node, service = name, "service stopped"),
                 Err(trouble) => tracing::warn!(%node, service = name, trouble, "service failed"),
@@ -86,46 +117,143 @@ impl ServiceRunner {
         self.running.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Runs a service from its start to its stop.
+    ///
+    /// # Errors
+    /// Why its hook could not be run, or could not stop it.
     async fn run(
         &self,
         service: &Service,
         member: MemberName,
         mut control: watch::Receiver<Control>,
-        on_started: impl Fn(),
+        report: impl Fn(ServiceNews),
     ) -> Result<(), String> {
+        let hook = self.hook_of(service).await?;
         let authority = Authority { member, token: service.token.clone(), deadline: control.borrow().deadline };
-        let (start, stop) = commands(&self.hooks.of_service(&service.name)?, service, &authority);
+        let Job { argv, mut env, .. } = self.job(&hook, ("stop", "manager-ceased"), service, &authority);
+        // By then there is no right to act.
+        env.remove("COLLECTIVE_DEADLINE_MS");
+        let stop = StopCommand { argv, env };
         let file = self.stops.file_of(&service.node, &service.name);
         // An earlier daemon may have left it running.
         run_stop(file.clone()).await?;
         let keep = || stop.keep(&file).map_err(|error| format!("{} cannot be written: {error}", file.display()));
         self.tell_guard(&file, authority.deadline).await?;
         keep()?;
-        let mut said = String::new();
         // Renewals reach the guard while the hook runs, too.
-        let renewals = self.hold(&file, control.clone());
-        let starting =
-            supervise(start, &mut control, self.guard.as_deref(), None, |_, line| line.clone_into(&mut said));
-        let (mut renewals, mut starting) = (Box::pin(renewals), Box::pin(starting));
-        let (outcome, is_over) = tokio::select! {
+        let mut renewals = Box::pin(self.hold(&file, control.clone()));
+        let start = self.job(&hook, ("start", "manager-changed"), service, &authority);
+        let mut starting = Box::pin(self.call(start, "start", &mut control));
+        let (started, is_over) = tokio::select! {
             biased;
-            outcome = &mut starting => (outcome, false),
+            result = &mut starting => (result, false),
             () = &mut renewals => (starting.as_mut().await, true),
         };
         drop(starting);
         // If this daemon hung, the guard may have stopped the service before it started.
         let kept = keep();
-        if outcome.is_success() && !is_over {
-            on_started();
-            renewals.await;
+        match started {
+            // A health check that is still running is killed, so it does not delay the stop.
+            HookResult::Passed(warning) if !is_over => tokio::select! {
+                biased;
+                () = renewals => {}
+                why = self.monitor(service, hook, authority, control, warning, &report) => report(ServiceNews::Failed(why)),
+            },
+            HookResult::Failed(why) => report(ServiceNews::Failed(why)),
+            HookResult::Passed(_) | HookResult::Interrupted => {}
         }
         // Half a start is taken back, too.
-        kept.and(run_stop(file.clone()).await)?;
+        kept.and(run_stop(file.clone()).await)
+    }
+
+    /// Reports that a service has started, and checks its health until a check fails. Returns the reason.
+    async fn monitor(
+        &self,
+        service: &Service,
+        hook: ServiceHook,
+        mut authority: Authority,
+        mut control: watch::Receiver<Control>,
+        mut warning: Option<String>,
+        report: impl Fn(ServiceNews),
+    ) -> String {
+        report(warning.clone().map_or(ServiceNews::Started, ServiceNews::Warning));
+        let stable_at = clock::now() + STABLE_AFTER;
+        let mut interval = hook.check_interval;
+        let mut is_healthy = interval.is_none();
+        let mut is_reported_stable = false;
+        loop {
+            if is_healthy && !std::mem::replace(&mut is_reported_stable, true) {
+                report(ServiceNews::Stable);
+            }
+            tokio::time::sleep(interval.unwrap_or(REREAD_INTERVAL)).await;
+            // The hook may have been removed, or replaced by one that does not know the verb.
+            let Ok(hook) = self.hook_of(service).await else { continue };
+            interval = hook.check_interval;
+            if interval.is_none() {
+                is_healthy = true;
+                continue;
+            }
+            authority.deadline = control.borrow().deadline;
+            let check =
+                Job { timeout: CHECK_TIMEOUT, ..self.job(&hook, ("check", "service-check"), service, &authority) };
+            match self.call(check, "health check", &mut control).await {
+                HookResult::Failed(why) => return why,
+                HookResult::Interrupted => {}
+                HookResult::Passed(latest) => {
+                    is_healthy = clock::now() >= stable_at;
+                    if latest != warning {
+                        warning = latest;
+                        report(warning.clone().map_or(ServiceNews::Started, ServiceNews::Warning));
+                    }
+                }
+            }
+        }
+    }
+
+    async fn hook_of(&self, service: &Service) -> Result<ServiceHook, String> {
+        let hooks = self.hooks.clone();
+        let name = service.name.clone();
+        spawn_blocking(move || hooks.of_service(&name)).await.map_err(|error| error.to_string())?
+    }
+
+    /// Returns the job that calls a hook with a verb, and with the name of an event in its environment.
+    fn job(&self, hook: &ServiceHook, (verb, event): (&str, &str), service: &Service, authority: &Authority) -> Job {
+        let mut env = environment(authority, Some(&service.node));
+        env.insert("COLLECTIVE_EVENT".to_owned(), event.to_owned());
+        if let Some(guard) = &self.guard {
+            env.insert("COLLECTIVE_DAEMON".to_owned(), guard.program().to_string_lossy().into_owned());
+        }
+        Job {
+            node: Some(service.node.clone()),
+            device: None,
+            is_urgent: true,
+            argv: [&hook.command[..], &[verb.to_owned(), service.value.clone()]].concat(),
+            env,
+            stdin: String::new(),
+            deadline: authority.deadline,
+            timeout: TIMEOUT,
+            output_bytes_max: OUTPUT_BYTES_MAX / 16,
+            terminal: None,
+        }
+    }
+
+    /// Runs `start` or `check`. `step` names it in messages.
+    async fn call(&self, job: Job, step: &str, control: &mut watch::Receiver<Control>) -> HookResult {
+        let mut last_line = String::new();
+        let mut warning = None;
+        let on_line = |_, line: &str| {
+            line.clone_into(&mut last_line);
+            if let Some(text) = line.strip_prefix(WARNING) {
+                warning = Some(text.to_owned());
+            }
+        };
+        let outcome = supervise(job, control, self.guard.as_deref(), None, on_line).await;
         match outcome.stopped {
-            Some(Stop::Timeout) => Err("its start took too long".to_owned()),
-            None if !outcome.is_success() && said.is_empty() => Err(outcome.status.to_string()),
-            None if !outcome.is_success() => Err(said),
-            _ => Ok(()),
+            Some(Stop::Timeout) => HookResult::Failed(format!("its {step} took too long")),
+            Some(Stop::Deadline | Stop::Cancelled) => HookResult::Interrupted,
+            None if outcome.is_success() => HookResult::Passed(warning),
+            None if last_line.is_empty() => HookResult::Failed(outcome.status.to_string()),
+            None => HookResult::Failed(last_line),
         }
     }
 
@@ -157,31 +285,4 @@ impl ServiceRunner {
 
 async fn run_stop(file: PathBuf) -> Result<(), String> {
     spawn_blocking(move || stops::stop(&file)).await.map_err(|error| error.to_string())?
-}
-
-/// Returns what starts a service, and what stops it.
-fn commands(hook: &[String], service: &Service, authority: &Authority) -> (Job, StopCommand) {
-    let command = |word: &str, event: &str| {
-        let mut env = environment(authority, Some(&service.node));
-        env.insert("COLLECTIVE_EVENT".to_owned(), event.to_owned());
-        ([hook, &[word.to_owned(), service.value.clone()]].concat(), env)
-    };
-    let (argv, mut env) = command("stop", "manager-ceased");
-    // By then there is no right to act.
-    env.remove("COLLECTIVE_DEADLINE_MS");
-    let stop = StopCommand { argv, env };
-    let (argv, env) = command("start", "manager-changed");
-    let start = Job {
-        node: Some(service.node.clone()),
-        device: None,
-        is_urgent: true,
-        argv,
-        env,
-        stdin: String::new(),
-        deadline: authority.deadline,
-        timeout: TIMEOUT,
-        output_bytes_max: OUTPUT_BYTES_MAX / 16,
-        terminal: None,
-    };
-    (start, stop)
 }

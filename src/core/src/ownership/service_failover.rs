@@ -1,0 +1,129 @@
+//! Moves a node to another candidate when one of its services keeps failing on its manager.
+//!
+//! The manager hands the node over through its manager record, as for a fail-back, so members of every release elect the same
+//! successor, and the services stop before they start there. In the same write, it adds itself to the node's failure history.
+//! Later managers skip the members in that history for an exponential backoff, so a service that fails everywhere does not flap.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use collective_db::internal_keys::SERVICE_FAILURES;
+use collective_db::{Entity, Put};
+use collective_nodes::attributes::Source;
+use collective_types::name::{MemberName, NodeName};
+use serde::{Deserialize, Serialize};
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::election::Expressions;
+use crate::leases::Leases;
+use crate::ownership::Ownership;
+
+/// How long a member is skipped after its first failure, and how often that time doubles with further failures.
+const BACKOFF: Duration = Duration::from_secs(60);
+const DOUBLINGS_MAX: u32 = 4;
+/// How long a failure stays in the history. Until then, no automatic move takes a healthy service to that member.
+const EXPIRES_AFTER: Duration = Duration::from_secs(3_600);
+
+/// The failures of a node's services on one member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Failures {
+    /// The wall-clock time of the last failover from this member.
+    at_ms: u64,
+    /// The number of failovers from this member since the services were last healthy anywhere.
+    count: u32,
+}
+
+impl Failures {
+    /// The clock of the member that recorded it may be ahead.
+    const fn age(self, now_ms: u64) -> Duration {
+        Duration::from_millis(now_ms.abs_diff(self.at_ms))
+    }
+
+    fn is_backing_off(self, now_ms: u64) -> bool {
+        self.count > 0 && self.age(now_ms) < BACKOFF * 2_u32.pow((self.count - 1).min(DOUBLINGS_MAX))
+    }
+}
+
+/// The members on which the services of a node have failed recently, by member ID.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct FailureHistory(BTreeMap<String, Failures>);
+
+impl FailureHistory {
+    pub(super) fn of(cx: &Context, data: &Data, node: &NodeName) -> Self {
+        let text = data.documents.get(&Entity::Node(node.clone()), SERVICE_FAILURES);
+        let mut history: Self = text.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        history.0.retain(|_, failures| failures.age(cx.now.wall.0) < EXPIRES_AFTER);
+        history
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(super) fn contains(&self, cx: &Context, member: &MemberName) -> bool {
+        self.get(cx, member).is_some()
+    }
+
+    fn get(&self, cx: &Context, member: &MemberName) -> Option<Failures> {
+        self.0.get(&cx.roster.by_name(member)?.id.to_string()).copied()
+    }
+
+    fn put(&self, node: &NodeName) -> Put {
+        let value = if self.is_empty() { None } else { serde_json::to_string(self).ok() };
+        Put { entity: Entity::Node(node.clone()), attribute: SERVICE_FAILURES.into(), value }
+    }
+}
+
+impl Ownership {
+    /// Hands a node over to the best other candidate, if there is one that is not backing off.
+    pub(super) fn fail_over(&mut self, cx: &mut Context, leases: &Leases, data: &mut Data, node: &NodeName) {
+        let electorate = self.electorate(cx, data);
+        let election = self.verdict(cx, leases, data, node, &electorate, &mut Expressions::default());
+        if !self.is_acting(node) || election.desired != cx.name {
+            return;
+        }
+        let now_ms = cx.now.wall.0;
+        let mut history = FailureHistory::of(cx, data, node);
+        // Members without failures come first, in the order of their rank; then the one with the oldest failure.
+        let successor = election
+            .ranked
+            .iter()
+            .filter(|ranked| ranked.ruled_out.is_none() && Some(&ranked.member) != cx.name.as_ref())
+            .map(|ranked| (&ranked.member, history.get(cx, &ranked.member)))
+            .filter(|(_, failures)| !failures.is_some_and(|failures| failures.is_backing_off(now_ms)))
+            .min_by_key(|(_, failures)| failures.map(|failures| failures.at_ms));
+        let Some((successor, _)) = successor else { return };
+        let Some(record) = self.handing_over(cx, data, node, successor) else { return };
+        let own = history.0.entry(cx.me.to_string()).or_insert(Failures { at_ms: now_ms, count: 0 });
+        *own = Failures { at_ms: now_ms, count: own.count.saturating_add(1) };
+        // If the write fails, the service's next failure repeats it.
+        data.write_in_background(cx, vec![history.put(node), record]);
+    }
+
+    /// Ends the backoff of all members, because the services of a node are healthy here or have other values.
+    pub(super) fn reset_backoff(&self, cx: &mut Context, data: &mut Data, node: &NodeName) {
+        let before = FailureHistory::of(cx, data, node);
+        let mut history = before.clone();
+        history.0.remove(&cx.me.to_string());
+        history.0.values_mut().for_each(|failures| failures.count = 0);
+        if history != before && self.is_acting(node) && data.documents.ahead().node_exists(node) {
+            data.write_in_background(cx, vec![history.put(node)]);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_backoff_doubles_up_to_a_limit() {
+        for (count, minutes) in [(1, 1), (2, 2), (5, 16), (u32::MAX, 16)] {
+            let failures = Failures { at_ms: 0, count };
+            assert!(failures.is_backing_off(minutes * 60_000 - 1), "{count}");
+            assert!(!failures.is_backing_off(minutes * 60_000), "{count}");
+        }
+        assert!(!Failures { at_ms: 0, count: 0 }.is_backing_off(0));
+    }
+}
