@@ -12,7 +12,8 @@ use rustix::process::getpgrp;
 use rustix::termios::tcgetpgrp;
 
 fn main() -> ExitCode {
-    if is_called_as_daemon() {
+    // A hook knows only the path of the daemon's executable, which is this one if `collectived` is a symbolic link.
+    if is_called_as_daemon() || std::env::args_os().nth(1).is_some_and(|flag| flag == daemon::ANNOUNCE_FLAG) {
         return daemon::program::main();
     }
     let environment: Environment = std::env::vars_os()

@@ -7,6 +7,7 @@
 
 pub mod actions;
 pub mod admin;
+mod announce;
 mod audit_backfill;
 mod audit_events;
 mod cleanup;
@@ -50,6 +51,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::actions::Stops;
 use crate::admin::{AdminSockets, Counts, ServerThread};
+pub use announce::ANNOUNCE_FLAG;
 pub use demo::demo;
 use driver::{Driver, Ended};
 pub use handler::PendingRequest;

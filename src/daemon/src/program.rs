@@ -54,6 +54,9 @@ pub fn main() -> ExitCode {
         troubles.iter().for_each(|trouble| eprintln!("collectived: a service is left: {trouble}"));
         return ExitCode::from(u8::from(!troubles.is_empty()));
     }
+    if let Some(address) = argument_after(crate::ANNOUNCE_FLAG) {
+        return crate::announce::main(&address, std::env::args().nth(3).as_deref());
+    }
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => {
