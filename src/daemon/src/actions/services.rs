@@ -74,10 +74,10 @@ impl ServiceRunner {
             let report = |news: ServiceNews| {
                 match &news {
                     ServiceNews::Started => {
-                        tracing::info!(%node, service = name, token = service.token, "service started")
+                        tracing::info!(%node, service = name, token = service.token, "service started");
                     }
                     ServiceNews::Warning(trouble) => {
-                        tracing::warn!(%node, service = name, trouble, "service has a warning")
+                        tracing::warn!(%node, service = name, trouble, "service has a warning");
                     }
                     ServiceNews::Failed(trouble) => tracing::warn!(%node, service = name, trouble, "service failed"),
                     _ => {}
