@@ -30,6 +30,7 @@ mod readings;
 mod rebalance;
 mod receipts;
 mod recovery;
+mod redfish;
 mod restoring;
 mod rights;
 mod rolling;
