@@ -22,6 +22,7 @@ mod address;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod interface;
+mod interrupt;
 mod ipmi;
 mod model;
 mod redfish;
@@ -30,9 +31,11 @@ mod task;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use address::Address;
+use interrupt::Interrupt;
 use task::Task;
 
 const USAGE: &str = "\
@@ -136,6 +139,7 @@ const TIMEOUTS: Timeouts = Timeouts {
 };
 
 /// Where a controller is, and who logs in. It has no `Debug`, because it contains the password.
+#[derive(Clone)]
 struct Access {
     method: Method,
     host: String,
@@ -150,6 +154,7 @@ struct Access {
     system: Option<String>,
     console: Option<String>,
     timeouts: Timeouts,
+    interrupt: Arc<Interrupt>,
 }
 
 impl Access {
@@ -182,6 +187,7 @@ impl Access {
             system: text("BMC_SYSTEM").or(address.system.map(str::to_owned)),
             console: text("BMC_CONSOLE"),
             timeouts: TIMEOUTS,
+            interrupt: Arc::default(),
         })
     }
 }
@@ -199,6 +205,25 @@ pub type Answer = (String, u8);
 /// # Errors
 /// [`BmcError`] when the controller does not do it.
 pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Result<Answer, BmcError> {
+    run_with(arguments, variable, Arc::default())
+}
+
+/// Like [`run`], for the main thread of a process: it reads the environment, and closes the BMC session on SIGINT, SIGTERM
+/// and SIGHUP before the signal terminates the process.
+///
+/// # Errors
+/// [`BmcError`] when the BMC does not carry out the command.
+pub fn run_as_program(arguments: &[String]) -> Result<Answer, BmcError> {
+    let interrupt = Arc::<Interrupt>::default();
+    Arc::clone(&interrupt).watch();
+    run_with(arguments, |name| std::env::var(name).ok(), interrupt)
+}
+
+fn run_with(
+    arguments: &[String],
+    variable: impl Fn(&str) -> Option<String>,
+    interrupt: Arc<Interrupt>,
+) -> Result<Answer, BmcError> {
     // An action passes an empty word for an argument that nobody gave.
     let words: Vec<_> = arguments.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     match words[..] {
@@ -206,7 +231,7 @@ pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> R
         ["--version" | "-V"] => return Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0)),
         _ => {}
     }
-    let access = Access::read(variable)?;
+    let access = Access { interrupt, ..Access::read(variable)? };
     perform(&words, &access).map_err(|error| if access.user.is_empty() { error.without_user() } else { error })
 }
 

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Instant;
 
 use ring::rand::{SecureRandom, SystemRandom};
@@ -10,6 +12,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use super::message::{APP, Request};
 use super::packet::{Keys, MESSAGE, decode, encode};
 use crate::BmcError;
+use crate::interrupt::Interrupt;
 
 const CLOSE_SESSION: u8 = 0x3c;
 const PACKET_BYTES_MAX: usize = 1_024;
@@ -18,32 +21,52 @@ const REMEMBERED: usize = 128;
 
 /// The way to a controller. If it has keys, their session ends when it is dropped.
 pub(super) struct Link {
-    socket: UdpSocket,
+    socket: Arc<UdpSocket>,
+    interrupt: Arc<Interrupt>,
     /// The controller's number for the session, and its keys.
-    session: Option<(u32, Keys)>,
+    session: Option<(u32, Arc<Keys>)>,
     /// The number of the last packet that was sent with keys.
     pub(super) sequence: u32,
+    /// The highest such number so far, for the logout on a signal.
+    highest: Arc<AtomicU32>,
     /// The last messages that have arrived, as their packets.
     seen: VecDeque<Vec<u8>>,
 }
 
 impl Link {
     /// Creates a link without keys, from a port of its own.
-    pub(super) fn new(address: SocketAddr) -> std::io::Result<Self> {
+    pub(super) fn new(address: SocketAddr, interrupt: Arc<Interrupt>) -> std::io::Result<Self> {
         let any: SocketAddr =
             if address.is_ipv4() { (Ipv4Addr::UNSPECIFIED, 0).into() } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
         let socket = UdpSocket::bind(any)?;
         socket.connect(address)?;
-        Ok(Self { socket, session: None, sequence: 0, seen: VecDeque::new() })
+        Ok(Self {
+            socket: Arc::new(socket),
+            interrupt,
+            session: None,
+            sequence: 0,
+            highest: Arc::default(),
+            seen: VecDeque::new(),
+        })
     }
 
     /// Gives it the keys of a session. Only the packets of a login go without them from now on.
     pub(super) fn seal(&mut self, id: u32, keys: Keys) {
-        self.session = Some((id, keys));
+        let keys = Arc::new(keys);
+        self.session = Some((id, Arc::clone(&keys)));
+        let socket = Arc::clone(&self.socket);
+        let highest = Arc::clone(&self.highest);
+        *self.interrupt.logout() = Some(Box::new(move || {
+            let sequence = highest.load(Ordering::SeqCst).wrapping_add(1).max(1);
+            if let Ok(vector) = random() {
+                let _ = socket.send(&encode(MESSAGE, (id, sequence), &close_session(id), Some(&keys), vector));
+            }
+        }));
     }
 
     /// Sends a packet of the login.
     pub(super) fn send_in_clear(&self, kind: u8, payload: &[u8]) {
+        self.interrupt.halt_if_received();
         // An unreachable host shows as an error of the next call, and may be reachable in a moment.
         let _ = self.socket.send(&encode(kind, (0, 0), payload, None, [0; 16]));
     }
@@ -51,7 +74,9 @@ impl Link {
     /// Sends a packet of the session. It may be lost.
     pub(super) fn send(&mut self, kind: u8, payload: &[u8]) -> Result<(), BmcError> {
         let Some((id, keys)) = &self.session else { return Err(BmcError::Login) };
+        self.interrupt.halt_if_received();
         self.sequence = self.sequence.wrapping_add(1).max(1);
+        self.highest.fetch_max(self.sequence, Ordering::SeqCst);
         let _ = self.socket.send(&encode(kind, (*id, self.sequence), payload, Some(keys), random()?));
         Ok(())
     }
@@ -111,9 +136,14 @@ impl Drop for Link {
     fn drop(&mut self) {
         // A controller has few sessions, and keeps one that was not closed for a minute. Nobody waits for the answer.
         if let Some((id, _)) = self.session {
-            let _ = self.send(MESSAGE, &Request::new(APP, CLOSE_SESSION, &id.to_le_bytes()).encode(0));
+            let _ = self.send(MESSAGE, &close_session(id));
+            *self.interrupt.logout() = None;
         }
     }
+}
+
+fn close_session(id: u32) -> Vec<u8> {
+    Request::new(APP, CLOSE_SESSION, &id.to_le_bytes()).encode(0)
 }
 
 /// Returns random bytes.

@@ -122,7 +122,7 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
         let mut level = ADMINISTRATOR;
         loop {
             // From a port of its own, so that the answers to an earlier attempt do not arrive.
-            let link = Link::new(address).map_err(|error| unreachable(access, &error))?;
+            let link = Link::new(address, access.interrupt.clone()).map_err(|error| unreachable(access, &error))?;
             let wait = WAIT_MAX.min(WAIT_FIRST * (1 << late));
             match (Attempt { link, level, wait, delay: wait, tag: &mut tag }).run(suite, access, key) {
                 Ok(login) => return Ok(login),

@@ -11,6 +11,7 @@ use super::document::{Document, Fields as _, bare, link_of};
 use super::http::Answer;
 use super::pace::Pace;
 use super::wire::{Call, SESSIONS, local, mentions, own_words, reason};
+use crate::interrupt::Logout;
 use crate::{Access, BmcError, printable};
 
 pub(super) const ROOT: &str = "/redfish/v1/";
@@ -113,6 +114,8 @@ pub(super) struct Service<'a> {
     /// The one that was used last is at the end.
     idle: Vec<Connection>,
     session: Option<Session>,
+    /// Whether the credentials were rejected. Nothing is sent afterwards, because every attempt counts towards a lockout.
+    is_rejected: bool,
     pub(super) began: Instant,
     connected_in: Duration,
     /// None before the first document.
@@ -136,6 +139,7 @@ impl<'a> Service<'a> {
             offer,
             idle,
             session: None,
+            is_rejected: false,
             began,
             connected_in: began.elapsed(),
             pace: None,
@@ -197,6 +201,10 @@ impl<'a> Service<'a> {
 
     /// Reads the first few of some documents side by side: at least one.
     pub(super) fn read_some<'p>(&mut self, paths: &[&'p str]) -> Vec<(&'p str, Found)> {
+        if self.is_rejected {
+            return paths.iter().map(|path| (*path, Err(BmcError::Login))).collect();
+        }
+        self.access.interrupt.halt_if_received();
         let timeouts = self.time_left();
         if timeouts < self.access.timeouts.answer / 4 {
             return paths.iter().map(|path| (*path, Err(too_late()))).collect();
@@ -382,10 +390,10 @@ impl<'a> Service<'a> {
     fn send_within(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
         let mut path = local(self.access, path)?;
         for _ in 0..=REDIRECTS_MAX {
-            let mut answer = self.exchange(&path, call, timeouts)?;
+            let mut answer = self.request(&path, call, timeouts)?;
             if answer.status == 401 && self.session.is_none() && !takes_passwords(&answer) {
                 self.log_in()?;
-                answer = self.exchange(&path, call, timeouts)?;
+                answer = self.request(&path, call, timeouts)?;
             }
             match answer.status {
                 401 | 403 => return Err(self.turned_away(&answer, answer.status == 401).into()),
@@ -400,23 +408,43 @@ impl<'a> Service<'a> {
     }
 
     /// Returns why the user is not served. The password is called wrong only if the service names no other reason.
-    fn turned_away(&self, answer: &Answer, at_login: bool) -> BmcError {
+    fn turned_away(&mut self, answer: &Answer, at_login: bool) -> BmcError {
         if mentions(answer, "SessionLimit") {
             no_session()
         } else if at_login && !mentions(answer, "PasswordChangeRequired") {
+            self.is_rejected = true;
             BmcError::Login
         } else {
             BmcError::Refused(reason(self.access, answer))
         }
     }
 
-    /// Sends one request over an open connection, or over a new one.
-    fn exchange(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
+    /// Sends one request, unless the login was rejected or the process is terminating.
+    fn request(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
+        if self.is_rejected {
+            return Err(BmcError::Login.into());
+        }
+        let connection = self.connection(timeouts)?;
+        self.access.interrupt.halt_if_received();
+        self.exchange(connection, path, call, timeouts)
+    }
+
+    /// Returns an idle connection, or opens a new one.
+    fn connection(&mut self, timeouts: Duration) -> Result<Connection, BmcError> {
+        match self.idle.pop() {
+            Some(connection) => Ok(connection),
+            None => Connection::open(self.access, &mut self.offer, timeouts),
+        }
+    }
+
+    fn exchange(
+        &mut self,
+        mut connection: Connection,
+        path: &str,
+        call: Call<'_>,
+        timeouts: Duration,
+    ) -> Result<Answer, Trouble> {
         let request = call.written(self.access, self.session.as_ref().map(|session| &*session.token), path);
-        let mut connection = match self.idle.pop() {
-            Some(connection) => connection,
-            None => Connection::open(self.access, &mut self.offer, timeouts)?,
-        };
         // The others would be idle for long, and a command must not go into one that the service has closed.
         if call.method != "GET" {
             self.idle.clear();
@@ -438,11 +466,16 @@ impl<'a> Service<'a> {
     fn log_in(&mut self) -> Result<(), Trouble> {
         let login = json!({ "UserName": self.access.user, "Password": self.access.password });
         let call = Call { method: "POST", body: Some(&login), version: None };
-        let answer = self.exchange(SESSIONS, call, self.access.timeouts.answer)?;
+        let access = self.access;
+        let connection = self.connection(access.timeouts.answer)?;
+        let mut logout = access.interrupt.logout();
+        let answer = self.exchange(connection, SESSIONS, call, access.timeouts.answer)?;
         let token = answer.header("X-Auth-Token").filter(|token| !token.contains(char::is_control));
         match (answer.status, token) {
             (200..=299, Some(token)) => {
-                let path = answer.header("Location").and_then(|link| local(self.access, link).ok());
+                let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+                let path = answer.header("Location").or(link_of(&body)).and_then(|link| local(access, link).ok());
+                *logout = path.as_ref().map(|path| logout_on_signal(access, self.offer, token, path));
                 self.session = Some(Session { token: token.to_owned(), path });
                 Ok(())
             }
@@ -455,10 +488,27 @@ impl<'a> Service<'a> {
 
 impl Drop for Service<'_> {
     fn drop(&mut self) {
-        if let Some(path) = self.session.as_ref().and_then(|session| session.path.clone()) {
-            let _ = self.exchange(&path, Call { method: "DELETE", ..Call::GET }, self.access.timeouts.answer / 3);
+        let Some(path) = self.session.as_ref().and_then(|session| session.path.clone()) else { return };
+        let access = self.access;
+        let timeouts = access.timeouts.answer / 3;
+        let mut logout = access.interrupt.logout();
+        if let Ok(connection) = self.connection(timeouts) {
+            let _ = self.exchange(connection, &path, Call::DELETE, timeouts);
         }
+        *logout = None;
     }
+}
+
+/// Returns a function that deletes a session over a connection of its own.
+fn logout_on_signal(access: &Access, mut offer: Offer, token: &str, path: &str) -> Logout {
+    let request = Call::DELETE.written(access, Some(token), path);
+    let access = access.clone();
+    Box::new(move || {
+        let timeouts = access.timeouts.answer / 3;
+        if let Ok(mut connection) = Connection::open(&access, &mut offer, timeouts) {
+            let _ = connection.exchange(request.as_bytes(), timeouts);
+        }
+    })
 }
 
 /// Returns the document in an answer, or that there is none; none if the answer says neither.

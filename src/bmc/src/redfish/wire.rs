@@ -23,6 +23,8 @@ pub(super) struct Call<'a> {
 impl Call<'_> {
     /// Reads.
     pub(super) const GET: Self = Self { method: "GET", body: None, version: None };
+    /// Deletes.
+    pub(super) const DELETE: Self = Self { method: "DELETE", ..Self::GET };
 
     /// Returns the request, with the token of a session or else with the password.
     pub(super) fn written(self, access: &Access, token: Option<&str>, path: &str) -> String {

@@ -113,3 +113,15 @@ fn answers_are_asked_for_without_compression() {
     let fake = Fake::start(|request, _| status(406).filter(|_| request.header("accept-encoding") != Some("identity")));
     assert_eq!(ask(&fake, "power"), said("off"));
 }
+
+#[test]
+fn nothing_is_sent_after_a_login_is_rejected_in_the_middle_of_a_run() {
+    let fake =
+        many(|request, _| if request.path.contains("/S/") || request.method == "POST" { status(401) } else { None });
+    let (text, _) = ask(&fake, "health").expect("a partial answer");
+    assert!(text.contains("wrong user or password"), "{text}");
+    let state = fake.state();
+    let rejected = state.read.iter().filter(|path| path.contains("/S/")).count();
+    // One round of parallel requests, one repeated alone, and one attempt to open a session.
+    assert!(rejected <= 7 && state.got.len() == 1, "{:?} {:?}", state.read, state.got);
+}

@@ -1,0 +1,90 @@
+//! The `bmc` program against a small Redfish service over TLS.
+
+use std::io::{BufRead, BufReader, Write as _};
+use std::net::TcpListener;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::Command;
+use std::sync::{Arc, Mutex};
+
+use data_encoding::HEXLOWER;
+use ring::digest::{SHA256, digest};
+use rustix::process::{Pid, Signal, kill_process};
+use rustls::pki_types::PrivateKeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+
+use crate::site::{PATIENCE, wait_until};
+
+/// A service that records each request as text.
+struct Service {
+    address: String,
+    pin: String,
+    requests: Arc<Mutex<Vec<String>>>,
+}
+
+impl Service {
+    /// Starts a service. `respond` returns the status and headers for a request, or nothing to leave it unanswered.
+    fn start(respond: fn(&str) -> Option<&'static str>) -> Self {
+        let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
+        let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
+        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
+        let config = Arc::new(config.with_single_cert(vec![identity.cert.der().clone()], key).expect("its own key"));
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("it is bound").to_string();
+        let requests = Arc::<Mutex<Vec<String>>>::default();
+        let recorded = requests.clone();
+        std::thread::spawn(move || {
+            for socket in listener.incoming() {
+                let server = ServerConnection::new(config.clone()).expect("a valid configuration");
+                let mut stream = BufReader::new(StreamOwned::new(server, socket.expect("loopback")));
+                let recorded = recorded.clone();
+                std::thread::spawn(move || {
+                    while let Some(request) = read_request(&mut stream) {
+                        let response = respond(&request);
+                        recorded.lock().expect("no panic").push(request);
+                        if let Some(head) = response {
+                            let _ = write!(stream.get_mut(), "HTTP/1.1 {head}\r\nContent-Length: 0\r\n\r\n");
+                        }
+                    }
+                });
+            }
+        });
+        Self { address, pin: HEXLOWER.encode(digest(&SHA256, identity.cert.der()).as_ref()), requests }
+    }
+
+    fn requests_with(&self, text: &str) -> Vec<String> {
+        self.requests.lock().expect("no panic").iter().filter(|request| request.contains(text)).cloned().collect()
+    }
+}
+
+fn read_request(stream: &mut impl BufRead) -> Option<String> {
+    let mut request = String::new();
+    while !request.ends_with("\r\n\r\n") {
+        stream.read_line(&mut request).ok().filter(|length| *length > 0)?;
+    }
+    let length = request.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+    let mut body = vec![0; length.unwrap_or(0)];
+    stream.read_exact(&mut body).ok()?;
+    Some(request + &String::from_utf8_lossy(&body))
+}
+
+#[test]
+fn a_signal_closes_the_session_while_a_request_is_pending() {
+    let service = Service::start(|request| match request.split(' ').next() {
+        Some("POST") => Some("201 Created\r\nX-Auth-Token: t\r\nLocation: /sessions/1"),
+        Some("DELETE") => Some("200 OK"),
+        _ if request.contains("X-Auth-Token") => None,
+        _ => Some("401 Unauthorized"),
+    });
+    for (before, signal) in [Signal::INT, Signal::TERM, Signal::HUP].into_iter().enumerate() {
+        // The test runner may have been started with some signals ignored.
+        let mut command = Command::new("env");
+        command.args(["--default-signal", env!("CARGO_BIN_EXE_bmc"), "power"]);
+        command.envs([("BMC_METHOD", "redfish"), ("BMC_HOST", &service.address), ("BMC_PIN", &service.pin)]);
+        let mut bmc = command.spawn().expect("it is built");
+        wait_until("it uses its session", PATIENCE, || service.requests_with("X-Auth-Token").len() > before * 2);
+        kill_process(Pid::from_child(&bmc), signal).expect("our own child");
+        assert_eq!(bmc.wait().expect("our own child").signal(), Some(signal.as_raw()));
+        assert_eq!(service.requests_with("DELETE /sessions/1 ").len(), before + 1);
+    }
+}
