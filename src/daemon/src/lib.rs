@@ -20,6 +20,7 @@ mod handler;
 mod imports;
 mod init_process;
 mod jobs;
+mod logins;
 pub mod machine;
 mod monitoring;
 mod passwords;
