@@ -2,7 +2,7 @@
 
 use crate::actions::{manager, script};
 use crate::metrics::get;
-use crate::site::{PATIENCE, Site, three, wait_until};
+use crate::site::{PATIENCE, Plan, Site, three, wait_until};
 use crate::switching::{lines_of, managed};
 
 /// Shares a hook that appends a line to a file for one kind of event.
@@ -66,4 +66,56 @@ fn the_loss_of_a_member_runs_a_hook_on_one_other() {
     sites[2].ok(&["node", "define", "n1", "custom.x=1"]);
     wait_until("mgt3 has run hooks since", PATIENCE, || lines_of(&later).contains(&"mgt3".to_owned()));
     assert_eq!(lines_of(&told), ["mgt2"]);
+}
+
+/// Shares an action that only reads. Its script has the member's home directory in `$home`.
+fn share_action(site: &Site, name: &str, script: &str, rest: &str) {
+    let file = site.home().join(format!("{name}.toml"));
+    let text = format!("script = '''#!/bin/sh\nhome={}\n{script}'''\nchanges = false\n{rest}", site.home().display());
+    std::fs::write(&file, text).expect("our own directory");
+    site.ok(&["action", "add", &file.to_string_lossy()]);
+}
+
+#[test]
+fn one_missed_poll_is_no_event_and_two_in_a_row_are() {
+    let site = Plan::new("mgt1").wan().start();
+    let script = "echo >>$home/polls; case $(wc -l <$home/polls) in 1) echo on ;; 3) echo off ;; *) exit 69 ;; esac";
+    share_action(&site, "probe", script, "");
+    let told = tell(&site, "machine-changed", "$COLLECTIVE_STATE");
+    managed(&site, "n1", &[]);
+    site.ok(&["monitor", "n1", "probe", "--every", "5s"]);
+    wait_until("there are three events", PATIENCE * 3, || lines_of(&told).len() == 3);
+    assert_eq!(lines_of(&told), ["on", "off", "unknown"]);
+}
+
+#[test]
+fn monitors_pause_after_a_rejected_login_until_the_password_is_corrected_on_either_side() {
+    let site = Plan::new("mgt1").wan().start();
+    let script = "[ $BMC_PASSWORD = $(cat $home/password) ] && exec echo on\n\
+                  echo $BMC_PASSWORD >>$home/rejected; echo wrong password >&2; exit 104";
+    for name in ["power", "probe"] {
+        share_action(
+            &site,
+            name,
+            script,
+            "env = { BMC_HOST = '{bmc}', BMC_USER = 'admin', BMC_PASSWORD = '{bmcpass}' }",
+        );
+    }
+    std::fs::write(site.home().join("password"), "right").expect("our own directory");
+    site.ok(&["group", "define", "sled", "bmc=bmc1", "bmcpass=first"]);
+    managed(&site, "n1,n2", &["groups=sled"]);
+    let rejected = || lines_of(&site.home().join("rejected"));
+
+    site.ok(&["monitor", "sled", "power", "probe", "--every", "1h"]);
+    let is_paused = || site.ok(&["status"]).matches("polling is paused for 2 machines").count() == 2;
+    wait_until("both monitors are paused for both nodes", PATIENCE * 2, is_paused);
+    assert!(site.ok(&["node", "list", "-l", "n1"]).contains("wrong password"));
+    assert_eq!(rejected(), ["first"]);
+
+    site.ok(&["attrib", "--group", "sled", "bmcpass=second"]);
+    wait_until("the new password is tried", PATIENCE * 2, || rejected().len() > 1);
+    std::fs::write(site.home().join("password"), "second").expect("our own directory");
+    site.ok(&["run", "n1", "power"]);
+    wait_until("polling has resumed", PATIENCE * 2, || site.ok(&["status"]).matches(": 2 on\n").count() == 2);
+    assert_eq!(rejected(), ["first", "second"]);
 }

@@ -1,6 +1,7 @@
 //! What is known about machines without asking them: their last states, and their reservations.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
@@ -14,6 +15,10 @@ use super::responses::MachinesSchema;
 pub const STATE_UNKNOWN: &str = "unknown";
 /// What stands for the state until a monitor has looked.
 pub const STATE_AWAITED: &str = "not looked at yet";
+/// The state of `alive` for a node that does not answer.
+pub const STATE_NO_PING: &str = "no_ping";
+/// The start of the detail of an unknown state while polling is paused after a rejected BMC login.
+pub const LOGIN_PAUSED: &str = "login rejected, paused";
 /// The beginning of the name under which the state of a service is kept, beside those of monitors.
 pub const SERVICE_STATE: &str = "service.";
 
@@ -129,13 +134,16 @@ pub struct NodesInState {
     /// What the monitor said besides about the first of them, as `NODE: DETAIL`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub details: Vec<String>,
+    /// For how many of them polling is paused because the BMC rejected the login.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub paused: Option<NonZeroUsize>,
 }
 
 /// Returns `critical` or `warning` for a state that needs attention.
 pub fn severity_of_state(state: &str) -> Option<&'static str> {
     match state {
         "critical" | "failed" => Some("critical"),
-        "warning" | "no_ping" | STATE_UNKNOWN => Some("warning"),
+        "warning" | STATE_NO_PING | STATE_UNKNOWN => Some("warning"),
         _ => None,
     }
 }
@@ -153,8 +161,16 @@ impl NodesInState {
         match (&**monitor, &*self.state) {
             ("power", "on" | "off") => format!("{machines} {is} {}", self.state),
             ("health", "critical") => format!("{machines} {is} in critical health"),
-            (_, "no_ping") => format!("{machines} {does} not answer on the network"),
-            (_, STATE_UNKNOWN) => format!("{machines} gave no usable answer to {monitor}"),
+            (_, STATE_NO_PING) => format!("{machines} {does} not answer on the network"),
+            (_, STATE_UNKNOWN) => match self.paused.map(NonZeroUsize::get) {
+                None => format!("{machines} gave no usable answer to {monitor}"),
+                Some(all) if all == self.nodes => {
+                    format!("{monitor} polling is paused for {machines} after a rejected BMC login")
+                }
+                Some(some) => {
+                    format!("{machines} gave no usable answer to {monitor}, {some} because of a rejected BMC login")
+                }
+            },
             (_, state) => format!("{monitor} says {state} for {machines}"),
         }
     }

@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 
 use super::audit_events::Notes;
 use super::consoles::Consoles;
+use super::logins::{Login, Logins, Purpose};
 use super::machine::{Done, Jobs, TellService};
 use super::monitoring::Monitors;
 use super::read_only_actions::Look;
@@ -47,6 +48,7 @@ pub(super) struct Commands {
     hook_runner: HookRunner,
     services: ServiceRunner,
     monitors: Arc<Monitors>,
+    logins: Logins,
     running: BTreeMap<JobId, Running>,
     notes: Arc<Notes>,
     consoles: Arc<Consoles>,
@@ -83,6 +85,7 @@ impl Commands {
             hooks,
             runner,
             monitors,
+            logins: Logins::default(),
             running: BTreeMap::new(),
             notes: Notes::new(Receipts::in_state_dir(&config.state_dir, ReceiptLimits::default())),
             consoles: Consoles::new(&config.state_dir),
@@ -168,6 +171,12 @@ impl Jobs for Commands {
                 return done(refused(job, member, &error));
             }
         };
+        let is_automatic = is_monitor || has_terminal && attribute("console.logging").as_deref() == Some("full");
+        let login = self.logins.begin(&mut command, Purpose { is_automatic, is_console: has_terminal });
+        if let Some(refusal) = login.as_ref().and_then(Login::refusal) {
+            self.monitors.on_paused(&action, &job.node);
+            return done(ActionResult { error: Some(refusal), ..result_of(job, member) });
+        }
         command.is_urgent &= !is_monitor;
         command.env.insert("COLLECTIVE_SOCKET".to_owned(), self.socket.to_string_lossy().into_owned());
         let (unwanted, withdrawn) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
@@ -195,11 +204,19 @@ impl Jobs for Commands {
                 unwanted.notified().await;
                 is_unwanted.store(true, Ordering::Relaxed);
             };
+            let until_withdrawn = async {
+                let Some(login) = &login else { return withdrawn.notified().await };
+                tokio::select! {
+                    biased;
+                    () = withdrawn.notified() => {}
+                    () = login.paused() => {}
+                }
+            };
             let outcome = match consoles {
                 Some(consoles) => {
                     consoles.hold(&runner, (&job.node, command), is_recorded, until_unwanted, on_line).await
                 }
-                None => runner.run_unless(command, withdrawn.notified(), until_unwanted, on_line).await,
+                None => runner.run_unless(command, until_withdrawn, until_unwanted, on_line).await,
             };
             let (status, error) = match outcome {
                 Ok(outcome) => {
@@ -214,18 +231,26 @@ impl Jobs for Commands {
                 }
                 Err(busy) => (None, Some(Refusal::new(ErrorCode::TryAgain, busy.to_string(), "try again in a moment"))),
             };
-            let trouble = error.as_ref().map(|error| error.message.as_str());
+            let (manager, token) = (Some(member), Some(job.token));
+            let mut result = ActionResult { node: job.node, manager, token, status, output, stderr, error };
+            if let Some(login) = &login {
+                login.record(&result);
+            }
+            let node = &result.node;
             if !is_monitor {
-                tracing::info!(node = %job.node, action, token = job.token, status, trouble, "action ended");
+                let trouble = result.error.as_ref().map(|error| error.message.as_str());
+                tracing::info!(%node, action, token = result.token, status, trouble, "action ended");
             }
             counts.action_ended(&action, status == Some(0));
-            if is_monitor && error.as_ref().is_none_or(|error| error.code == ErrorCode::TimedOut) {
-                monitors.on_looked(&action, &job.node);
+            if is_monitor && let Some(refusal) = login.as_ref().and_then(Login::refusal) {
+                monitors.on_paused(&action, node);
+                result.error = Some(refusal);
+            } else if is_monitor && result.error.as_ref().is_none_or(|error| error.code == ErrorCode::TimedOut) {
+                monitors.on_looked(&action, node);
             } else if changes {
-                monitors.look_again(&action, &job.node);
+                monitors.look_again(&action, node);
             }
-            let (manager, token) = (Some(member), Some(job.token));
-            done(ActionResult { node: job.node, manager, token, status, output, stderr, error });
+            done(result);
         });
     }
 

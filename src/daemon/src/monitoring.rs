@@ -57,6 +57,15 @@ impl Monitors {
         self.change(action, node, |watched| watched.looked = Instant::now());
     }
 
+    /// Notes that a poll was skipped because logins to the BMC are paused. It is due again soon, whatever its interval, so
+    /// that corrected credentials take effect.
+    pub(super) fn on_paused(&self, action: &str, node: &NodeName) {
+        self.change(action, node, |watched| {
+            watched.looked = Instant::now();
+            watched.due = watched.due.min(watched.looked + PLAN_EVERY);
+        });
+    }
+
     /// Lets a monitor look at a node at once, because its action has just changed the machine.
     pub(super) fn look_again(&self, action: &str, node: &NodeName) {
         self.change(action, node, |watched| watched.due = Instant::now());

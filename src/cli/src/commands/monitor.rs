@@ -118,6 +118,8 @@ fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> 
     let mut found = machines(cx, nodes, matches!(cx.format, Format::Names | Format::Fold))?;
     found.summary.reserved.clear();
     let shown: BTreeSet<_> = found.summary.states.iter().map(|found| found.monitor.clone()).collect();
+    let paused = found.summary.states.iter().filter(|found| found.paused.is_some());
+    let paused: Vec<_> = paused.map(|found| format!("{}. See: {}", found.sentence(), found.command())).collect();
     cx.print(&Response::Machines(found), Form::Plain)?;
     if !matches!(cx.format, Format::Table | Format::Wide) {
         return Ok(0);
@@ -125,6 +127,9 @@ fn show(cx: &mut Context<'_, '_>, nodes: Option<String>) -> Result<u8, Failure> 
     if shown.is_empty() {
         cx.note("no machine is watched; to begin: collective monitor NODERANGE power health")?;
         return Ok(0);
+    }
+    for note in &paused {
+        cx.note(note)?;
     }
     let mut oldest = BTreeMap::new();
     for answer in ask_members(cx, &Request::Actions, "it is not known when it last looked")? {

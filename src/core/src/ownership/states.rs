@@ -5,10 +5,12 @@
 //! ```
 //! In this order the next manager knows the state, and does not tell of it again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, EventKind, STATE_UNKNOWN, StateChange, Wait};
+use collective_api::{
+    ActionResult, ErrorCode, EventKind, LOGIN_PAUSED, STATE_NO_PING, STATE_UNKNOWN, StateChange, Wait,
+};
 use collective_db::Entity;
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
@@ -73,7 +75,19 @@ impl Found {
             let is_reading = |word: &&str| word.parse::<f64>().is_ok();
             detail.split(' ').filter(|word| !is_reading(word)).map(str::to_owned).collect::<Vec<_>>()
         };
-        self.state != known.state || (self.state != STATE_UNKNOWN && words(&self.detail) != words(&known.detail))
+        self.state != known.state
+            || self.is_paused() != known.detail.starts_with(LOGIN_PAUSED)
+            || (self.state != STATE_UNKNOWN && words(&self.detail) != words(&known.detail))
+    }
+
+    /// Returns whether polling is paused after a rejected BMC login.
+    fn is_paused(&self) -> bool {
+        self.detail.starts_with(LOGIN_PAUSED)
+    }
+
+    /// Returns whether the poll got no answer, which may be a single lost packet.
+    fn is_missed(&self) -> bool {
+        [STATE_UNKNOWN, STATE_NO_PING].contains(&self.state.as_str()) && !self.is_paused()
     }
 }
 
@@ -90,6 +104,8 @@ struct News {
 pub(crate) struct States {
     /// By node and monitor; none if the state is to be forgotten.
     found: BTreeMap<(NodeName, String), Option<Found>>,
+    /// The nodes and monitors whose last poll was the first one without an answer.
+    missed_once: BTreeSet<(NodeName, String)>,
     /// What waits for its write, by the number of that.
     written: BTreeMap<u64, Vec<News>>,
     /// What no majority has confirmed in time. It is on this member's disk, so no later look would find it new.
@@ -117,8 +133,13 @@ impl States {
             let Some(token) = ownership.token(&node).filter(|_| data.documents.ahead().node_exists(&node)) else {
                 continue;
             };
+            let key = (node.clone(), monitor.clone());
+            let has_missed_before = self.missed_once.remove(&key);
             match (found, stored(data, &node, &monitor)) {
                 (None, Some(_)) => puts.push(StateRecord::put(&node, &monitor, None)),
+                (Some(found), Some(known)) if found.is_missed() && found.state != known.state && !has_missed_before => {
+                    self.missed_once.insert(key);
+                }
                 (Some(found), known) if known.as_ref().is_none_or(|known| found.differs_from(known)) => {
                     let Found { state, detail } = found;
                     let same = known.as_ref().filter(|known| known.state == state);
@@ -135,7 +156,9 @@ impl States {
                 _ => {}
             }
         }
-        if !self.found.is_empty() {
+        if self.found.is_empty() {
+            self.missed_once.retain(|(node, _)| ownership.token(node).is_some());
+        } else {
             self.due = Some(cx.now.boot);
         }
         puts.extend(news.iter().map(|news| StateRecord::put(&news.node, &news.change.monitor, Some(&news.record))));
@@ -215,6 +238,14 @@ mod tests {
         };
         assert_eq!(of(ErrorCode::NoQuorum), None);
         assert_eq!(of(ErrorCode::TimedOut), Some(Found::new("unknown", "why")));
+    }
+
+    #[test]
+    fn a_paused_monitor_is_news_although_the_state_was_unknown_before() {
+        let (state, detail) = ("unknown".to_owned(), "no answer".to_owned());
+        let known = StateRecord { token: String::new(), since_ms: 0, state, detail };
+        let is_news = |detail| Found::new("unknown", detail).differs_from(&known);
+        assert_eq!([is_news("timed out"), is_news(LOGIN_PAUSED)], [false, true]);
     }
 
     #[test]

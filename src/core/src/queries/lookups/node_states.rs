@@ -1,10 +1,11 @@
 //! The last known states and the reservations of machines.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 use collective_api::{
-    KnownState, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation, ReservedNodes,
-    SERVICE_STATE, STATE_AWAITED, Standing,
+    KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation,
+    ReservedNodes, SERVICE_STATE, STATE_AWAITED, Standing,
 };
 use collective_db::ReservationRecord;
 use collective_nodes::schema::{self, MONITOR, SERVICE};
@@ -53,14 +54,16 @@ impl ReadSnapshot {
 }
 
 fn summary(machines: Vec<MachineStatus>) -> MachineSummary {
-    let mut states: BTreeMap<_, (Option<String>, Vec<NodeName>, Vec<String>)> = BTreeMap::new();
+    let mut states: BTreeMap<_, (Option<String>, Vec<NodeName>, Vec<String>, usize)> = BTreeMap::new();
     let mut reserved: BTreeMap<Reservation, Vec<NodeName>> = BTreeMap::new();
     for machine in machines {
         let is_on = |(monitor, _): &(String, _)| machine.monitors.get(monitor) != Some(&0);
         for (monitor, KnownState { state, since, detail }) in machine.states.into_iter().filter(is_on) {
-            let (latest, nodes, details) = states.entry((monitor, machine.manager.is_none(), state)).or_default();
+            let (latest, nodes, details, paused) =
+                states.entry((monitor, machine.manager.is_none(), state)).or_default();
             *latest = since.max(latest.take());
             nodes.push(machine.node.clone());
+            *paused += usize::from(detail.starts_with(LOGIN_PAUSED));
             if !detail.is_empty() && details.len() < DETAILS_MAX {
                 details.push(format!("{}: {detail}", machine.node));
             }
@@ -68,14 +71,17 @@ fn summary(machines: Vec<MachineStatus>) -> MachineSummary {
         machine.reserved.into_iter().for_each(|one| reserved.entry(one).or_default().push(machine.node.clone()));
     }
     let in_state =
-        |((monitor, is_unwatched, state), (since, nodes, details)): ((_, bool, _), (_, Vec<_>, _))| NodesInState {
-            monitor,
-            state,
-            watched: !is_unwatched,
-            since,
-            nodes: nodes.len(),
-            folded: fold(&nodes),
-            details,
+        |((monitor, is_unwatched, state), (since, nodes, details, paused)): ((_, bool, _), (_, Vec<_>, _, _))| {
+            NodesInState {
+                monitor,
+                state,
+                watched: !is_unwatched,
+                since,
+                nodes: nodes.len(),
+                folded: fold(&nodes),
+                details,
+                paused: NonZeroUsize::new(paused),
+            }
         };
     let of =
         |(reservation, nodes): (_, Vec<_>)| ReservedNodes { reservation, nodes: nodes.len(), folded: fold(&nodes) };

@@ -167,6 +167,7 @@ mod tests {
             nodes: 1,
             folded: "n7".to_owned(),
             details: Vec::new(),
+            paused: None,
         };
         let health = vec![finding("member-down", "warning", "mgt3 is down: no answer"), finding("x", "info", "a hint")];
         let mut status = Status { health, ..Status::default() };
