@@ -88,7 +88,8 @@ pub(super) trait Controller {
         self.sensors()
     }
     fn events(&mut self) -> Result<Log, BmcError>;
-    fn clear_events(&mut self) -> Result<(), BmcError>;
+    /// Clears the event log, and returns notes on what else was cleared, or was not.
+    fn clear_events(&mut self) -> Result<Vec<String>, BmcError>;
     fn restart(&mut self) -> Result<(), BmcError>;
     fn inventory(&mut self) -> Result<Inventory, BmcError>;
 }

@@ -102,7 +102,9 @@ impl Task {
                 report => Ok(report?.health()),
             },
             Self::Events => Ok((lines(controller.events()?.lines()), 0)),
-            Self::ClearEvents => controller.clear_events().and_then(|()| done("cleared")),
+            Self::ClearEvents => {
+                Ok((lines(std::iter::once("cleared".to_owned()).chain(controller.clear_events()?)), 0))
+            }
             Self::Restart => match controller.restart() {
                 // Many restart before they answer.
                 Err(error) if error != BmcError::unknown_outcome() => Err(error),
@@ -248,7 +250,7 @@ mod tests {
         fn events(&mut self) -> Result<model::Log, BmcError> {
             Err(BmcError::silent())
         }
-        fn clear_events(&mut self) -> Result<(), BmcError> {
+        fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
             Err(BmcError::silent())
         }
         fn restart(&mut self) -> Result<(), BmcError> {

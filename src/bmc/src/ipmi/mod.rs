@@ -102,8 +102,8 @@ impl Controller for Session {
         self.in_time(sel::read_all)
     }
 
-    fn clear_events(&mut self) -> Result<(), BmcError> {
-        sel::clear(self)
+    fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
+        sel::clear(self).map(|()| Vec::new())
     }
 
     fn restart(&mut self) -> Result<(), BmcError> {

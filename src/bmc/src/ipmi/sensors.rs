@@ -27,7 +27,7 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, BmcErro
     let until = source.end().and_then(|end| end.checked_sub(FOR_READINGS));
     let (mut sensors, unread) = sdr::read_all(source, until)?;
     sensors.retain(|sensor| sensor.is_readable);
-    let mut report = SensorReport { parts: Vec::new(), unread };
+    let mut report = SensorReport { unread, ..SensorReport::default() };
     let readings = ask(source, sensors.iter().map(|sensor| Some(request(sensor, READING, &[]))))?;
     let uneven = sensors.iter().zip(&readings).map(|(sensor, reading)| {
         let raw = reading.good()?.first().filter(|_| sensor.scale.as_ref().is_some_and(|scale| scale.is_uneven()))?;

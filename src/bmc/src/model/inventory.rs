@@ -6,17 +6,9 @@ use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 
 use super::{Unread, not_read, one_line, rounded};
 
-/// What factories leave in a field, in small letters, and without anything but letters and digits.
-const PLACEHOLDERS: [&str; 29] = [
-    "01234567",
-    "0123456789",
-    "01234567890123456789ab",
-    "123456789",
-    "1234567890",
-    "baseboardserialnumber",
-    "chassisserialnumber",
+/// Placeholders that factories leave in a field, in lower case and reduced to letters and digits.
+const PLACEHOLDERS: [&str; 14] = [
     "default",
-    "defaultstring",
     "empty",
     "invalid",
     "na",
@@ -27,17 +19,14 @@ const PLACEHOLDERS: [&str; 29] = [
     "notdefined",
     "notpresent",
     "notprovided",
-    "notspecified",
     "null",
     "oem",
-    "systemmanufacturer",
-    "systemproductname",
-    "systemserialnumber",
     "tbd",
-    "tobefilledbyoem",
-    "undefined",
-    "unknown",
 ];
+/// Beginnings of placeholders, as in `Unknown Processor Family`.
+const PLACEHOLDER_PREFIXES: [&str; 5] = ["defaultstring", "notspecified", "tobefilled", "undefined", "unknown"];
+/// Placeholders often name their own field, as in `Chassis Serial Number`.
+const FIELD_NAMES: [&str; 4] = ["manufacturer", "partnumber", "productname", "serialnumber"];
 
 /// A name or number that somebody has filled in.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,8 +39,23 @@ impl Fact {
         let is_row = |of: char| bare.chars().all(|letter| letter == of);
         // Memory that was never written has all bits set.
         let is_blank = is_row('0') || is_row('ÿ') || bare.len() > 3 && (is_row('x') || is_row('f'));
-        (!is_blank && !PLACEHOLDERS.contains(&bare.as_str())).then(|| Self(one_line(text)))
+        let is_placeholder = PLACEHOLDERS.contains(&bare.as_str())
+            || PLACEHOLDER_PREFIXES.iter().any(|prefix| bare.starts_with(prefix))
+            || FIELD_NAMES.iter().any(|name| bare.ends_with(name));
+        // Version numbers have dots.
+        let is_filler = !text.contains('.') && is_filler(bare.as_bytes());
+        (!is_blank && !is_placeholder && !is_filler).then(|| Self(one_line(text)))
     }
+}
+
+/// Returns whether digits only fill a field: they count up, count down or repeat. After eight such digits, two more
+/// characters do not matter, as in `0123456789AB` and `000000000001`.
+fn is_filler(text: &[u8]) -> bool {
+    let digits: Vec<_> = text.iter().take_while(|byte| byte.is_ascii_digit()).map(|byte| byte - b'0').collect();
+    [0, 1, 9].into_iter().any(|step| {
+        let run = 1 + digits.windows(2).take_while(|pair| (pair[0] + step) % 10 == pair[1]).count();
+        run >= 5 && run == text.len() || run >= 8 && run + 2 >= text.len()
+    })
 }
 
 impl fmt::Display for Fact {

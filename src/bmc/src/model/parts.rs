@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Severity, Unread, not_read, one_line, rounded};
+use super::{Fact, Severity, Unread, not_read, one_line, rounded};
 use crate::{Answer, lines};
 
 /// The exit code of `health` if the controller says nothing about it.
@@ -91,13 +91,26 @@ pub(crate) struct Part {
     pub(crate) words: Vec<String>,
     /// How bad the controller calls it although it is absent or not in use. That may be left over, so it is only a hint.
     pub(crate) mark: Option<Severity>,
+    /// Its serial number, which identifies a part that the BMC lists in several places.
+    pub(crate) serial: Option<Fact>,
 }
 
 impl Part {
     /// Creates a part of which nothing else is known.
     pub(crate) fn new(kind: Kind, name: &str, state: State) -> Self {
         let (unit, limits, words) = Default::default();
-        Self { kind, name: one_line(name), place: None, reading: None, unit, limits, state, words, mark: None }
+        Self {
+            kind,
+            name: one_line(name),
+            place: None,
+            reading: None,
+            unit,
+            limits,
+            state,
+            words,
+            mark: None,
+            serial: None,
+        }
     }
 
     /// Returns what the part measures.
@@ -156,6 +169,8 @@ pub(crate) struct SensorReport {
     /// In the order of the controller, with those that are absent: they keep the numbers of the others right.
     pub(crate) parts: Vec<Part>,
     pub(crate) unread: Vec<Unread>,
+    /// Whether the BMC reports a bad rollup for a node that is powered off. It may date from before.
+    pub(crate) is_bad_while_off: bool,
 }
 
 impl SensorReport {
@@ -213,7 +228,8 @@ impl SensorReport {
         let causes: Vec<_> = parts.iter().map(Part::line).collect();
         let causes = if causes.is_empty() { String::new() } else { format!(": {}", causes.join(", ")) };
         let gaps = gaps.map(|gaps| format!("; {gaps}")).unwrap_or_default();
-        (lines([format!("{worst}{causes}{gaps}")]), worst as u8)
+        let power = if self.is_bad_while_off { "; the node is powered off" } else { "" };
+        (lines([format!("{worst}{causes}{power}{gaps}")]), worst as u8)
     }
 }
 

@@ -9,7 +9,7 @@ fn part(name: &str, state: State) -> Part {
 }
 
 fn health(parts: Vec<Part>, unread: Vec<Unread>) -> (String, u8) {
-    let (text, code) = SensorReport { parts, unread }.health();
+    let (text, code) = SensorReport { parts, unread, is_bad_while_off: false }.health();
     (text.trim_end().to_owned(), code)
 }
 
@@ -41,7 +41,7 @@ fn limits_count_only_if_the_controller_does_not_judge() {
 fn an_empty_place_does_not_change_the_names_of_the_others() {
     let at = |place: &str, state| Part { place: Some(place.to_owned()), ..part("A", state) };
     let parts = vec![at("bay 1", State::Absent), at("bay 2", CRITICAL), part("B", State::Absent), part("B", CRITICAL)];
-    assert_eq!(SensorReport { parts, unread: Vec::new() }.lines(), ["A (bay 2) (critical)", "B (2) (critical)"]);
+    assert_eq!(SensorReport { parts, ..SensorReport::default() }.lines(), ["A (bay 2) (critical)", "B (2) (critical)"]);
 }
 
 #[test]
@@ -66,7 +66,20 @@ fn what_nobody_has_filled_in_is_no_fact() {
     for text in ["", " ", "0000000", "To be filled by O.E.M.", "N/A", "........", "xxxxx ", "Default string"] {
         assert_eq!(Fact::new(text), None, "{text}");
     }
-    assert!(Fact::new("X").is_some() && Fact::new("0.01").is_some());
+    for text in [
+        "12345678 ",
+        "1234567890123",
+        "01234567890123456789AB",
+        "987654",
+        "11111111",
+        "Unknown CPU",
+        "CPLDSerialNumber",
+    ] {
+        assert_eq!(Fact::new(text), None, "{text}");
+    }
+    for text in ["X", "0.01", "1.2.3.4.5", "1234", "12345AB", "1234567811907", "0000004711"] {
+        assert!(Fact::new(text).is_some(), "{text}");
+    }
     assert_eq!(Mac::parse("00:00:00:00:00:00"), None);
     assert_eq!(Uuid::new([0xff; 16]), None);
     let macs = ["02-00-00-00-00-0A", "02000000000a"].into_iter().filter_map(Mac::parse).collect();

@@ -1,37 +1,76 @@
 //! Where else the cause of a bad verdict may be, when none of the usual parts explains it.
 
-use super::document::{Document, Fields as _, bare};
+use super::document::{Document, Fields as _};
+use super::family::System;
 use super::tree::Tree;
-use super::{health, part, sensors};
+use super::{health, inventory, part, sensors};
 use crate::model::{Kind, Part, SensorReport, Severity, State};
 
 /// More marked places than this are a habit of the firmware.
 const SUSPECTS_MAX: usize = 3;
 
-/// Reads all sensors, cards and batteries, and the disks that only a chassis lists.
-pub(super) fn search<'a>(tree: &'a Tree, system: Document<'a>, all: &[Document<'a>]) -> Vec<Part> {
-    let search = || {
-        let (mut parts, mut disks) = (Vec::new(), Vec::new());
-        let (mut cards, mut devices) = (Vec::new(), tree.find_all(system.json.links("/PCIeDevices")));
-        for chassis in all {
-            let members = |place| tree.members(chassis.json.link(place));
-            parts.extend(members("/Sensors").iter().filter_map(|sensor| sensors::read_sensor(sensor)));
-            cards.extend(members("/NetworkAdapters"));
-            devices.extend(members("/PCIeDevices"));
-            devices.extend(tree.find_all(chassis.json.links("/Links/PCIeDevices")));
-            disks.extend(members("/Drives"));
-            disks.extend(tree.find_all(chassis.json.links("/Links/Drives")));
-            let power = tree.find(chassis.json.link("/PowerSubsystem"));
-            cards.extend(tree.members(power.and_then(|power| power.json.link("/Batteries"))));
-        }
-        let mut seen = std::collections::BTreeSet::new();
-        let mut is_new = |document: &Document<'a>| seen.insert(bare(document.path));
-        parts.extend(disks.into_iter().filter(&mut is_new).map(|disk| health::read_disk(&disk)));
-        parts.extend(cards.into_iter().chain(devices).filter(is_new).map(read_card));
-        parts
-    };
-    // The verdict is known without them.
-    tree.apart(search).0
+/// Reads the components that the usual resources leave out, or describe a second time.
+pub(super) fn components<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a>]) -> Vec<Part> {
+    let systems: Vec<_> = system.with_boards().collect();
+    let thermal = follow(tree, chassis, &["/ThermalSubsystem"]);
+    let power = follow(tree, chassis, &["/PowerSubsystem"]);
+    let smart = follow(tree, &systems, &["/Oem/Hpe/Links/SmartStorage", "/Oem/Hp/Links/SmartStorage"]);
+    let arrays = members(tree, &smart, &["/Links/ArrayControllers", "/Links/HostBusAdapters"]);
+    let simple = members(tree, &systems, &["/SimpleStorage"]);
+    let drives = [
+        members(tree, chassis, &["/Drives", "/Links/Drives"]),
+        members(tree, &arrays, &["/Links/PhysicalDrives", "/Links/UnconfiguredDrives", "/Links/LogicalDrives"]),
+    ];
+    let cards = [
+        members(tree, chassis, &["/NetworkAdapters", "/PCIeDevices", "/Links/PCIeDevices", inventory::HPE_DEVICES]),
+        members(tree, &systems, &["/PCIeDevices", "/Oem/Hpe/Links/NetworkAdapters", "/Oem/Hp/Links/NetworkAdapters"]),
+        members(tree, &power, &["/Batteries"]),
+        members(tree, &arrays, &["/Links/StorageEnclosures"]),
+        arrays,
+    ];
+    let mut parts: Vec<_> = drives.iter().flatten().map(|drive| health::read_disk(drive)).collect();
+    parts
+        .extend(simple.iter().flat_map(|all| all.list("/Devices")).map(|drive| part::read(Kind::Disk, drive, "Drive")));
+    parts.extend(members(tree, &thermal, &["/Fans", "/Pumps"]).iter().map(|fan| part::read_member(Kind::Fan, fan)));
+    parts.extend(
+        members(tree, &power, &["/PowerSupplies"]).iter().map(|supply| part::read_member(Kind::Supply, supply)),
+    );
+    parts.extend(cards.into_iter().flatten().map(read_card));
+    parts.extend(simple.into_iter().map(|storage| Part { kind: Kind::Disk, ..read_card(storage) }));
+    parts
+}
+
+/// Reads all sensors of some chassis, however many there are.
+pub(super) fn all_sensors<'a>(tree: &'a Tree, chassis: &[Document<'a>]) -> Vec<Part> {
+    members(tree, chassis, &["/Sensors"]).iter().filter_map(|sensor| sensors::read_sensor(sensor)).collect()
+}
+
+/// Returns the resources that some others link to.
+fn follow<'a>(tree: &'a Tree, owners: &[Document<'a>], places: &[&str]) -> Vec<Document<'a>> {
+    tree.find_all(owners.iter().flat_map(|owner| places.iter().flat_map(|place| owner.json.links(place))).collect())
+}
+
+/// Returns the members of the collections, or of the arrays of links, that some resources have.
+fn members<'a>(tree: &'a Tree, owners: &[Document<'a>], places: &[&str]) -> Vec<Document<'a>> {
+    let mut found = Vec::new();
+    for owner in owners {
+        found.extend(places.iter().flat_map(|place| tree.members_at(*owner, place)));
+    }
+    found
+}
+
+/// Returns whether a fault is among the usual parts already. Without serial numbers, two descriptions of one drive, fan or
+/// supply may have nothing in common but their kind.
+pub(super) fn is_reported(usual: &[Part], fault: &Part) -> bool {
+    usual.iter().filter(|part| part.severity() >= fault.severity()).any(|part| match (&part.serial, &fault.serial) {
+        (Some(one), Some(other)) => one == other,
+        _ => part.kind == fault.kind && fault.kind != Kind::Chassis || fault.name.starts_with(&part.name),
+    })
+}
+
+/// Returns whether two parts describe the same component.
+pub(super) fn is_same(one: &Part, other: &Part) -> bool {
+    one.serial.is_some() && one.serial == other.serial || (&one.name, &one.place) == (&other.name, &other.place)
 }
 
 /// Reads a card or a battery. Its name is often only its kind, so the place is always part of it.
@@ -51,7 +90,7 @@ pub(super) fn suspects(parts: &[Part], of: Option<Kind>, verdict: Severity) -> O
     if !(1..=SUSPECTS_MAX).contains(&parts.iter().filter(|part| is_suspect(part)).count()) {
         return None;
     }
-    let named = SensorReport { parts: parts.to_vec(), unread: Vec::new() }.named();
+    let named = SensorReport { parts: parts.to_vec(), ..SensorReport::default() }.named();
     let suspects = named
         .into_iter()
         .filter(is_suspect)

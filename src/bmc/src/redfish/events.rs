@@ -42,7 +42,9 @@ pub(super) fn read(mut entries: Vec<Document<'_>>, zone: i64, system: System<'_>
             text.push_str(" (repaired)");
         }
         let origin = entry.link("/Links/OriginOfCondition").and_then(|origin| origin.split('/').nth(4));
-        if let Some(neighbour) = origin.filter(|origin| system.neighbours.iter().any(|neighbour| neighbour == origin)) {
+        if let Some(neighbour) =
+            origin.filter(|origin| system.neighbours.iter().any(|neighbour| neighbour.id() == *origin))
+        {
             text = format!("[{neighbour}] {text}");
         }
         Event { when, severity, text }
@@ -106,14 +108,14 @@ mod tests {
     use super::*;
 
     fn line(entry: &Value) -> String {
-        let system = System { document: Document { path: "", json: &Value::Null }, neighbours: &[] };
+        let system = System::among(Document { path: "", json: &Value::Null }, &[]);
         read(vec![Document { path: "", json: entry }], 3_600, system)[0].line()
     }
 
     #[test]
     fn an_entry_that_is_listed_twice_is_one_event() {
         let entries = ["7", "8", "7"].map(|id| json!({ "Id": id, "Message": "Drive failed" }));
-        let system = System { document: Document { path: "", json: &Value::Null }, neighbours: &[] };
+        let system = System::among(Document { path: "", json: &Value::Null }, &[]);
         assert_eq!(read(entries.iter().map(|json| Document { path: "", json }).collect(), 0, system).len(), 2);
     }
 

@@ -2,6 +2,8 @@
 //!
 //! Services link them from the machine, to the machine, or not at all.
 
+use serde_json::Value;
+
 use super::document::{Document, Fields as _, bare};
 use super::tree::Tree;
 
@@ -12,11 +14,31 @@ const MANAGERS: &str = "/redfish/v1/Managers";
 #[derive(Clone, Copy)]
 pub(super) struct System<'a> {
     pub(super) document: Document<'a>,
-    /// The names of the controller's other systems.
-    pub(super) neighbours: &'a [String],
+    /// The systems of other nodes behind the same BMC.
+    pub(super) neighbours: &'a [Document<'a>],
+    /// The systems that are components of this node, such as a GPU baseboard.
+    pub(super) boards: &'a [Document<'a>],
 }
 
-impl System<'_> {
+impl<'a> System<'a> {
+    /// Classifies the BMC's other systems: if only this one can be reset, they are its boards.
+    pub(super) fn among(document: Document<'a>, others: &'a [Document<'a>]) -> Self {
+        if can_reset(&document) && others.iter().all(|other| !other.is_null() && !can_reset(other)) {
+            Self { document, neighbours: &[], boards: others }
+        } else {
+            Self { document, neighbours: others, boards: &[] }
+        }
+    }
+
+    /// Returns this system, then its boards.
+    pub(super) fn with_boards(self) -> impl Iterator<Item = Document<'a>> {
+        std::iter::once(self.document).chain(self.boards.iter().copied())
+    }
+
+    /// Returns whether a chassis is a card that no link assigns to any of several nodes.
+    pub(super) fn shares_card(self, chassis: Document<'_>) -> bool {
+        self.has_neighbours() && is_small(chassis) && !self.owns(chassis) && chassis.at("/Links/ContainedBy").is_none()
+    }
     pub(super) const fn has_neighbours(self) -> bool {
         !self.neighbours.is_empty()
     }
@@ -25,12 +47,36 @@ impl System<'_> {
         self.document.text("/PowerState") == Some("Off")
     }
 
-    /// Returns whether a chassis is this machine's by a link of either, or by its name.
+    /// Returns whether a chassis belongs to this system itself, not to one of its boards.
     pub(super) fn owns(self, chassis: Document<'_>) -> bool {
-        let system = self.document;
-        system.leads_to("/Links/Chassis", chassis.path)
-            || chassis.leads_to("/Links/ComputerSystems", system.path)
-            || is_nobodys(chassis) && chassis.id() == system.id()
+        belongs_to(chassis, self.document)
+    }
+}
+
+pub(super) fn can_reset(system: &Value) -> bool {
+    system.at("/Actions/#ComputerSystem.Reset").is_some()
+}
+
+/// Returns whether a chassis belongs to a system, by a link in either direction or by having its `Id`.
+pub(super) fn belongs_to(chassis: Document<'_>, system: Document<'_>) -> bool {
+    system.leads_to("/Links/Chassis", chassis.path)
+        || chassis.leads_to("/Links/ComputerSystems", system.path)
+        || is_nobodys(chassis) && chassis.id() == system.id()
+}
+
+pub(super) fn is_in(inner: Document<'_>, outer: Document<'_>) -> bool {
+    inner.leads_to("/Links/ContainedBy", outer.path) || outer.leads_to("/Links/Contains", inner.path)
+}
+
+/// Moves the chassis that are inside the `owned` ones, at any depth, from `rest` to `owned`.
+fn take_contents<'a>(owned: &mut Vec<Document<'a>>, rest: &mut Vec<Document<'a>>) {
+    let mut at = 0;
+    while let Some(outer) = owned.get(at).copied() {
+        // The contents of a shared enclosure may belong to any of its nodes.
+        if outer.links("/Links/ComputerSystems").len() < 2 && outer.text("/ChassisType") != Some("Enclosure") {
+            owned.extend(rest.extract_if(.., |inner| is_in(*inner, outer)));
+        }
+        at += 1;
     }
 }
 
@@ -43,7 +89,7 @@ pub(super) fn is_small(chassis: Document<'_>) -> bool {
     matches!(chassis.text("/ChassisType"), Some("Card" | "Component" | "Module" | "Cartridge" | "StorageEnclosure"))
 }
 
-/// Returns the machine's chassis: its own housing first, and last those that it shares with its neighbours.
+/// Returns the node's chassis: its own housing first, and last those of its boards and those shared with its neighbours.
 pub(super) fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a>> {
     let links = system.document.json.links("/Links/Chassis");
     let (all, gaps) = tree.apart(|| {
@@ -55,26 +101,28 @@ pub(super) fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a
     let all = all.unwrap_or_default();
     let (mut own, mut rest): (Vec<_>, Vec<_>) = all.iter().partition(|chassis| system.owns(**chassis));
     own.sort_by_key(|chassis| (is_small(*chassis), !system.document.leads_to("/Links/Chassis", chassis.path)));
-    let is_in = |inner: Document<'_>, outer: Document<'_>| {
-        inner.leads_to("/Links/ContainedBy", outer.path) || outer.leads_to("/Links/Contains", inner.path)
-    };
-    // What is in a chassis of several machines may be a neighbour's.
-    let is_only_ours = |chassis: Document<'_>| {
-        chassis.links("/Links/ComputerSystems").len() < 2 && chassis.text("/ChassisType") != Some("Enclosure")
-    };
-    rest.retain(|chassis| is_nobodys(*chassis) || !system.has_neighbours() && own.is_empty());
-    let mut at = 0;
-    while let Some(outer) = own.get(at).copied() {
-        own.extend(rest.extract_if(.., |inner| is_only_ours(outer) && is_in(*inner, outer)));
-        at += 1;
+    if system.has_neighbours() {
+        let is_theirs = |chassis: &mut Document<'_>| system.neighbours.iter().any(|other| belongs_to(*chassis, *other));
+        let mut theirs: Vec<_> = rest.extract_if(.., is_theirs).collect();
+        rest.retain(|chassis| is_nobodys(*chassis));
+        take_contents(&mut own, &mut rest);
+        take_contents(&mut theirs, &mut rest);
+        let holds = |outer: Document<'_>, all: &[Document<'_>]| all.iter().any(|inner| is_in(*inner, outer));
+        rest.retain(|chassis| {
+            let stands_alone =
+                chassis.at("/Links/ContainedBy").is_none() && chassis.links("/Links/Contains").is_empty();
+            let is_shared = holds(*chassis, &own)
+                || is_small(*chassis) && !holds(*chassis, &theirs)
+                || stands_alone && chassis.text("/ChassisType") == Some("Enclosure");
+            if !is_shared && !holds(*chassis, &theirs) {
+                tree.lacks(&format!("Chassis/{} (it belongs to no system)", chassis.id()));
+            }
+            is_shared
+        });
+    } else {
+        take_contents(&mut own, &mut rest);
     }
     rest.sort_by_key(|chassis| is_small(*chassis));
-    let is_shared = |chassis: &Document<'_>| {
-        let stands_alone = chassis.at("/Links/ContainedBy").is_none() && chassis.links("/Links/Contains").is_empty();
-        own.iter().any(|inner| is_in(*inner, *chassis))
-            || stands_alone && chassis.text("/ChassisType") == Some("Enclosure")
-    };
-    rest.retain(|chassis| !system.has_neighbours() || is_shared(chassis));
     own.extend(rest);
     // A link that leads nowhere is common, and no loss if the machine is found from the other side.
     tree.report(gaps.into_iter().filter(|gap| gap.error.is_some() || own.is_empty() && !links.is_empty()));
@@ -106,4 +154,34 @@ pub(super) fn managers<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'
         )
     });
     managers
+}
+
+/// Reports the other systems that may hold components of this node: those that cannot be reset, or could not be read.
+pub(super) fn report_unassigned<'a>(tree: &'a Tree, system: System<'a>) {
+    if !can_reset(&system.document) {
+        return;
+    }
+    let has_other_host = system.neighbours.iter().any(|other| can_reset(other));
+    for other in system.neighbours.iter().filter(|other| !can_reset(other)) {
+        if !other.is_null() {
+            tree.lacks(&format!("Systems/{} (it belongs to no node)", other.id()));
+        } else if !has_other_host {
+            // This reports why it could not be read.
+            tree.find(Some(other.path));
+        }
+    }
+}
+
+/// Returns the managers of the node and of its boards and cards: all that do not manage only other nodes.
+pub(super) fn all_managers<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a>> {
+    let mut all = managers(tree, system);
+    for manager in tree.members(Some(MANAGERS)) {
+        let is_theirs = system.neighbours.iter().any(|other| {
+            other.leads_to("/Links/ManagedBy", manager.path) || manager.leads_to("/Links/ManagerForServers", other.path)
+        });
+        if !is_theirs && all.iter().all(|known| bare(known.path) != bare(manager.path)) {
+            all.push(manager);
+        }
+    }
+    all
 }

@@ -54,19 +54,21 @@ pub fn redfish_documents(bytes: &[u8]) {
         (answer.status, answer.body) = (200, json.to_string().into_bytes());
         Resource::of(path, &answer)
     };
-    let neighbours = vec!["2".to_owned(); bytes.len() % 2];
+    let others = vec!["/redfish/v1/Systems/2".to_owned(); bytes.len() % 2];
     let Some(resource) = fetch(SYSTEM) else { return };
     let ((), gaps) = Tree::default().gather_from(
         |paths| paths.iter().map(|path| (*path, Ok(fetch(path)))).collect(),
         |tree| {
-            let system = System { document: resource.document(), neighbours: &neighbours };
-            SensorReport { parts: sensors::read(tree, system, &family::chassis(tree, system)), unread: Vec::new() }
-                .lines();
-            SensorReport { parts: health::read(tree, system), unread: Vec::new() }.health();
+            let others = super::documents(tree, &others);
+            let system = System::among(resource.document(), &others);
+            SensorReport {
+                parts: sensors::read(tree, system, &family::chassis(tree, system)),
+                ..SensorReport::default()
+            }
+            .lines();
+            SensorReport { parts: health::read(tree, system), ..SensorReport::default() }.health();
             inventory::read(tree, system).lines();
-            let mut log = Log { events: logs::events(tree, system).unwrap_or_default(), unread: Vec::new() };
-            log.sort();
-            log.lines();
+            Log { events: logs::events(tree, system).unwrap_or_default(), unread: Vec::new() }.lines();
         },
     );
     unread(&gaps);

@@ -13,31 +13,61 @@ use crate::model::{Kind, Part, Severity, State};
 
 const GOOD: Option<Severity> = Some(Severity::Good);
 
-/// Reads everything that has a state.
+/// Reads everything that has a health status.
 pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
+    family::report_unassigned(tree, system);
     let verdict = part::rollup(&system.document);
-    let chassis = family::chassis(tree, system);
-    let present = || chassis.iter().filter(|chassis| chassis.text("/Status/State") != Some("Absent"));
+    let mut chassis = family::chassis(tree, system);
     let mut parts = usual_parts(tree, system, &chassis);
-    let worst = |parts: &[Part]| parts.iter().filter_map(Part::severity).max().max(GOOD);
-    let said = present().filter_map(|chassis| part::rollup(chassis)).max().max(verdict);
-    if said > worst(&parts) && tree.is_settled() {
-        let mut found = causes::search(tree, system.document, &present().copied().collect::<Vec<_>>());
-        // A card that is less bad is no cause: some have a warning for a port without a cable.
-        found.retain(|part| part.severity() > worst(&parts) && (part.kind != Kind::Chassis || part.severity() >= said));
-        parts.extend(found);
-    }
-    for chassis in present() {
+    chassis.retain(|chassis| chassis.text("/Status/State") != Some("Absent"));
+    add_components(tree, system, &chassis, &mut parts);
+    for chassis in &chassis {
+        let name = format!("Chassis {}", chassis.id());
+        let own = part::read(Kind::Chassis, chassis, &name);
+        // A card or module that rates itself is a component, not a summary. Its conditions are reported already.
+        if family::is_small(*chassis) && own.severity() > GOOD && own.words.is_empty() {
+            parts.push(Part { name, place: None, ..own });
+            continue;
+        }
         // Where the system is as bad, the chassis only repeats it.
-        let own = part::rollup(chassis).filter(|own| Some(*own) > verdict || *own == Severity::Good);
-        add_unexplained(&mut parts, None, &format!("Chassis {}", chassis.id()), own);
+        let rollup = part::rollup(chassis).filter(|own| Some(*own) > verdict || *own == Severity::Good);
+        add_unexplained(&mut parts, None, &name, rollup);
+    }
+    for board in system.boards {
+        add_unexplained(&mut parts, None, board.id(), part::rollup(board));
     }
     add_unexplained(&mut parts, None, "System", verdict);
-    // Some controllers repeat the machine's verdict as their own.
-    let controllers = tree.apart(|| tree.if_time("", || family::managers(tree, system))).0;
-    let controllers = controllers.into_iter().filter_map(read_controller);
-    parts.extend(controllers.filter(|controller| controller.severity() > GOOD && controller.severity() != verdict));
+    // Some BMCs repeat the node's verdict as their own.
+    let managers = tree.apart(|| tree.if_time("", || family::all_managers(tree, system))).0;
+    let managers = managers.into_iter().filter_map(read_controller);
+    parts.extend(managers.filter(|manager| manager.severity() > GOOD && manager.severity() != verdict));
     parts
+}
+
+/// Adds the faults of cards and other further components. They are read if there is time, or if a rollup lacks a cause.
+fn add_components<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a>], parts: &mut Vec<Part>) {
+    let worst = parts.iter().filter_map(Part::severity).max().max(GOOD);
+    let rollup = system.with_boards().chain(chassis.iter().copied()).filter_map(|whole| part::rollup(&whole)).max();
+    let lacks_cause = rollup > worst && tree.is_settled();
+    // The rollups are known without these resources, so failing to read one is not reported.
+    let (found, _) = tree.apart(|| {
+        if lacks_cause {
+            [causes::all_sensors(tree, chassis), causes::components(tree, system, chassis)].concat()
+        } else {
+            tree.if_time("", || causes::components(tree, system, chassis))
+        }
+    });
+    let known = parts.len();
+    for part in found {
+        // Many NICs have a warning for a port without a cable, so a warning counts only if it explains the rollup.
+        let is_cause =
+            lacks_cause && part.severity() > worst && (part.kind != Kind::Chassis || part.severity() >= rollup);
+        let is_repeated = causes::is_reported(&parts[..known], &part)
+            || parts[known..].iter().any(|other| causes::is_same(other, &part));
+        if (is_cause || part.severity() == Some(Severity::Critical)) && !is_repeated {
+            parts.push(part);
+        }
+    }
 }
 
 /// Reads how well a controller itself is. One that starts has not failed yet.
@@ -51,27 +81,36 @@ fn read_controller(manager: Document<'_>) -> Option<Part> {
     Some(Part { state: State::Rated(severity.min(Severity::Warning)), words: vec!["starting".to_owned()], ..part })
 }
 
-/// Reads what is read of every machine.
+/// Reads what is read of every node.
 fn usual_parts<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a>]) -> Vec<Part> {
-    let verdict = part::rollup(&system.document);
-    // The sensors come first: a slow controller may have no time for more.
+    // The sensors come first: a slow BMC may have no time for more.
     let mut parts = sensors::read(tree, system, chassis);
-    let (inner, gaps) = tree.apart(|| inner_parts(tree, system.document, verdict > GOOD));
-    // The verdict stands in for what a controller cannot tell while the machine is off, or only slowly.
-    tree.report(gaps.into_iter().map(|gap| {
-        let is_excused = verdict.is_some() && (system.is_off() || gap.error == Some(too_late()));
-        if is_excused { gap.harmless() } else { gap }
-    }));
-    parts.extend(inner);
-    for (severity, text) in part::conditions(&system.document) {
-        add_words(&mut parts, "System", severity, text);
-    }
-    if verdict > GOOD {
-        for fault in tree.apart(|| logs::faults(tree, system)).0 {
-            add_words(&mut parts, "Fault", fault.severity, fault.text);
+    for document in system.with_boards() {
+        let is_board = document.path != system.document.path;
+        let verdict = part::rollup(&document);
+        let (mut inner, gaps) = tree.apart(|| inner_parts(tree, document, verdict > GOOD));
+        // The verdict stands in for what a BMC cannot report while the node is off, or only slowly.
+        tree.report(gaps.into_iter().map(|gap| {
+            let is_excused = verdict.is_some() && (system.is_off() || gap.error == Some(too_late()));
+            if is_excused { gap.harmless() } else { gap }
+        }));
+        if is_board {
+            // A board may list the node's own CPUs a second time.
+            inner.retain(|new| {
+                !parts.iter().any(|part| causes::is_same(part, new) && part.severity() >= new.severity())
+            });
         }
+        parts.extend(inner);
+        for (severity, text) in part::conditions(&document) {
+            add_words(&mut parts, if is_board { document.id() } else { "System" }, severity, text);
+        }
+        if verdict > GOOD && !is_board {
+            for fault in tree.apart(|| logs::faults(tree, system)).0 {
+                add_words(&mut parts, "Fault", fault.severity, fault.text);
+            }
+        }
+        summaries(&document, verdict > GOOD, &mut parts);
     }
-    summaries(&system.document, verdict > GOOD, &mut parts);
     for chassis in chassis {
         of_chassis(tree, *chassis, &mut parts);
     }
@@ -113,11 +152,18 @@ fn inner_parts<'a>(tree: &'a Tree, system: Document<'a>, is_bad: bool) -> Vec<Pa
         let drives = || tree.find_all(storage.json.links("/Drives"));
         let drives = if is_well { tree.if_time("", drives) } else { drives() };
         let mut own: Vec<_> = drives.iter().map(|drive| read_disk(drive)).collect();
-        let volumes = members(Kind::Disk, storage.json.link("/Volumes").filter(|_| is_bad || verdict > GOOD));
-        own.extend(volumes.map(|volume| Part { name: format!("Volume {}", volume.name), ..volume }));
-        for controller in storage.list("/StorageControllers") {
-            let controller = part::read(Kind::Disk, controller, storage.id());
+        let details = || (tree.members(storage.json.link("/Volumes")), tree.members(storage.json.link("/Controllers")));
+        let (volumes, controllers) =
+            if is_bad || verdict > GOOD { details() } else { tree.apart(|| tree.if_time("", details)).0 };
+        for volume in volumes {
+            let name = format!("Volume {}", part::name(&volume).unwrap_or(volume.id()));
+            own.push(Part { name, ..part::read_member(Kind::Disk, &volume) });
+        }
+        for json in storage.list("/StorageControllers").iter().chain(controllers.iter().map(|it| it.json)) {
+            let controller = part::read(Kind::Disk, json, storage.id());
+            let cache = json.at("/CacheSummary").and_then(part::rollup);
             add_unexplained(&mut own, Some(Kind::Disk), &controller.name, controller.severity());
+            add_unexplained(&mut own, Some(Kind::Disk), &format!("{} cache", controller.name), cache);
         }
         add_unexplained(&mut own, Some(Kind::Disk), part::name(storage).unwrap_or(storage.id()), verdict);
         for part in &mut own {
@@ -131,8 +177,8 @@ fn inner_parts<'a>(tree: &'a Tree, system: Document<'a>, is_bad: bool) -> Vec<Pa
         }
     }
     // HPE's RAID controllers had documents of their own before the standard had some.
-    let smart = link("/Oem/Hpe/Links/SmartStorage").or(link("/Oem/Hp/Links/SmartStorage")).filter(|_| is_bad);
-    let smart = tree.apart(|| tree.find(smart)).0;
+    let smart = link("/Oem/Hpe/Links/SmartStorage").or(link("/Oem/Hp/Links/SmartStorage"));
+    let smart = if is_bad { tree.apart(|| tree.find(smart)).0 } else { None };
     for controller in tree.members(smart.and_then(|smart| smart.json.link("/Links/ArrayControllers"))) {
         let drives = tree.members(controller.json.link("/Links/PhysicalDrives"));
         parts.extend(drives.iter().map(|drive| read_disk(drive)));
@@ -161,7 +207,10 @@ fn summaries(system: &Value, is_bad: bool, parts: &mut Vec<Part>) {
     // A network card without a cable is a warning there, also if the machine is well.
     let hpe = fields("/Oem/Hpe/AggregateHealthStatus").filter(|(name, _)| is_bad || *name != "Network");
     let hpe = hpe.map(|(name, group)| (name.as_str(), part::rollup(group)));
-    let dell = fields("/Oem/Dell/DellSystem").filter(|_| is_bad).filter_map(|(name, word)| {
+    let dell = fields("/Oem/Dell/DellSystem").filter_map(|(name, word)| {
+        if !is_bad {
+            return None;
+        }
         let name = name.strip_suffix("RollupStatus").filter(|name| !matches!(*name, "SystemHealth" | "SEL"))?;
         Some((name, part::severity(word.as_str())))
     });

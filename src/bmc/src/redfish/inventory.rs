@@ -2,11 +2,13 @@
 
 use serde_json::Value;
 
-use super::document::{Document, Fields as _, id_of, plain};
+use super::document::{Document, Fields as _, bare, plain};
 use super::family::{self, System};
 use super::tree::Tree;
 use crate::model::{Fact, Inventory, Mac, Uuid};
 
+/// Where iLO lists the cards of a chassis.
+pub(super) const HPE_DEVICES: &str = "/Oem/Hpe/Links/Devices";
 /// More processors than this are a wrong number.
 const PROCESSORS_MAX: f64 = 1_024.0;
 
@@ -23,14 +25,7 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Inventory {
     let own = system.document;
     let mut inventory = label(&own);
     if inventory.serial.is_none() || inventory.model.is_none() || inventory.manufacturer.is_none() {
-        // The label of an enclosure with several machines is not that of one of them.
-        let is_its_own = |chassis: &Document<'_>| {
-            let is_shared = chassis.links("/Links/ComputerSystems").len() > 1;
-            !system.has_neighbours() || system.owns(*chassis) && !is_shared
-        };
-        let mut all = chassis(tree, system);
-        all.sort_by_key(|chassis| !own.path.is_empty() || chassis.text("/ChassisType") != Some("Enclosure"));
-        if let Some(housing) = all.into_iter().find(is_its_own).map(|chassis| label(&chassis)) {
+        if let Some(housing) = housing(tree, system).map(|chassis| label(&chassis)) {
             if inventory.serial.is_none() {
                 inventory.part_number = inventory.part_number.or(housing.part_number);
                 inventory.serial = housing.serial;
@@ -44,11 +39,48 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Inventory {
     inventory.bios = fact(&own, "/BiosVersion");
     (inventory.processors, inventory.accelerators) = processors(tree, own);
     inventory.memory_gib = memory(tree, own);
+    let lists_accelerators = !inventory.accelerators.is_empty();
+    for board in system.boards {
+        let (processors, accelerators) = processors(tree, *board);
+        // A board with CPUs repeats those of the node. The memory of any other board is that of its GPUs.
+        if inventory.processors.is_empty() && !processors.is_empty() {
+            inventory.processors = processors;
+            inventory.memory_gib = inventory.memory_gib.or_else(|| memory(tree, *board));
+        }
+        if !lists_accelerators {
+            inventory.accelerators.extend(accelerators);
+        }
+    }
+    family::report_unassigned(tree, system);
     inventory.macs = macs(tree, system);
     if inventory.accelerators.is_empty() && !own.path.is_empty() {
         inventory.accelerators = tree.if_time("the accelerators among the cards", || accelerator_cards(tree, system));
     }
     inventory
+}
+
+/// Returns the chassis whose label is that of the node.
+fn housing<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a>> {
+    let mut all = chassis(tree, system);
+    if system.document.path.is_empty() {
+        all.sort_by_key(|chassis| chassis.text("/ChassisType") != Some("Enclosure"));
+        return all.first().copied();
+    }
+    let managers = tree.apart(|| family::managers(tree, system)).0;
+    let is_linked = |chassis: Document<'_>| system.document.leads_to("/Links/Chassis", chassis.path);
+    all.iter().copied().find(|chassis| {
+        let is_shared = !system.owns(*chassis) || chassis.links("/Links/ComputerSystems").len() > 1;
+        let is_of_board =
+            !system.owns(*chassis) && system.boards.iter().any(|board| family::belongs_to(*chassis, *board));
+        let is_bmc_board = matches!(chassis.text("/ChassisType"), Some("Component" | "Module"))
+            && managers.iter().any(|manager| manager.leads_to("/Links/ManagerInChassis", chassis.path));
+        // A card can be a whole node, as a DPU is. Other small chassis are components.
+        let is_whole = !family::is_small(*chassis)
+            || is_linked(*chassis)
+            || chassis.id() == system.document.id()
+            || all.iter().any(|inner| is_linked(*inner) && family::is_in(*inner, *chassis));
+        is_whole && !is_bmc_board && !is_of_board && !(is_shared && system.has_neighbours())
+    })
 }
 
 /// Returns the machine's chassis. They only stand in for the system, so it is no loss if there are none.
@@ -61,7 +93,7 @@ fn chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Document<'a>> {
 /// Returns what the label of a system or a chassis says.
 fn label(json: &Value) -> Inventory {
     // Dell's serial number is that of the board. The label has the service tag.
-    let tag = fact(json, "/SKU").filter(|_| json.is_made_by("dell"));
+    let tag = if json.is_made_by("dell") { fact(json, "/SKU") } else { None };
     Inventory {
         manufacturer: fact(json, "/Manufacturer"),
         model: fact(json, "/Model"),
@@ -84,7 +116,7 @@ fn processors<'a>(tree: &'a Tree, system: Document<'a>) -> (Vec<Option<Fact>>, V
     let (listed, gaps) = tree.apart(|| tree.members(system.json.link("/Processors")));
     let of_kind = |kinds: &[Option<&str>]| {
         let found = listed.iter().filter(|one| is_there(one) && kinds.contains(&one.text("/ProcessorType")));
-        found.map(|one| model(one)).collect::<Vec<_>>()
+        found.map(|one| model(one).or_else(|| model_of_linked_card(tree, *one))).collect::<Vec<_>>()
     };
     let mut processors = of_kind(&[Some("CPU"), None]);
     let mut accelerators = of_kind(&[Some("GPU"), Some("Accelerator")]);
@@ -105,21 +137,69 @@ fn processors<'a>(tree: &'a Tree, system: Document<'a>) -> (Vec<Option<Fact>>, V
     (processors, accelerators)
 }
 
-/// Returns the models of the cards that are called GPU. Some services do not list them as processors.
+/// Returns the model of the PCIe card that an accelerator links to.
+fn model_of_linked_card<'a>(tree: &'a Tree, processor: Document<'a>) -> Option<Fact> {
+    card_model(tree.apart(|| tree.find(processor.json.link("/Links/PCIeDevice"))).0?.json)
+}
+
+/// Returns the model of a card. Many have it only as their name, which may also be a mere label such as `GPU3`.
+fn card_model(card: &Value) -> Option<Fact> {
+    model(card).or_else(|| fact(card, "/Name").filter(|name| name.to_string().contains(' ')))
+}
+
+/// Returns the models of the accelerators among the cards. Some BMCs do not list them as processors.
 fn accelerator_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Option<Fact>> {
-    let own = chassis(tree, system).into_iter().filter(|chassis| system.owns(*chassis) && !family::is_small(*chassis));
-    let (mut cards, _) =
-        tree.apart(|| own.flat_map(|it| tree.listed(it.json.link("/PCIeDevices"))).collect::<Vec<_>>());
-    cards.retain(|card| plain(id_of(card)).starts_with("gpu"));
-    tree.find_all(cards).into_iter().filter(is_there).map(|card| model(&card)).collect()
+    let mut owners = chassis(tree, system);
+    owners.retain(|chassis| system.owns(*chassis) && !family::is_small(*chassis));
+    owners.push(system.document);
+    // These lists repeat each other, so the first one with an accelerator counts.
+    for place in [HPE_DEVICES, "/PCIeDevices"] {
+        for owner in &owners {
+            let read = || {
+                let cards = tree.members_at(*owner, place).into_iter();
+                cards.filter(|card| is_there(card) && is_accelerator(tree, *card)).collect::<Vec<_>>()
+            };
+            let Some(cards) = tree.settled(read) else { return Vec::new() };
+            if !cards.is_empty() {
+                return cards.iter().map(|card| card_model(card)).collect();
+            }
+        }
+    }
+    Vec::new()
+}
+
+/// Returns whether a card is a GPU or another accelerator, and not the baseboard or a switch between several.
+fn is_accelerator<'a>(tree: &'a Tree, card: Document<'a>) -> bool {
+    /// The PCI vendor IDs of NVIDIA and of AMD's graphics. The display controller of a BMC has neither.
+    const GPU_VENDORS: [&str; 2] = ["0x10de", "0x1002"];
+    let words = ["/Name", "/Model", "/Location"].map(|place| plain(card.text(place).unwrap_or_default()));
+    if words.iter().any(|text| ["baseboard", "switch", "retimer", "bridge"].iter().any(|word| text.contains(word))) {
+        return false;
+    }
+    if card.text("/DeviceType") == Some("GPU") || plain(card.id()).starts_with("gpu") {
+        return true;
+    }
+    let place = if card.at("/PCIeFunctions").is_some() { "/PCIeFunctions" } else { "/Links/PCIeFunctions" };
+    tree.members_at(card, place).iter().any(|function| {
+        let vendor = function.text("/VendorId").unwrap_or_default().to_ascii_lowercase();
+        match function.text("/DeviceClass") {
+            Some("ProcessingAccelerators") => true,
+            None | Some("DisplayController") => GPU_VENDORS.contains(&vendor.as_str()),
+            Some(_) => false,
+        }
+    })
 }
 
 /// Returns the model of a processor. Some services have its part number there, and the model as its name.
 fn model(json: &Value) -> Option<Fact> {
     let family = || fact(json, "/ProcessorId/EffectiveFamily").filter(|family| family.to_string().contains(' '));
     let model = fact(json, "/Model").or_else(family)?;
-    let name = fact(json, "/Name").filter(|_| fact(json, "/PartNumber").as_ref() == Some(&model));
-    name.filter(|name| name.to_string().contains(' ')).or(Some(model))
+    match fact(json, "/Name") {
+        Some(name) if fact(json, "/PartNumber").as_ref() == Some(&model) && name.to_string().contains(' ') => {
+            Some(name)
+        }
+        _ => Some(model),
+    }
 }
 
 /// Returns the size of the memory in GiB.
@@ -138,7 +218,9 @@ fn memory<'a>(tree: &'a Tree, system: Document<'a>) -> Option<f64> {
             // The same mistake with each module: 15625 stands for 16384.
             let sizes = sizes.map(|size| if size % 15_625.0 == 0.0 { size / 15_625.0 * 16_384.0 } else { size });
             let sum = Some(sizes.sum::<f64>() / 1_024.0).filter(|sum| *sum > 0.0 && gaps.is_empty());
-            tree.report(gaps.into_iter().filter(|_| said.is_none()));
+            if said.is_none() {
+                tree.report(gaps);
+            }
             sum.or(said)
         }
     }
@@ -148,7 +230,8 @@ fn memory<'a>(tree: &'a Tree, system: Document<'a>) -> Option<f64> {
 fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     let interfaces = tree.settled(|| tree.members(system.document.json.link("/EthernetInterfaces")));
     let Some(interfaces) = interfaces else { return Vec::new() };
-    let outer = interfaces.iter().filter(|interface| !leads_to_controller(**interface));
+    let internal = tree.apart(|| tree.if_time("", || host_interfaces(tree, system))).0;
+    let outer = interfaces.iter().filter(|it| !leads_to_controller(**it) && !internal.contains(&bare(it.path)));
     let mut macs: Vec<_> = outer.filter_map(|interface| address(interface)).collect();
     if system.document.path.is_empty() {
         return macs;
@@ -157,6 +240,17 @@ fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     let of_cards = || macs_of_cards(tree, system);
     macs.extend(if macs.is_empty() { of_cards() } else { tree.if_time("the addresses of network cards", of_cards) });
     macs
+}
+
+/// Returns the paths of the node's interfaces that the BMC lists as its own links to the host.
+fn host_interfaces<'a>(tree: &'a Tree, system: System<'a>) -> Vec<&'a str> {
+    let all = system.document.json.link("/EthernetInterfaces").map(bare);
+    let managers = family::managers(tree, system);
+    let links = managers.iter().flat_map(|manager| tree.members(manager.json.link("/HostInterfaces")));
+    // Dell links to the collection of all interfaces here.
+    let lists =
+        links.filter_map(|link| link.json.link("/HostEthernetInterfaces")).filter(|list| Some(bare(list)) != all);
+    lists.flat_map(|list| tree.listed(Some(list))).map(bare).collect()
 }
 
 fn address(json: &Value) -> Option<Mac> {
@@ -171,7 +265,10 @@ fn macs_of_cards<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
         // A card that can be divided lists all its parts, also while it is not.
         let in_use = functions.iter().filter(|function| function.at("/DeviceEnabled") != Some(&Value::Bool(false)));
         macs.extend(in_use.filter_map(|function| address(function.at("/Ethernet")?)));
-        let ports = card.json.link("/Ports").or(card.json.link("/NetworkPorts")).filter(|_| functions.is_empty());
+        if !functions.is_empty() {
+            continue;
+        }
+        let ports = card.json.link("/Ports").or(card.json.link("/NetworkPorts"));
         // The name of a port for Fibre Channel looks like an address of InfiniBand.
         let is_for_storage = |port: &Document<'_>| port.text("/ActiveLinkTechnology") == Some("FibreChannel");
         for port in tree.members(ports).into_iter().filter(|port| !is_for_storage(port)) {
@@ -188,5 +285,6 @@ fn leads_to_controller(interface: Document<'_>) -> bool {
     let mut names =
         [Some(interface.id()), interface.text("/Id"), interface.text("/Name")].into_iter().flatten().map(plain);
     interface.at("/Links/HostInterface").is_some()
+        || interface.text("/UefiDevicePath").is_some_and(|path| path.contains("USB("))
         || names.any(|name| ["tomanager", "tobmc", "usb", "managerethernet"].iter().any(|sign| name.contains(sign)))
 }

@@ -1,13 +1,15 @@
 //! Which of a controller's logs has the machine's events.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
 
 use super::document::{Document, Fields as _, bare, id_of, plain};
 use super::family::{self, System};
 use super::service::ROOT;
 use super::tree::Tree;
 use super::{events, sentence};
-use crate::model::{Event, Severity};
+use crate::model::{Event, Log, Severity};
 
 /// The names of event logs, the best first.
 const NAMES: [&str; 10] =
@@ -24,7 +26,7 @@ const OTHERS: [&str; 14] = [
 fn listed<'a>(tree: &'a Tree, system: System<'a>) -> Option<Vec<&'a str>> {
     tree.settled(|| {
         let owners = std::iter::once(system.document).chain(family::managers(tree, system));
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         let logs = owners.flat_map(|owner| tree.listed(owner.json.link("/LogServices")));
         logs.filter(|log| seen.insert(bare(log))).collect()
     })
@@ -53,7 +55,7 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
     }
     tree.report(unlisted.into_iter().filter(|gap| gap.error.is_some() || logs.is_empty()));
     let (mut spare, mut is_emptied) = (None, false);
-    for path in logs {
+    for &path in &logs {
         let read = || {
             let log = tree.find(Some(path))?;
             Some((log, tree.find(log.json.link("/Entries"))?))
@@ -72,16 +74,44 @@ pub(super) fn best<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a
                 tree.lacks(bare(path).trim_start_matches(ROOT));
                 return spare;
             }
-            return spare.filter(|_| entries.is_empty()).or(Some(log));
+            return if entries.is_empty() { spare.or(Some(log)) } else { Some(log) };
         }
         // Many keep a SEL only for IPMI's sake: it is empty, or has no words. Any other log that is empty has been cleared.
         if !entries.is_empty() && !entries.iter().any(sentence::is_mute) {
-            return Some(log);
+            return tree.settled(|| tree.apart(|| superset(tree, &logs, path, entries)).0.unwrap_or(log));
         }
         is_emptied |= entries.is_empty() && is_controllers(path) && log.text("/LogEntryType") == Some("SEL");
         spare = spare.or(Some(log));
     }
     spare
+}
+
+/// Returns the log beside a SEL that has the same entries. On OpenBMC, the SEL is only the part of it that IPMI can express.
+fn superset<'a>(tree: &'a Tree, logs: &[&'a str], sel: &str, entries: &[Value]) -> Option<Document<'a>> {
+    let parent = |log: &str| bare(log).rsplit_once('/').map(|(parent, _)| parent.to_owned());
+    let sibling = logs.iter().find(|log| !is_sel(log) && parent(log) == parent(sel))?;
+    let log = tree.find(Some(sibling))?;
+    let keys: BTreeSet<_> = entries.iter().filter_map(key).collect();
+    let page = tree.find(log.json.link("/Entries"))?;
+    page.list("/Members").iter().filter_map(key).any(|key| keys.contains(&key)).then_some(log)
+}
+
+/// Returns what an entry has in common with its copy in another log.
+fn key(entry: &Value) -> Option<(&str, &str)> {
+    Some((entry.text("/Id")?, entry.text("/Created")?))
+}
+
+/// Returns the event log of a board.
+pub(super) fn of_board<'a>(tree: &'a Tree, board: Document<'a>) -> Option<Document<'a>> {
+    let logs = tree.settled(|| candidates(tree, tree.listed(board.json.link("/LogServices"))))?;
+    tree.find(logs.iter().find(|log| !is_sel(log)).or(logs.first()).copied())
+}
+
+/// Returns the other systems whose events are in the same log: a log of the BMC serves those without one of their own.
+pub(super) fn shared_with(log: Document<'_>, system: System<'_>) -> Vec<String> {
+    let is_shared = is_controllers(log.path);
+    let sharing = system.neighbours.iter().filter(|other| is_shared && other.at("/LogServices").is_none());
+    sharing.map(|other| other.id().to_owned()).collect()
 }
 
 fn is_sel(log: &str) -> bool {
@@ -98,27 +128,52 @@ fn of_chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<&'a str> {
     own.flat_map(|chassis| tree.listed(chassis.json.link("/LogServices"))).collect()
 }
 
-/// Replaces entries without words by their copies in the SEL, which name the sensor.
-fn add_sensors<'a>(tree: &'a Tree, system: System<'a>, entries: &mut [Document<'a>]) {
-    let sel = listed(tree, system).into_iter().flatten().find(|log| is_sel(log));
-    let key = |entry: Document<'a>| Some((entry.json.text("/Id")?, entry.json.text("/Created")?));
-    let copies = tree.entries(tree.find(sel).and_then(|sel| sel.json.link("/Entries")));
-    let copies: BTreeMap<_, _> = copies.into_iter().filter_map(|copy| Some((key(copy)?, copy))).collect();
-    for entry in entries.iter_mut().filter(|entry| sentence::is_mute(entry)) {
-        *entry = key(*entry).and_then(|key| copies.get(&key)).copied().unwrap_or(*entry);
+/// Merges the SEL into a log that has copies of its entries. The SEL's version names the sensor, so it is preferred.
+fn merge_sel<'a>(tree: &'a Tree, sel: &'a str, entries: &mut Vec<Document<'a>>) {
+    let copies = tree.entries(tree.find(Some(sel)).and_then(|sel| sel.json.link("/Entries")));
+    let mut copies: BTreeMap<_, _> = copies.into_iter().filter_map(|copy| Some((key(copy.json)?, copy))).collect();
+    let count = copies.len();
+    let severity = |entry: &Value| sentence::read(entry, false).1;
+    for entry in entries.iter_mut() {
+        if let Some(copy) = key(entry.json).and_then(|key| copies.remove(&key))
+            && (sentence::is_mute(entry) || !sentence::is_mute(&copy) && severity(&copy) >= severity(entry))
+        {
+            *entry = copy;
+        }
+    }
+    if copies.len() < count {
+        entries.extend(copies.into_values());
     }
 }
 
-/// Reads the events; none if there is no log.
+/// Reads the events of the node and its boards, the oldest first; none if there is no log.
 pub(super) fn events<'a>(tree: &'a Tree, system: System<'a>) -> Option<Vec<Event>> {
     let log = best(tree, system)?;
     let managers = tree.apart(|| family::managers(tree, system)).0;
-    let zone = std::iter::once(&log).chain(&managers).find_map(|clock| events::zone_of(clock));
+    let read = |log: Document<'a>, entries| {
+        let zone = std::iter::once(&log).chain(&managers).find_map(|clock| events::zone_of(clock));
+        sorted(events::read(entries, zone.unwrap_or(0), system))
+    };
     let mut entries = tree.entries(log.json.link("/Entries"));
-    if !is_sel(log.path) && entries.iter().any(|entry| sentence::is_mute(entry)) {
-        tree.apart(|| add_sensors(tree, system, &mut entries));
+    let sel = tree.apart(|| listed(tree, system)).0.into_iter().flatten().find(|log| is_sel(log));
+    if let Some(sel) = sel
+        && !is_sel(log.path)
+    {
+        tree.apart(|| merge_sel(tree, sel, &mut entries));
     }
-    Some(events::read(entries, zone.unwrap_or(0), system))
+    let mut all = read(log, entries);
+    for board in system.boards {
+        let Some(log) = of_board(tree, *board) else { continue };
+        let events = read(log, tree.entries(log.json.link("/Entries"))).into_iter();
+        all.extend(events.map(|event| Event { text: format!("[{}] {}", board.id(), event.text), ..event }));
+    }
+    Some(if system.boards.is_empty() { all } else { sorted(all) })
+}
+
+fn sorted(events: Vec<Event>) -> Vec<Event> {
+    let mut log = Log { events, unread: Vec::new() };
+    log.sort();
+    log.events
 }
 
 /// Reads what the controller lists as wrong now.

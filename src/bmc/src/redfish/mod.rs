@@ -31,14 +31,15 @@ mod wire;
 use serde_json::{Value, json};
 
 use super::interface::{Boot, Controller, Device, Light, Power};
-use super::model::{Inventory, Log, SensorReport, State, Unread, not_read};
+use super::model::{Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
 use super::{Access, Answer, BmcError, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
-use service::{ROOT, Resource, Service};
+use service::{ROOT, Reply, Resource, Service};
 use tree::{Budget, Gap, Tree};
 
 const SYSTEMS: &str = "/redfish/v1/Systems";
+const CLEAR_LOG: &str = "LogService.ClearLog";
 
 /// Returns the fingerprint of the controller's certificate, as `collective node import` reads it behind a node's name.
 pub(super) fn certificate(access: &Access) -> Result<Answer, BmcError> {
@@ -51,7 +52,8 @@ pub(super) struct Machine<'a> {
     tree: Tree,
     /// Where its system is. The controller of an enclosure or a switch has none.
     path: Option<String>,
-    neighbours: Vec<String>,
+    /// The paths of the BMC's other systems.
+    others: Vec<String>,
     /// The system as it was read last.
     system: Option<Resource>,
 }
@@ -70,16 +72,21 @@ impl<'a> Machine<'a> {
         let began = service.began;
         tree.budget = Some(Budget { began, usual: access.timeouts.extras, alone: began.elapsed() });
         let Some(list) = list else {
-            return Ok(Self { service, tree, path: None, neighbours: Vec::new(), system: None });
+            return Ok(Self { service, tree, path: None, others: Vec::new(), system: None });
         };
         let (paths, gaps) = tree.gather(&mut service, |tree| {
             let links = tree.pages(list.document()).into_iter().filter_map(document::link_of);
             links.map(str::to_owned).collect::<Vec<_>>()
         });
         first_error(&gaps)?;
-        let path = choose(access.system.as_deref(), &paths)?.to_owned();
-        let neighbours = paths.iter().filter(|other| **other != path).map(|other| id_of(other).to_owned()).collect();
-        Ok(Self { service, tree, path: Some(path), neighbours, system: None })
+        let mut wanted = access.system.clone();
+        if wanted.is_none() && paths.len() > 1 {
+            wanted = tree.gather(&mut service, |tree| only_host(tree, &paths)).0;
+        }
+        let path = choose(wanted.as_deref(), &paths)?.to_owned();
+        let system = tree.resource(&path).cloned();
+        let others = paths.into_iter().filter(|other| *other != path).collect();
+        Ok(Self { service, tree, path: Some(path), others, system })
     }
 
     /// Reads the system anew.
@@ -114,9 +121,15 @@ impl<'a> Machine<'a> {
             }
             self.system = self.tree.resource(path).cloned();
         }
-        let (system, neighbours) = (self.system_if_any()?, &self.neighbours);
+        let system = self.system_if_any()?;
         let document = system.as_ref().map_or(Document { path: "", json: &Value::Null }, Resource::document);
-        Ok(self.tree.gather(&mut self.service, |tree| reader(tree, System { document, neighbours })))
+        let others = &self.others;
+        // This decides which documents belong to the node, so it comes first.
+        self.tree.gather(&mut self.service, |tree| documents(tree, others).len());
+        Ok(self.tree.gather(&mut self.service, |tree| {
+            let others = tree.apart(|| documents(tree, others)).0;
+            reader(tree, System::among(document, &others))
+        }))
     }
 
     /// Returns what a reader finds. If something could not be read, it might have found something else, so that is an error.
@@ -129,6 +142,18 @@ impl<'a> Machine<'a> {
         first_error(&gaps)?;
         found.ok_or_else(|| BmcError::Refused(none.to_owned()))
     }
+}
+
+/// Returns a document for each path; it is null if it cannot be read.
+fn documents<'a>(tree: &'a Tree, paths: &'a [String]) -> Vec<Document<'a>> {
+    paths.iter().map(|path| tree.find(Some(path)).unwrap_or(Document { path, json: &Value::Null })).collect()
+}
+
+/// Returns the `Id` of the only system that can be reset, if all others are its boards.
+fn only_host(tree: &Tree, paths: &[String]) -> Option<String> {
+    let mut others = documents(tree, paths);
+    let host = others.remove(others.iter().position(|system| family::can_reset(system))?);
+    (!System::among(host, &others).has_neighbours()).then(|| host.id().to_owned())
 }
 
 /// Returns the system that is meant.
@@ -194,7 +219,10 @@ impl Controller for Machine<'_> {
     }
 
     fn sensors(&mut self) -> Result<SensorReport, BmcError> {
-        let (parts, gaps) = self.gather(|tree, system| sensors::read(tree, system, &family::chassis(tree, system)))?;
+        let (parts, gaps) = self.gather(|tree, system| {
+            family::report_unassigned(tree, system);
+            sensors::read(tree, system, &family::chassis(tree, system))
+        })?;
         if parts.is_empty() {
             first_error(&gaps)?;
         }
@@ -202,14 +230,20 @@ impl Controller for Machine<'_> {
         if parts.iter().all(|part| part.state == State::Absent) && unread.is_empty() {
             unread.push(Unread::missing("sensors: the controller lists none"));
         }
-        Ok(SensorReport { parts, unread })
+        Ok(SensorReport { parts, unread, is_bad_while_off: false })
     }
 
     fn health(&mut self) -> Result<SensorReport, BmcError> {
-        let (parts, mut gaps) = self.gather(health::read)?;
+        let ((parts, is_off, rollup), mut gaps) =
+            self.gather(|tree, system| (health::read(tree, system), system.is_off(), part::rollup(&system.document)))?;
         // The controller's summaries stand in for them.
         gaps.retain(|gap| !gap.is_skipped);
-        Ok(SensorReport { parts, unread: unread(&gaps) })
+        let mut unread = unread(&gaps);
+        let is_ok = parts.iter().filter_map(Part::severity).max() == Some(Severity::Good);
+        if is_ok && !is_off && parts.iter().all(|part| part.value().is_none()) {
+            unread.insert(0, Unread::missing("sensors: none has a reading"));
+        }
+        Ok(SensorReport { parts, unread, is_bad_while_off: is_off && rollup > Some(Severity::Good) })
     }
 
     fn events(&mut self) -> Result<Log, BmcError> {
@@ -219,17 +253,32 @@ impl Controller for Machine<'_> {
         }
         let unread = unread(&gaps);
         let events = events.ok_or_else(|| no_log(&unread))?;
-        let mut log = Log { events, unread };
-        log.sort();
-        Ok(log)
+        Ok(Log { events, unread })
     }
 
-    fn clear_events(&mut self) -> Result<(), BmcError> {
-        let (target, gaps) =
-            self.gather(|tree, system| Some(logs::best(tree, system)?.target("LogService.ClearLog")))?;
+    fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
+        let (log, gaps) = self.gather(|tree, system| {
+            let log = logs::best(tree, system)?;
+            Some((log.target(CLEAR_LOG), logs::shared_with(log, system)))
+        })?;
         first_error(&gaps)?;
-        let target = target.ok_or_else(|| no_log(&unread(&gaps)))?;
-        self.service.post(&target, &json!({}))?.done()
+        let (target, neighbours) = log.ok_or_else(|| no_log(&unread(&gaps)))?;
+        let (of_boards, gaps) = self.gather(|tree, system| {
+            let logs = system.boards.iter().filter_map(|board| Some((board, logs::of_board(tree, *board)?)));
+            logs.map(|(board, log)| (board.id().to_owned(), log.target(CLEAR_LOG))).collect::<Vec<_>>()
+        })?;
+        self.service.post(&target, &json!({}))?.done()?;
+        let mut notes = Vec::new();
+        if !neighbours.is_empty() {
+            notes.push(format!("the log is shared, so it is also cleared for {}", neighbours.join(", ")));
+        }
+        for (board, target) in of_boards {
+            if let Err(error) = self.service.post(&target, &json!({})).and_then(Reply::done) {
+                notes.push(format!("the log of {board} is not cleared: {error}"));
+            }
+        }
+        notes.extend(not_read(&unread(&gaps)));
+        Ok(notes)
     }
 
     fn restart(&mut self) -> Result<(), BmcError> {

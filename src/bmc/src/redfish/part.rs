@@ -64,8 +64,11 @@ pub(super) fn read(kind: Kind, json: &Value, unnamed: &str) -> Part {
     if !matches!(state, State::Rated(_)) {
         words.clear();
     }
-    let mark = health.filter(|_| is_bad && kind != Kind::Sensor && matches!(state, State::Absent | State::NotInUse));
-    let part = Part { place: place(json), words, mark, ..Part::new(kind, name(json).unwrap_or(unnamed), state) };
+    let is_marked = is_bad && kind != Kind::Sensor && matches!(state, State::Absent | State::NotInUse);
+    let mark = if is_marked { health } else { None };
+    let serial = json.text("/SerialNumber").and_then(Fact::new);
+    let part =
+        Part { place: place(json), words, mark, serial, ..Part::new(kind, name(json).unwrap_or(unnamed), state) };
     match json.text("/LineInputStatus") {
         Some("LossOfInput") => with_bad_input(part, json, INPUT_LOST, Severity::Critical),
         Some("OutOfRange") => with_bad_input(part, json, "input out of range", Severity::Warning),
@@ -111,6 +114,8 @@ fn place(json: &Value) -> Option<String> {
         let counted = location.number("/LocationOrdinalValue").map(|number| format!("{kind} {number}"));
         match location.text("/ServiceLabel") {
             Some(label) if label.parse::<u16>().is_ok() => Some(format!("{kind} {label}")),
+            // The label of a dead drive may have lost its numbers: `Port=Unknown:Bay=Unknown`.
+            Some(label) if counted.is_some() && label.to_ascii_lowercase().contains("unknown") => counted,
             Some(label) => Some(label.to_owned()),
             None => counted,
         }
@@ -119,17 +124,34 @@ fn place(json: &Value) -> Option<String> {
     bay.or(located).or_else(|| json.text("/Location").or(json.text("/Socket")).map(str::to_owned))
 }
 
-/// Reads a part that has a document of its own. Its `Id` stands in for name and place.
+/// Reads a part that is a resource of its own. Its `Id` stands in for a missing name or location.
 pub(super) fn read_member(kind: Kind, json: &Value) -> Part {
     let id = json.text("/Id").or_else(|| link_of(json).map(id_of)).unwrap_or("part");
-    let part = read(kind, json, id);
-    Part { place: part.place.clone().or_else(|| Some(id.to_owned())), ..part }
+    let has_digit = |text: &str| text.contains(|letter: char| letter.is_ascii_digit());
+    let has_letter = id.contains(char::is_alphabetic);
+    let noun = match kind {
+        _ if has_letter => "",
+        Kind::Supply => "Power supply ",
+        Kind::Fan => "Fan ",
+        Kind::Disk => "Drive ",
+        Kind::Memory => "Memory ",
+        Kind::Processor => "Processor ",
+        Kind::Chassis | Kind::Sensor => "",
+    };
+    let mut part = read(kind, json, &format!("{noun}{id}"));
+    // OpenBMC names every CPU and GPU `Processor`. Only the `Id` says which one it is.
+    if matches!(kind, Kind::Processor | Kind::Memory) && !has_digit(&part.name) && has_letter && has_digit(id) {
+        id.clone_into(&mut part.name);
+    }
+    part.place.get_or_insert_with(|| id.to_owned());
+    part
 }
 
 /// Adds the first reading that there is, with its limits. The unit is the one that the sensor names, or else the usual one.
 pub(super) fn measured(part: Part, json: &Value, readings: &[&str], usual: &str) -> Part {
     let named = json.text("/ReadingUnits").or(json.text("/Units"));
-    let unit = match named.or(json.text("/ReadingType").filter(|_| usual.is_empty())).unwrap_or(usual) {
+    let implied = if usual.is_empty() { json.text("/ReadingType").unwrap_or_default() } else { usual };
+    let unit = match named.unwrap_or(implied) {
         "Cel" | "C" | "Celsius" | "Temperature" => "degrees C",
         "Percent" | "Humidity" => "%",
         "{rev}/min" | "Rotational" => "RPM",

@@ -78,10 +78,23 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>, all: &[Document<'a>])
         let has_subsystems = !has_housing || !is_small(*chassis) || part::rollup(chassis) > Some(Severity::Good);
         let mut parts = of_chassis(tree, *chassis, has_subsystems);
         // A board may repeat sensors of the housing that it is in.
-        let outer = chassis.link("/Links/ContainedBy").map(id_of).filter(|_| is_small(*chassis));
+        let outer = if is_small(*chassis) { chassis.link("/Links/ContainedBy").map(id_of) } else { None };
         let repeated = found.iter().filter(|(of, _)| Some(*of) == outer);
         let repeated: BTreeMap<_, _> = repeated.map(|(_, part)| ((&part.name, &part.unit), part.severity())).collect();
         parts.retain(|part| repeated.get(&(&part.name, &part.unit)).is_none_or(|known| part.severity() > *known));
+        // Several chassis may list the same supply or fan.
+        parts.retain(|part| {
+            let is_same =
+                |known: &Part| part.serial.is_some() && (&known.serial, &known.name) == (&part.serial, &part.name);
+            let Some((_, known)) = found.iter_mut().find(|(_, known)| is_same(known)) else { return true };
+            if part.severity() > known.severity() {
+                known.clone_from(part);
+            }
+            false
+        });
+        if system.shares_card(*chassis) {
+            parts.iter_mut().for_each(|part| part.name = format!("{} ({})", part.name, chassis.id()));
+        }
         found.extend(parts.into_iter().map(|part| (chassis.id(), part)));
     }
     let mut owners = BTreeMap::<_, BTreeSet<_>>::new();
@@ -92,8 +105,11 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>, all: &[Document<'a>])
     found.iter().for_each(|(chassis, part)| *counts.entry((*chassis, part.name.clone())).or_default() += 1);
     let placed = found.into_iter().map(|(chassis, mut part)| {
         if owners.get(&part.name).is_some_and(|owners| owners.len() > 1) {
-            let place = part.place.take().filter(|_| counts.get(&(chassis, part.name.clone())) > Some(&1));
-            part.place = Some(place.map_or_else(|| chassis.to_owned(), |place| format!("{chassis}, {place}")));
+            let is_repeated = counts.get(&(chassis, part.name.clone())) > Some(&1);
+            part.place = Some(match &part.place {
+                Some(place) if is_repeated => format!("{chassis}, {place}"),
+                _ => chassis.to_owned(),
+            });
         }
         // Without power, fans stand still and voltages are low.
         if system.is_off() {
@@ -123,15 +139,16 @@ fn of_chassis<'a>(tree: &'a Tree, chassis: Document<'a>, has_subsystems: bool) -
         new.unit != "V" || new.severity() > Some(Severity::Good) || !parts.iter().any(is_same)
     });
     merge(&mut parts, newer);
-    if let Some(link) = link("/Sensors").filter(|_| is_whole) {
+    if is_whole && let Some(link) = link("/Sensors") {
         add_further(tree, link, &mut parts);
     }
     if !has_subsystems {
         return parts;
     }
     if let Some(subsystem) = tree.find(link("/ThermalSubsystem")) {
-        let fans = tree.members(subsystem.json.link("/Fans").filter(|_| !has_fans));
-        merge(&mut parts, fans.iter().map(|fan| read_fan(fan)).collect());
+        if !has_fans {
+            merge(&mut parts, tree.members(subsystem.json.link("/Fans")).iter().map(|fan| read_fan(fan)).collect());
+        }
         let detection = tree.find(subsystem.json.link("/LeakDetection"));
         let detectors = tree.members(detection.and_then(|detection| detection.json.link("/LeakDetectors")));
         merge(&mut parts, detectors.iter().map(|detector| read_detector(detector)).collect());
@@ -139,9 +156,9 @@ fn of_chassis<'a>(tree: &'a Tree, chassis: Document<'a>, has_subsystems: bool) -
             parts.extend(tree.find(subsystem.json.link("/ThermalMetrics")).iter().flat_map(|all| temperatures(all)));
         }
     }
-    let subsystem = tree.find(link("/PowerSubsystem").filter(|_| !has_supplies));
-    for supply in tree.members(subsystem.and_then(|subsystem| subsystem.json.link("/PowerSupplies"))) {
-        parts.push(read_supply(tree, supply));
+    if !has_supplies && let Some(subsystem) = tree.find(link("/PowerSubsystem")) {
+        let supplies = tree.members(subsystem.json.link("/PowerSupplies"));
+        parts.extend(supplies.into_iter().map(|supply| read_supply(tree, supply)));
     }
     parts
 }
@@ -155,6 +172,9 @@ fn listed(document: &Value) -> Vec<Part> {
         let mut has_input = None;
         for (at, entry) in document.list(list.place).iter().chain(single).enumerate() {
             let mut part = part::measured(part::read(list.kind, entry, list.unnamed), entry, list.readings, list.unit);
+            if !is_measurement(&part, entry) {
+                part.reading = None;
+            }
             // Supplies without a meter all say 0.
             let is_fed = |supply: &Value| supply.number("/LineInputVoltage") > Some(0.0);
             if entry.number("/LineInputVoltage") == Some(0.0)
@@ -198,13 +218,25 @@ fn listed(document: &Value) -> Vec<Part> {
     parts
 }
 
+/// Returns false for a number in a list that only looks like a reading.
+fn is_measurement(part: &Part, entry: &Value) -> bool {
+    if part.kind == Kind::Supply {
+        // Some BMCs report the capacity as the output.
+        return part.reading == Some(0.0) || part.reading != entry.number("/PowerCapacityWatts");
+    }
+    // A power-good signal is 0 or 1.
+    let is_signal = part.name.split([' ', '_']).any(|word| matches!(word, "PG" | "PGOOD" | "PWRGD" | "FAIL"));
+    !(is_signal && part.unit == "V" && matches!(part.reading, Some(0.0 | 1.0)))
+}
+
 /// Returns the few documents of `Sensors` that add something to the lists.
 fn supplements<'a>(tree: &'a Tree, link: Option<&'a str>, parts: &[Part]) -> Vec<Document<'a>> {
     let is_power = |name: &str| name.contains("power") || name.contains("pwr");
-    // In the lists, a missing part may look like a failed one.
+    // In the lists, a missing part may look like a failed one, and a threshold without a verdict may be wrong.
+    let is_uncertain = |part: &Part| part.reading.is_none() || part.state == State::Unrated;
     let doubtful = parts
         .iter()
-        .filter(|part| part.kind == Kind::Sensor && part.reading.is_none() && part.severity() > Some(Severity::Good));
+        .filter(|part| part.kind == Kind::Sensor && is_uncertain(part) && part.severity() > Some(Severity::Good));
     let doubtful: Vec<_> = doubtful.map(|part| plain(&part.name)).collect();
     let has_watts = parts.iter().any(|part| part.quantity() == Quantity::Power && part.reading.is_some());
     if has_watts && doubtful.is_empty() {
@@ -221,11 +253,21 @@ fn supplements<'a>(tree: &'a Tree, link: Option<&'a str>, parts: &[Part]) -> Vec
 /// Adds the sensors that the lists do not have, and faults that they do not know.
 fn add_further<'a>(tree: &'a Tree, link: &'a str, parts: &mut Vec<Part>) {
     let rest = format!("the rest of {}", link.trim_start_matches(ROOT));
-    let Some(sensors) = tree.if_time(&rest, || tree.members_up_to(Some(link), FURTHER_MAX)) else {
-        return tree.skips(&rest);
-    };
+    let (sensors, gaps) = tree.apart(|| {
+        tree.if_time(&rest, || tree.members_up_to(Some(link), FURTHER_MAX)).unwrap_or_else(|| {
+            tree.skips(&rest);
+            Vec::new()
+        })
+    });
     let mut further: Vec<_> = sensors.iter().filter_map(|sensor| read_sensor(sensor)).collect();
     fill_blanks(parts, &further);
+    if !gaps.is_empty() {
+        // The real value of a healthy rail that is listed with 0 V may be among the sensors that were not read.
+        let is_blank =
+            |part: &Part| part.unit == "V" && part.reading == Some(0.0) && part.severity() <= Some(Severity::Good);
+        parts.iter_mut().filter(|part| is_blank(part)).for_each(|part| part.reading = None);
+    }
+    tree.report(gaps);
     let known = by_name(parts);
     let find = |name: &str, new: &Part| {
         known.get(name)?.iter().rev().filter_map(|at| parts.get(*at)).find(|old| !measure_other_things(old, new))
@@ -237,6 +279,10 @@ fn add_further<'a>(tree: &'a Tree, link: &'a str, parts: &mut Vec<Part>) {
             ["temperature", "voltage", "voltageinput", "voltageoutput"].map(|end| find(&(name.clone() + end), new));
         let is_same = |old: &&Part| old.unit == new.unit && old.reading.is_some();
         match find(&name, new).or_else(|| longer.into_iter().flatten().find(is_same)) {
+            Some(old) if plain(&old.name) == name && overrules(new, old) => {
+                old.severity() > Some(Severity::Good) || new.severity() > Some(Severity::Good)
+            }
+            Some(old) if overrules(old, new) => false,
             Some(old) if matches!(old.state, State::Rated(_) | State::Unrated) => {
                 new.severity() > old.severity().max(Some(Severity::Good))
             }
@@ -283,7 +329,13 @@ fn measure_other_things(one: &Part, other: &Part) -> bool {
     is_known(one) && is_known(other) && one.quantity() != other.quantity()
 }
 
-/// Adds what newer documents say. They replace an older entry with the same name, unless that one is worse and sure.
+/// Returns whether one description of a sensor has the BMC's verdict, and the other only thresholds.
+fn overrules(one: &Part, other: &Part) -> bool {
+    matches!((one.state, other.state), (State::Rated(_), State::Unrated))
+}
+
+/// Adds what newer documents say. They replace an older entry with the same name, which keeps its verdict if that is the
+/// worse or the only one.
 fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
     let mut older = by_name(parts);
     for part in newer {
@@ -294,7 +346,8 @@ fn merge(parts: &mut Vec<Part>, newer: Vec<Part>) {
             Some(old) => {
                 let is_worse =
                     part.state != State::Absent && old.severity() > part.severity().max(Some(Severity::Good));
-                let state = if is_worse { old.state } else { part.state };
+                let state =
+                    if overrules(old, &part) || is_worse && !overrules(&part, old) { old.state } else { part.state };
                 let (reading, unit) = match part.reading {
                     None if old.reading.is_some() => (old.reading, old.unit.clone()),
                     reading => (reading, part.unit.clone()),
@@ -311,8 +364,11 @@ pub(super) fn read_sensor(json: &Value) -> Option<Part> {
     let is_fan = json.text("/ReadingType") == Some("Rotational") || json.text("/PhysicalContext") == Some("Fan");
     let kind = if is_fan { Kind::Fan } else { Kind::Sensor };
     let mut part = part::measured(part::read_member(kind, json), json, &["/Reading"], "");
-    // A sensor that has only states gives an empty unit, and a number that means nothing.
-    if json.at("/ReadingUnits").is_some_and(|unit| unit == "") || part.unit.is_empty() && part.reading == Some(0.0) {
+    // A discrete sensor has no unit, and its number is a bit mask. IPMI sets the highest of the 16 bits.
+    let is_mask = |number: f64| number == 0.0 || part.state == State::Unrated || (32_768.0..65_536.0).contains(&number);
+    if json.at("/ReadingUnits").is_some_and(|unit| unit == "")
+        || part.unit.is_empty() && part.reading.is_some_and(is_mask)
+    {
         part.reading = None;
         return (part.state != State::Unrated).then_some(part);
     }

@@ -33,14 +33,17 @@ pub(super) fn read(entry: &Value, is_worded: bool) -> (String, Severity) {
             None => (from_fields(entry, None), said),
         };
     };
-    if let Some(text) = from_record(message).or_else(|| is_worded.then(|| message.to_owned())) {
-        return (text, said);
+    if let Some((text, is_recovery)) = from_record(message) {
+        return (text, if is_recovery { Severity::Good } else { said });
+    }
+    if is_worded {
+        return (message.to_owned(), said);
     }
     // A message without any number does not say which fan or supply is meant.
     let is_vague = !message.contains(|letter: char| letter.is_ascii_digit());
     let sensor = sensor_name(entry).filter(|name| !message.contains(name)).map(str::to_owned);
     let has_number = entry.number("/SensorNumber").is_some_and(|number| number != 255.0);
-    let sensor = sensor.or_else(|| sensor_of(entry).filter(|_| is_vague && has_number));
+    let sensor = if sensor.is_none() && is_vague && has_number { sensor_of(entry) } else { sensor };
     let text = sensor.map_or_else(|| message.to_owned(), |sensor| format!("{message} ({sensor})"));
     if is_over && !plain(message).contains("deassert") {
         // Where the severity is bad, the end of a good state cannot be told from that of a fault, but by the words.
@@ -108,8 +111,9 @@ fn from_fields(entry: &Value, meaning: Option<&str>) -> String {
     sensor.map_or_else(|| details.clone(), |sensor| format!("{sensor}: {details}"))
 }
 
-/// Shortens a message that lists all fields of an IPMI record, as in `Sensor_Type : Fan, Event_Type : ...`.
-fn from_record(message: &str) -> Option<String> {
+/// Shortens a message that lists all fields of an IPMI record, as in `Sensor_Type : Fan, Event_Type : ...`. Also returns
+/// whether it reports the end of a fault.
+fn from_record(message: &str) -> Option<(String, bool)> {
     let field = |name: &str| message.split(", ").find_map(|field| field.strip_prefix(name)?.strip_prefix(" : "));
     let field = |name| field(name).map(|value| value.trim_end_matches(','));
     let (kind, what, number) = (field("Sensor_Type")?, field("Event_Type")?, field("Sensor_Number")?);
@@ -118,7 +122,16 @@ fn from_record(message: &str) -> Option<String> {
     // These tell which module or slot is meant. 255 stands for nothing.
     let data = ["Event_Data_2", "Event_Data_3"].map(|name| field(name).unwrap_or("255"));
     let data = if data == ["255"; 2] { String::new() } else { format!(", data {}", data.join(" ")) };
-    Some(format!("{kind} {sensor}: {what}{}{data}", if is_over { ", deasserted" } else { "" }))
+    let text = format!("{kind} {sensor}: {what}{}{data}", if is_over { ", deasserted" } else { "" });
+    Some((text, is_over && !is_good_state(what)))
+}
+
+/// Returns whether an event type names a state whose end is a loss, such as `Drive Presence`.
+fn is_good_state(name: &str) -> bool {
+    let name = plain(name);
+    let is_negated = name.contains("not") || name.contains("nonredundant");
+    !is_negated
+        && ["presence", "present", "inserted", "fullyredundant", "powergood"].iter().any(|word| name.contains(word))
 }
 
 #[cfg(test)]
@@ -140,6 +153,15 @@ mod tests {
             (json!({ "Message": record }), "Fan sensor 9: Slow, deasserted"),
         ] {
             assert_eq!(read(&entry, false).0, said);
+        }
+    }
+
+    #[test]
+    fn a_deasserted_record_is_a_fault_only_if_a_good_state_ends() {
+        for (state, severity) in [("Fan Absent", Severity::Good), ("Drive Presence", Severity::Critical)] {
+            let record =
+                format!("Sensor_Number : 9, Event_Dir : Deassertion event, Event_Type : {state}, Sensor_Type : OEM");
+            assert_eq!(read(&json!({ "Message": record, "Severity": "Critical" }), false).1, severity, "{state}");
         }
     }
 

@@ -218,7 +218,16 @@ impl Tree {
         self.members_up_to(link, MEMBERS_MAX).unwrap_or_default()
     }
 
-    /// Does the same, but returns none if that takes more requests than given.
+    /// Returns the resources in a property that is either an array of links or a link to a collection.
+    pub(super) fn members_at<'a>(&'a self, owner: Document<'a>, place: &str) -> Vec<Document<'a>> {
+        if owner.json.at(place).is_some_and(Value::is_array) {
+            self.find_all(owner.json.links(place))
+        } else {
+            self.members(owner.json.link(place))
+        }
+    }
+
+    /// Like [`Self::members`], but returns none if that takes more requests than given.
     pub(super) fn members_up_to<'a>(&'a self, link: Option<&'a str>, requests: usize) -> Option<Vec<Document<'a>>> {
         let Some(first) = link.and_then(|link| self.expanded(link)) else { return Some(Vec::new()) };
         let listed = self.pages(first);

@@ -81,7 +81,7 @@ fn a_verdict_without_a_cause_is_searched_for_one() {
 fn a_marked_empty_place_is_only_a_hint() {
     let fake = well();
     put(&fake, "Chassis/1U/Thermal", json!({ "Fans": [{ "Name": "Fan 3", "Status": status("Absent", "Critical") }] }));
-    assert_eq!(ask(&fake, "health"), said("ok"));
+    assert_eq!(ask(&fake, "health"), said("ok; not read: sensors: none has a reading"));
     assert_eq!(ask(&fake, "sensors"), Ok(("not read: sensors: the controller lists none\n".to_owned(), 1)));
     set(&fake, "/Status", status("Enabled", "Critical"));
     assert_eq!(ask(&fake, "health"), verdict("critical: System: perhaps because Fan 3 is absent (critical)", 2));

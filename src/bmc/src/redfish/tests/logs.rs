@@ -3,7 +3,8 @@
 use serde_json::json;
 
 use super::machines::{OWN, link, list, put, put_all, set, well, with_logs};
-use super::{ask, said, trouble};
+use super::{access, ask, ask_as, said, trouble};
+use crate::Access;
 
 #[test]
 fn a_repeated_event_stands_at_its_last_time() {
@@ -53,4 +54,25 @@ fn a_log_is_found_at_the_chassis_and_one_that_is_not_there_is_named() {
     assert_eq!(ask(&fake, "events"), said("2026-01-01T00:00:00Z In SEL"));
     fake.state().documents.remove("/redfish/v1/Logs/SEL");
     assert_eq!(trouble(ask(&fake, "events clear")), "no event log was found; not read: Logs/SEL");
+}
+
+#[test]
+fn a_sel_that_is_part_of_another_log_is_merged_with_it() {
+    let fake = with_logs(&[("SEL", Some(0)), ("EventLog", Some(0))]);
+    let entry =
+        |id: u8| json!({ "Id": id.to_string(), "Created": "2026-01-01T00:00:00Z", "Message": format!("No. {id}") });
+    put(&fake, "Logs/SEL/Entries", json!({ "Members": [entry(1), entry(3)] }));
+    put(&fake, "Logs/EventLog/Entries", json!({ "Members": [entry(1), entry(2)] }));
+    assert_eq!(ask(&fake, "events"), said(&[1, 2, 3].map(|id| format!("2026-01-01T00:00:00Z No. {id}")).join("\n")));
+}
+
+#[test]
+fn clearing_a_shared_log_names_the_other_systems() {
+    let fake = well();
+    put(&fake, "Systems", list(&[OWN, "Systems/Other"]));
+    put(&fake, "Systems/Other", json!({ "Actions": { "#ComputerSystem.Reset": {} } }));
+    put(&fake, &format!("{OWN}/LogServices"), list(&["Managers/BMC/EventLog"]));
+    put(&fake, "Managers/BMC/EventLog", json!({ "Entries": put_all(&fake, "Entries", []) }));
+    let access = Access { system: Some("437XR1138R2".to_owned()), ..access(&fake) };
+    assert_eq!(ask_as(&access, "events clear"), said("cleared\nthe log is shared, so it is also cleared for Other"));
 }

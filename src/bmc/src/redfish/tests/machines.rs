@@ -71,7 +71,9 @@ fn a_machine_has_the_chassis_that_name_it_and_not_those_of_its_neighbour() {
     heated(&fake, "Stray", json!({ "ChassisType": "Card" }));
     heated(&fake, "Box", json!({ "ChassisType": "Enclosure" }));
     put(&fake, "Chassis", list(&["Chassis/Box", "Chassis/Stray", "Chassis/Right", "Chassis/Riser", "Chassis/Tray"]));
-    for (system, names) in [("Left", &["Tray", "Riser", "Box"][..]), ("Right", &["Right", "Box"])] {
+    for (system, names) in
+        [("Left", &["Tray", "Riser", "Box", "Stray (Stray)"][..]), ("Right", &["Right", "Box", "Stray (Stray)"])]
+    {
         let lines: Vec<_> = names.iter().map(|name| format!("{name}: 30 degrees C")).collect();
         let access = Access { system: Some(system.to_owned()), ..access(&fake) };
         assert_eq!(ask_as(&access, "sensors"), said(&lines.join("\n")));

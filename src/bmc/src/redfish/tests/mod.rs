@@ -1,5 +1,6 @@
 //! The client against services that misbehave as real ones do.
 
+mod boards;
 mod causes;
 mod fake;
 mod keys;
@@ -359,7 +360,7 @@ fn the_state_is_that_of_the_system_and_power_is_no_health() {
     assert_eq!(ask(&fake, "power"), said("off"));
     fake.state().documents.insert("/redfish/v1/Chassis/1U".to_owned(), json!({ "PowerState": "On" }));
     fake.state().edit(SYSTEM, "/Status", json!({ "Health": "OK", "HealthRollup": "Warning" }));
-    assert_eq!(ask(&fake, "health"), Ok(("warning: System (warning)\n".to_owned(), 1)));
+    assert_eq!(ask(&fake, "health"), Ok(("warning: System (warning); the node is powered off\n".to_owned(), 1)));
     fake.state().edit(SYSTEM, "/Status", Value::Null);
     assert_eq!(ask(&fake, "health"), Ok(("unknown: the controller has no sensors\n".to_owned(), 3)));
 }
