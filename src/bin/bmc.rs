@@ -1,4 +1,4 @@
-//! `bmc`: power, boot device, sensors and events of one machine, through its management controller.
+//! `bmc`: power control, boot device, sensors, event log and serial console of one node, through its BMC.
 
 use std::io::Write as _;
 use std::process::ExitCode;

@@ -1,4 +1,4 @@
-//! Where a controller is, as people and other tools write it: `10.0.1.1:623`, or `redfish://bmc1/redfish/v1/Systems/1`.
+//! Parses a BMC address: a host with an optional port (`10.0.1.1:623`), or a URL (`redfish://bmc1/redfish/v1/Systems/1`).
 
 use super::{BmcError, Method};
 

@@ -1,6 +1,6 @@
-//! The entries for the targets in `tests/fuzz`. Each takes any bytes for something that a controller has sent.
+//! Entry points for the fuzz targets in `tests/fuzz`. Each treats arbitrary bytes as data from a BMC.
 //!
-//! They are compiled for tests, too, so that a change that breaks them does not wait for the night.
+//! They are also compiled for unit tests, so that a change that breaks them fails before the nightly run.
 
 pub use super::ipmi::fuzz::{ipmi_answers, ipmi_packet, ipmi_record};
 pub use super::redfish::fuzz::{redfish_certificate, redfish_documents, redfish_http};

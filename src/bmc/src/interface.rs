@@ -1,4 +1,4 @@
-//! What every protocol can do for the commands, and the words for it.
+//! The `Controller` trait, which the Redfish and IPMI clients implement, and the types of its arguments.
 
 use super::BmcError;
 use super::model::{Inventory, Log, SensorReport};

@@ -1,22 +1,22 @@
-//! The program `bmc`: speaks to the management controller of one machine.
+//! The `bmc` program: a Redfish and IPMI client for the baseboard management controller (BMC) of one node.
 //!
-//! Actions start it once for each node. It is a process of its own, so that nothing that old firmware sends is parsed
-//! beside the leases, and so that the daemon can end it before the next manager acts. Everything about the controller comes
-//! in the environment, because every user can read the arguments of a process:
+//! Actions start it once for each node. It runs as a separate process, so that the daemon never parses data from BMC firmware, and
+//! can terminate it before another manager takes over. Its settings come from the environment, because any user can read the
+//! arguments of a process:
 //!
-//! | variable | |
+//! | variable | meaning |
 //! |---|---|
-//! | `BMC_HOST`, `BMC_PORT` | its address or URL; port 623 for IPMI and 443 for Redfish if not set |
-//! | `BMC_USER`, `BMC_PASSWORD` | the user |
-//! | `BMC_KG` | IPMI: the key K_G, if the controller has one |
-//! | `BMC_CACHE` | IPMI: where the descriptions of sensors are kept; `~/.cache/collective` if not set |
-//! | `BMC_METHOD` | `ipmi`, or `redfish`; if it is not set, what the URL says, or else `ipmi` |
-//! | `BMC_PIN` | Redfish: the fingerprint of its certificate |
-//! | `BMC_SYSTEM` | Redfish: which machine is meant, if the controller has several |
-//! | `BMC_CONSOLE` | how the console is reached: `ipmi`, which is also meant if it is not set |
+//! | `BMC_HOST`, `BMC_PORT` | address or URL; the default port is 623 for IPMI and 443 for Redfish |
+//! | `BMC_USER`, `BMC_PASSWORD` | credentials |
+//! | `BMC_METHOD` | `ipmi` or `redfish`; the default is the scheme of the URL, or else `ipmi` |
+//! | `BMC_KG` | IPMI: the key K_G, if the BMC has one |
+//! | `BMC_CACHE` | IPMI: the directory of the SDR cache; the default is `~/.cache/collective` |
+//! | `BMC_PIN` | Redfish: the fingerprint of the BMC's certificate |
+//! | `BMC_SYSTEM` | Redfish: the `Id` of the system, if the BMC manages several |
+//! | `BMC_CONSOLE` | the console protocol; only `ipmi` (SOL) is built in |
 //!
-//! The answer is one line on standard output, or one line for each sensor, event or part. If something goes wrong, standard
-//! error says why. `console` connects standard input and output with the serial console until the input ends.
+//! The result goes to standard output, one line for each sensor, event or field, and errors go to standard error. `console`
+//! connects standard input and output to the serial console until the input ends.
 
 mod address;
 #[cfg(any(test, fuzzing))]
@@ -170,7 +170,7 @@ impl Access {
         let address = Address::parse(&host)?;
         let method = method.or(address.method).unwrap_or(Method::Ipmi);
         // The port of a URL is that of its own protocol.
-        let own_port = address.port.filter(|_| address.method.is_none_or(|own| own == method));
+        let own_port = if address.method.is_none_or(|own| own == method) { address.port } else { None };
         let usual_port = if method == Method::Ipmi { IPMI_PORT } else { 443 };
         // In Confluent the same attribute names the controller's network socket, such as `dedicated`.
         let port = text("BMC_PORT").filter(|port| !port.starts_with(char::is_alphabetic));

@@ -1,4 +1,4 @@
-//! The sensors and facts that somebody has asked for by name.
+//! Filters sensors and inventory fields by the names given on the command line.
 
 use super::BmcError;
 use super::model::{Inventory, Part, Quantity, SensorReport, not_read};
@@ -84,7 +84,7 @@ impl Selection {
         // A list of addresses may be incomplete; a serial number is there or not.
         let may_lack =
             !missing.is_empty() || self.0.iter().any(|name| ["mac", "processors", "accelerators"].contains(&&**name));
-        let gaps = not_read(&inventory.unread).filter(|_| may_lack);
+        let gaps = if may_lack { not_read(&inventory.unread) } else { None };
         let missing =
             (!missing.is_empty()).then(|| format!("not read: the controller gives no {}", missing.join(", ")));
         chosen.map(|(name, value)| format!("{name}: {value}")).chain(missing).chain(gaps).collect()

@@ -1,4 +1,4 @@
-//! What can be asked of a controller, in the same words and with the same answers for every protocol.
+//! Parses the command line into a task, and runs it against a BMC. The output is the same for Redfish and IPMI.
 
 use std::time::Instant;
 

@@ -1,4 +1,7 @@
-//! What the machine is: the record of the main board (FRU 0), its UUID and the controller's firmware.
+//! Inventory from FRU device 0 (Field Replaceable Unit), Get System GUID and Get Device ID.
+//!
+//! The FRU commands are in IPMI 2.0, section 34. The layout of the data is in the Platform Management FRU Information Storage
+//! Definition.
 
 use std::ops::Range;
 
@@ -101,7 +104,9 @@ impl<'a, S: Source> Record<'a, S> {
         let Some(begin) = header.get(area).filter(|begin| ![0, 0xff].contains(*begin)) else { return Ok(Vec::new()) };
         let begin = usize::from(*begin) * BLOCK_BYTES;
         let mut bytes = self.read(begin..begin + PIECE_BYTES)?;
-        if let Some(blocks) = bytes.get(1).filter(|_| bytes.len() == PIECE_BYTES) {
+        if bytes.len() == PIECE_BYTES
+            && let Some(blocks) = bytes.get(1)
+        {
             bytes.extend(self.read(begin + PIECE_BYTES..begin + usize::from(*blocks) * BLOCK_BYTES)?);
         }
         Ok(fields(bytes.get(head..).unwrap_or_default()))

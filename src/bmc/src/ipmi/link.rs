@@ -1,4 +1,4 @@
-//! The socket to one controller, and the numbers and keys that its packets carry.
+//! The UDP socket to a BMC, with the session keys, sequence numbers and duplicate detection. Dropping it closes the session.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -90,7 +90,8 @@ impl Link {
     pub(super) fn receive(&mut self, until: Instant) -> Option<Vec<u8>> {
         // The tag of a doubled answer may belong to another request by now, and a reading does not name its sensor.
         let is_new = |packet: &[u8]| self.seen.iter().all(|seen| seen != packet);
-        let read = |packet: &[u8]| Some((self.open(packet, MESSAGE).filter(|_| is_new(packet))?, packet.to_vec()));
+        let read =
+            |packet: &[u8]| if is_new(packet) { Some((self.open(packet, MESSAGE)?, packet.to_vec())) } else { None };
         let (message, packet) = self.wait(until, read)?;
         self.seen.truncate(REMEMBERED - 1);
         self.seen.push_front(packet);

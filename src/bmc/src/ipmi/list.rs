@@ -1,10 +1,9 @@
-//! The lists of a controller: the records that describe its sensors, and its events.
+//! Reads a record repository: the SDR repository or the SEL.
 //!
-//! Only a record tells the number of the next one. Most controllers count in even steps, so the next numbers are guessed
-//! and asked for together. A guess is used only when the list leads to it.
+//! The records form a linked list, in which each response has the ID of the next record. Most BMCs number records in equal
+//! steps, so the next IDs are predicted and requested in parallel. A prediction is used only if the list leads to it.
 //!
-//! A controller has one reservation for all its readers, and a new one ends the former. So none is made until the
-//! controller insists.
+//! A BMC has one reservation for all clients, and a new one cancels the previous one. So none is taken unless the BMC requires it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -81,7 +80,7 @@ pub(super) struct Records {
 impl List {
     /// Reads the list, or as much of it as can be had until then.
     pub(super) fn read(&self, source: &mut impl Source, until: Option<Instant>) -> Result<Records, BmcError> {
-        let cache = source.cache().filter(|_| self.is_kept).cloned();
+        let cache = if self.is_kept { source.cache().cloned() } else { None };
         let mut reader =
             Reader { list: self, source, until, reservation: None, first_size: 0, records: Records::default() };
         let began = Instant::now();
@@ -210,7 +209,10 @@ impl<S: Source> Reader<'_, S> {
             let reply = self.insist(id, reply)?;
             if let Some((next, bytes)) = content(&reply) {
                 // Zero is not the first record's own number.
-                let own = bytes.first_chunk().filter(|_| id == FIRST).map_or(id, |own| u16::from_le_bytes(*own));
+                let own = match bytes.first_chunk() {
+                    Some(own) if id == FIRST => u16::from_le_bytes(*own),
+                    _ => id,
+                };
                 seen.insert(own);
                 steps.note(own, next);
                 begun.push(Begun { id, next, bytes: bytes.to_vec() });
@@ -288,7 +290,9 @@ impl<S: Source> Reader<'_, S> {
     fn complete(&mut self, begun: &mut Vec<Begun>) -> Result<(), BmcError> {
         let mut refusals = BTreeMap::new();
         let (mut size, mut setbacks) = (0, 0);
-        while let Some(&piece_bytes) = PIECE_BYTES.get(size).filter(|_| setbacks < RESERVATIONS_MAX && !self.is_late())
+        while setbacks < RESERVATIONS_MAX
+            && !self.is_late()
+            && let Some(&piece_bytes) = PIECE_BYTES.get(size)
         {
             let open = begun.iter().enumerate().flat_map(|(index, record)| {
                 let length = self.list.length(&record.bytes);

@@ -1,4 +1,4 @@
-//! The commands that a session carries, and their answers.
+//! IPMI messages: encodes requests, also bridged ones for satellite controllers, and decodes responses and completion codes.
 
 use super::sdr_cache::Cache;
 use crate::BmcError;

@@ -1,11 +1,12 @@
-//! The commands of IPMI 2.0.
+//! An IPMI 2.0 client over RMCP+ (`lanplus`). This module implements the chassis commands: power, boot options and identify.
 //!
-//! ```text
-//! sensors, events, inventory, console     what the answers mean, with states, words, scale and text
-//! record, list, cache                     the descriptions of sensors, and the lists that records are in
-//! session, message                        requests and their answers
-//! login, link, packet                     keys, the socket and its packets
-//! ```
+//! | modules | purpose |
+//! |---|---|
+//! | `sensors`, `sel`, `fru`, `sol` | sensor readings, System Event Log, FRU inventory, Serial over LAN |
+//! | `states`, `sensor_types`, `scale`, `text` | decoding of discrete states, readings and strings |
+//! | `sdr`, `list`, `sdr_cache` | Sensor Data Records, and how record repositories are read and cached |
+//! | `session`, `message` | requests and responses, with pipelining and retransmission |
+//! | `rakp`, `link`, `packet` | session establishment, the UDP socket, the packet format |
 
 mod fru;
 #[cfg(any(test, fuzzing))]

@@ -1,4 +1,4 @@
-//! The packets of IPMI 2.0 over a network (RMCP+), before and after both sides have keys.
+//! The RMCP+ packet format (IPMI 2.0, section 13), with integrity and encryption for cipher suites 3 and 17.
 
 use aes::Aes128;
 use aes::cipher::{Array, BlockCipherDecrypt, BlockCipherEncrypt, KeyInit};

@@ -1,12 +1,12 @@
-//! The login: both sides agree on algorithms, and prove that they know the password.
+//! Establishes an RMCP+ session with the Remote Authenticated Key-Exchange Protocol (RAKP; IPMI 2.0, section 13).
 //!
-//! | we send | the controller answers with |
+//! | request | response |
 //! |---|---|
-//! | Open Session: a cipher suite | the suite that it takes |
-//! | RAKP 1: the user, a random number | its own random number, and its proof of the password |
-//! | RAKP 3: our proof of the password | its proof of the session's key |
+//! | Open Session: a cipher suite | the suite that the BMC accepts |
+//! | RAKP 1: user name and random number | RAKP 2: the BMC's random number and its proof of the password |
+//! | RAKP 3: the client's proof of the password | RAKP 4: the BMC's proof of the session key |
 //!
-//! Each step changes the controller's state, so a late answer is never asked for again: the login begins anew.
+//! Each step changes the BMC's state, so a RAKP message is never retransmitted: after a timeout, the handshake starts over.
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! How the byte that a sensor reads becomes a number with a unit.
+//! Converts a raw sensor reading to a value with a unit (IPMI 2.0, section 36.3).
 
 /// The units, by their numbers.
 #[rustfmt::skip]

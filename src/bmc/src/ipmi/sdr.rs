@@ -1,4 +1,4 @@
-//! What a record says about a sensor: who has it, what it is called, where it is and how it is read.
+//! Parses Sensor Data Records (SDRs; IPMI 2.0, section 43): the owner, name, entity, conversion and thresholds of a sensor.
 
 use std::time::Instant;
 
@@ -91,7 +91,10 @@ pub(super) fn describe(record: &[u8]) -> Option<Vec<Sensor>> {
     let scale = if kind == FULL { Scale::read(part(record, 20)?) } else { None };
     // A sensor with states measures something only if it has a unit.
     let scale = scale.filter(|scale| class.reading == THRESHOLD || !scale.unit.is_empty());
-    let limits = scale.as_ref().filter(|_| class.reading == THRESHOLD).and_then(|scale| limits(record, scale));
+    let limits = match &scale {
+        Some(scale) if class.reading == THRESHOLD => limits(record, scale),
+        _ => None,
+    };
     let owner = Owner::read(address, more);
     // One record may stand for several sensors with numbers in a row.
     let [sharing, first] = sharing_at.map_or(Some([0, 0]), |at| part(record, at))?;
@@ -148,7 +151,7 @@ fn place(entity: u8, instance: u8) -> String {
 fn limits(record: &[u8], scale: &Scale) -> Option<Limits> {
     let ([known], [_, high_critical, high_warning, _, low_critical, low_warning]) =
         (part(record, 18)?, part(record, 36)?);
-    let limit = |bit: u8, raw: u8| scale.value(raw).filter(|_| known >> bit & 1 == 1);
+    let limit = |bit: u8, raw: u8| if known >> bit & 1 == 1 { scale.value(raw) } else { None };
     (scale.value(1)? < scale.value(2)?).then(|| Limits {
         low_warning: limit(0, low_warning),
         low_critical: limit(1, low_critical),

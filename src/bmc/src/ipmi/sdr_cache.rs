@@ -1,7 +1,7 @@
-//! The records about a controller's sensors, kept in a file: reading them takes twice as long as reading the sensors.
+//! An on-disk cache of a BMC's SDR repository, which takes twice as long to read as the sensors themselves.
 //!
-//! The file has a line of hexadecimal digits for its stamp, one for each record or its beginning, and a last line. Nothing depends on it: if
-//! it cannot be read or written, the controller is asked.
+//! The file has a hexadecimal line for the repository's timestamp, one for each complete or partial record, and an end marker.
+//! It is optional: if it cannot be read or written, the records come from the BMC.
 
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The event log, in words and with the times at which its events happened.
+//! Reads, decodes and clears the System Event Log (SEL; IPMI 2.0, sections 31 and 32), and corrects its timestamps.
 
 use std::time::{Duration, Instant, SystemTime};
 
@@ -156,7 +156,10 @@ fn find(sensors: &[Sensor], owner: Owner, number: u8, subject: u8) -> Option<&Se
         let key = (address, owner.unit, number, subject);
         sensors.iter().find(|it| (it.owner.address, it.owner.unit, it.number, it.class.subject) == key)
     };
-    of(owner.address).or_else(|| of(CONTROLLER).filter(|_| owner.is_software()))
+    match of(owner.address) {
+        None if owner.is_software() => of(CONTROLLER),
+        found => found,
+    }
 }
 
 /// Returns the name of a sensor, with its place if one in another place has the same.
@@ -182,8 +185,11 @@ fn details(class: Class, [uses, second, third]: [u8; 3], sensor: Option<&Sensor>
         (THRESHOLD, _, (TRIGGER, _)) => {
             let scale = sensor?.scale.as_ref()?;
             let shown = |raw| Some(format!("{} {}", (scale.value(raw)? * 1e3).round() / 1e3 + 0.0, scale.unit));
-            let limit = shown(third).filter(|_| uses.1 == TRIGGER).map(|limit| format!(", limit {}", limit.trim()));
-            Some(format!("reading {}{}", shown(second)?.trim(), limit.unwrap_or_default()))
+            let limit = match shown(third) {
+                Some(limit) if uses.1 == TRIGGER => format!(", limit {}", limit.trim()),
+                _ => String::new(),
+            };
+            Some(format!("reading {}{limit}", shown(second)?.trim()))
         }
         (SPECIFIC, FIRMWARE, (DETAIL, _)) => {
             let words: &[&str] = if state == 0 { &FIRMWARE_ERRORS } else { &FIRMWARE_STEPS };

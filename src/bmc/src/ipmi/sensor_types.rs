@@ -1,7 +1,7 @@
-//! The states that the standard defines for sensors, in words, and how bad each is.
+//! Descriptions and severities of the generic and sensor-specific event offsets (IPMI 2.0, section 42).
 //!
-//! The place of a state in its list is its number. The standard does not rate them: a part that has failed is critical here,
-//! and one that still works but needs somebody is a warning.
+//! The index in a table is the offset. The specification assigns no severities: here a failed component is critical, and one that
+//! works but needs attention is a warning.
 
 use crate::model::{Severity, State};
 

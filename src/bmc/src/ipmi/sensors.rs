@@ -1,4 +1,4 @@
-//! The readings of the sensors, as parts of the machine.
+//! Reads all sensors that the SDRs describe (Get Sensor Reading), and converts them to the model.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,7 +30,10 @@ pub(super) fn read_all(source: &mut impl Source) -> Result<SensorReport, BmcErro
     let mut report = SensorReport { unread, ..SensorReport::default() };
     let readings = ask(source, sensors.iter().map(|sensor| Some(request(sensor, READING, &[]))))?;
     let uneven = sensors.iter().zip(&readings).map(|(sensor, reading)| {
-        let raw = reading.good()?.first().filter(|_| sensor.scale.as_ref().is_some_and(|scale| scale.is_uneven()))?;
+        if !sensor.scale.as_ref()?.is_uneven() {
+            return None;
+        }
+        let raw = reading.good()?.first()?;
         Some(request(sensor, FACTORS, &[*raw]))
     });
     let factors = ask(source, uneven)?;

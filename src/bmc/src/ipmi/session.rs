@@ -1,4 +1,4 @@
-//! A session with one controller: it carries requests, several at once, and sends again what is lost.
+//! An authenticated IPMI session. It pipelines requests, retransmits lost ones, and adapts its window to the BMC.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};

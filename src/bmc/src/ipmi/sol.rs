@@ -1,6 +1,6 @@
-//! The serial console of a machine, through a session with its controller (Serial over LAN).
+//! Serial over LAN (SOL; IPMI 2.0, section 15): relays the node's serial console over a session.
 //!
-//! Each packet has a number, and the other side confirms it. At most one of ours is under way.
+//! Each packet has a sequence number and is acknowledged. At most one outgoing packet is unacknowledged at a time.
 
 use std::io::Write;
 use std::os::fd::BorrowedFd;

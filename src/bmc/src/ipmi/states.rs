@@ -1,4 +1,4 @@
-//! What the bits of a reading and the number in an event mean for a class of sensors.
+//! Interprets the state bits of a reading and the offset of an event, by sensor type and event/reading type.
 
 use super::sensor_types::{self, LIMITS, States};
 use crate::model::{Kind, Severity, State};

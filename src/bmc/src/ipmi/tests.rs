@@ -1,4 +1,4 @@
-//! The client against a controller that behaves, and against ones that do not.
+//! Tests of the IPMI client against a fake BMC that can lose, repeat and reject packets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
@@ -210,9 +210,9 @@ fn serve(socket: &UdpSocket, fake: &Mutex<Fake>) {
         if fake.loses_once.contains(&kind) {
             fake.loses_once.retain(|lost| *lost != kind);
         } else if kind > CONSOLE || fake.loses.is_none_or(|every| count % every != 0) {
-            let sealed = keys.as_ref().filter(|_| kind == 0 || kind == CONSOLE);
+            let sealed = if kind == 0 || kind == CONSOLE { keys.as_ref() } else { None };
             let packet = encode(kind, (0, count as u32), &answer, sealed, [7; 16]);
-            let echo = (kind == 0 && fake.is_echoed).then(|| sent.insert(answer[4], packet.clone())).flatten();
+            let echo = if kind == 0 && fake.is_echoed { sent.insert(answer[4], packet.clone()) } else { None };
             for packet in echo.into_iter().chain([packet]) {
                 socket.send_to(&packet, client).expect("loopback");
             }

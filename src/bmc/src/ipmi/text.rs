@@ -1,4 +1,4 @@
-//! The texts in records, in the four encodings that IPMI has.
+//! Decodes the strings in SDRs and FRU data, in the four encodings of the type/length byte.
 
 /// Decodes a text. `kind` is the byte before it, whose two highest bits name the encoding.
 ///

@@ -1,4 +1,4 @@
-//! The events of a machine, their order and their lines.
+//! Event log entries: timestamps, ordering and output format.
 
 use std::fmt;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What a machine is. Values that nobody has filled in cannot be put into these types.
+//! Hardware inventory: model, serial number, UUID, MAC addresses. The constructors reject factory placeholders.
 
 use std::fmt;
 

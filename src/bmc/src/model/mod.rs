@@ -1,4 +1,4 @@
-//! One report of a machine. The protocols fill it and judge nothing; what is printed is decided here.
+//! The protocol-independent model of a node. The Redfish and IPMI clients fill it in; health rules and output formats live here.
 
 mod events;
 mod inventory;

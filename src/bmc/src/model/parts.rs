@@ -1,4 +1,4 @@
-//! The parts of a machine, their states, and what `sensors` and `health` say about them.
+//! Components and sensors with their readings, thresholds and health, and the output of `sensors` and `health`.
 
 use std::collections::BTreeMap;
 
@@ -193,7 +193,9 @@ impl SensorReport {
         let mut counts = BTreeMap::new();
         let mut parts = self.parts.clone();
         for part in &mut parts {
-            if let Some(place) = part.place.as_ref().filter(|_| places.contains_key(&part.name)) {
+            if places.contains_key(&part.name)
+                && let Some(place) = &part.place
+            {
                 part.name = format!("{} ({})", part.name, one_line(place));
             }
             let count = counts.entry(part.name.clone()).or_insert(0_usize);

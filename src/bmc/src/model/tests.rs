@@ -1,4 +1,4 @@
-//! The rules that hold for both protocols.
+//! Tests of the health and inventory rules that apply to both protocols.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! What a machine starts from next.
+//! Reads and sets the boot source override: the device, persistence and mode of the next boot.
 
 use serde_json::{Value, json};
 
@@ -81,8 +81,9 @@ fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, 
     let usual = names.first().copied().unwrap_or("None");
     let places = ["/Boot/BootSourceOverrideTarget@Redfish.AllowableValues", "/Boot/BootSourceOverrideSupported"];
     let mut lists = [document, system].into_iter().flat_map(|owner| places.map(|place| owner.texts(place)));
-    let Some(known) = lists.find(|known| !known.is_empty()).filter(|_| boot.device != Device::Default) else {
-        return Ok(usual);
+    let known = match lists.find(|known| !known.is_empty()) {
+        Some(known) if boot.device != Device::Default => known,
+        _ => return Ok(usual),
     };
     let knows = |name: &str| known.iter().any(|known| known == name);
     // There `Cd` is a drive that hardly any machine has, and the virtual one is at USB.

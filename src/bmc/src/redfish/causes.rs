@@ -1,4 +1,4 @@
-//! Where else the cause of a bad verdict may be, when none of the usual parts explains it.
+//! Searches further components for faults: PCIe cards, NICs, batteries, vendor-specific storage, and empty bays marked as bad.
 
 use super::document::{Document, Fields as _};
 use super::family::System;

@@ -1,7 +1,7 @@
-//! An encrypted connection to a controller whose certificate is known by its fingerprint.
+//! A TLS connection to a BMC whose certificate is pinned by its fingerprint.
 //!
-//! Controllers sign their certificates themselves, so no authority vouches for them. Nothing is sent before the fingerprint
-//! has been compared: otherwise whoever answers at the address gets the password.
+//! BMC certificates are self-signed, so no CA can validate them. Nothing is sent before the fingerprint matches, because whoever
+//! answers at the address would otherwise receive the password.
 
 use std::io::{self, BufReader, ErrorKind, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs as _};
@@ -41,8 +41,8 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Connects to a controller that has the expected certificate. Changes the offer if it needs another one.
-    pub(super) fn open(access: &Access, offer: &mut Offer, timeouts: Duration) -> Result<Self, BmcError> {
-        let (stream, certificate) = shake_hands(access, offer, timeouts)?;
+    pub(super) fn open(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<Self, BmcError> {
+        let (stream, certificate) = shake_hands(access, offer, timeout)?;
         let is_expected = access.pin.as_ref().is_some_and(|pin| is_pin_of(pin, &certificate));
         if !is_expected {
             let found = fingerprint(&certificate);
@@ -58,9 +58,9 @@ impl Connection {
     }
 
     /// Sends a request and returns its answer.
-    pub(super) fn exchange(&mut self, request: &[u8], timeouts: Duration) -> io::Result<Answer> {
+    pub(super) fn exchange(&mut self, request: &[u8], timeout: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();
-        tls.sock.until = Instant::now() + timeouts;
+        tls.sock.until = Instant::now() + timeout;
         // Everything that is waiting in the system when this process dies must die with it: the next manager may already act
         // when a cut cable is mended.
         rustix::net::sockopt::set_socket_linger(&tls.sock.socket, Some(Duration::ZERO))?;
@@ -94,8 +94,8 @@ fn is_pin_of(pin: &str, certificate: &[u8]) -> bool {
 }
 
 /// Connects and agrees on keys. Returns the certificate that the other side has proved to own.
-fn shake_hands(access: &Access, offer: &mut Offer, timeouts: Duration) -> Result<(Stream, Vec<u8>), BmcError> {
-    let mut outcome = agree(access, *offer, timeouts)?;
+fn shake_hands(access: &Access, offer: &mut Offer, timeout: Duration) -> Result<(Stream, Vec<u8>), BmcError> {
+    let mut outcome = agree(access, *offer, timeout)?;
     // A short key shows only when its signature cannot be checked, or when it cannot make the one that was asked for.
     let may_be_short = matches!(
         outcome,
@@ -103,7 +103,7 @@ fn shake_hands(access: &Access, offer: &mut Offer, timeouts: Duration) -> Result
     );
     if may_be_short
         && *offer == Offer::Usual
-        && let Ok(Ok(stream)) = agree(access, Offer::ForShortKey, timeouts)
+        && let Ok(Ok(stream)) = agree(access, Offer::ForShortKey, timeout)
     {
         (*offer, outcome) = (Offer::ForShortKey, Ok(stream));
     }
@@ -113,11 +113,11 @@ fn shake_hands(access: &Access, offer: &mut Offer, timeouts: Duration) -> Result
 }
 
 /// Makes one handshake. The inner error is one of TLS.
-fn agree(access: &Access, offer: Offer, timeouts: Duration) -> Result<Result<Stream, TlsError>, BmcError> {
+fn agree(access: &Access, offer: Offer, timeout: Duration) -> Result<Result<Stream, TlsError>, BmcError> {
     let unreachable = |error: io::Error| BmcError::Silent(format!("{}: {error}", access.host));
     let mut failed = BmcError::silent();
     for address in (access.host.as_str(), access.port).to_socket_addrs().map_err(unreachable)? {
-        let socket = match TcpStream::connect_timeout(&address, CONNECTS_WITHIN.min(timeouts)) {
+        let socket = match TcpStream::connect_timeout(&address, CONNECTS_WITHIN.min(timeout)) {
             Ok(socket) => socket,
             Err(error) if error.kind() == ErrorKind::TimedOut => continue,
             Err(error) => {
@@ -127,7 +127,7 @@ fn agree(access: &Access, offer: Offer, timeouts: Duration) -> Result<Result<Str
         };
         // Requests are small, and each waits for its answer.
         let _ = socket.set_nodelay(true);
-        let socket = Bounded { socket, until: Instant::now() + timeouts };
+        let socket = Bounded { socket, until: Instant::now() + timeout };
         let config = Arc::new(config(offer).map_err(refused)?);
         let client = ClientConnection::new(config, ServerName::from(address.ip())).map_err(refused)?;
         let mut stream = StreamOwned::new(client, socket);

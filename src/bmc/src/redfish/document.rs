@@ -1,4 +1,4 @@
-//! The fields of a document. Each may be missing, null or of another type than the standard says.
+//! Lenient accessors for the properties of a Redfish resource. Any property may be missing, null or of the wrong type.
 
 use std::ops::Deref;
 

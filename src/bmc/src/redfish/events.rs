@@ -1,4 +1,4 @@
-//! The entries of a log: their order, their times and their repeats.
+//! Converts `LogEntry` resources to events: ordering, timestamps, duplicates and repeat counts.
 
 use std::time::SystemTime;
 

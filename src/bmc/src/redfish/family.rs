@@ -1,6 +1,7 @@
-//! The chassis and controllers that belong to a machine.
+//! Decides which systems, chassis and managers belong to a node.
 //!
-//! Services link them from the machine, to the machine, or not at all.
+//! BMCs link them from the system, to the system, or not at all. Whatever cannot be assigned to a node is shown for all nodes of
+//! the BMC, or reported as not read.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! Feeds any bytes to what reads a service's answers, documents and certificates. Nothing here may panic or go on for ever.
+//! Fuzz entry points for HTTP responses, Redfish resources and certificates. No input may cause a panic or an endless loop.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,7 @@
-//! How well a machine is, and which part is the cause if it is not.
+//! Determines the health of a node, and the components that cause a bad status.
 //!
-//! A machine's own verdict is not enough: many say `OK` with a failed disk or supply. And when it is bad, it names no part.
+//! The system's `HealthRollup` is not enough: many BMCs report `OK` with a failed drive or power supply, and a bad rollup names no
+//! component.
 
 use serde_json::Value;
 

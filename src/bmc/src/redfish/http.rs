@@ -1,4 +1,4 @@
-//! Answers of HTTP/1.1, read from a service that may send anything.
+//! Reads HTTP/1.1 responses from an untrusted server, with limits on the size of header and body.
 
 use std::io::{self, BufRead, ErrorKind, Read as _};
 
@@ -53,7 +53,10 @@ impl Answer {
         let mut words = first.split(' ');
         let version = words.next().unwrap_or_default();
         let status = words.next().and_then(|status| status.parse().ok()).filter(|status| (100..600).contains(status));
-        let status = status.filter(|_| version.starts_with("HTTP/1.")).ok_or_else(nonsense)?;
+        let status = match status {
+            Some(status) if version.starts_with("HTTP/1.") => status,
+            _ => return Err(nonsense()),
+        };
         let mut headers = Vec::new();
         loop {
             let line = read_line(&mut head)?;

@@ -1,4 +1,4 @@
-//! What the machine is.
+//! Reads the hardware inventory: model, serial number, processors, accelerators, memory and MAC addresses.
 
 use serde_json::Value;
 

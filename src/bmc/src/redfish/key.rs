@@ -1,7 +1,7 @@
-//! Checks that the other side owns the key of its certificate, and nothing else.
+//! A TLS certificate verifier that checks only the handshake signature.
 //!
-//! Only the fingerprint says whether it is the right certificate. So its version, dates, names and extensions do not matter,
-//! and only the key is taken from it: the usual libraries refuse many certificates that factories have made.
+//! The pinned fingerprint decides whether the certificate is trusted, so its version, validity, names and extensions are ignored.
+//! Only the public key is parsed, because standard X.509 libraries reject many factory certificates.
 
 use ring::signature::{
     RSA_PKCS1_1024_8192_SHA256_FOR_LEGACY_USE_ONLY, RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY, UnparsedPublicKey,
@@ -75,7 +75,9 @@ impl OwnerOnly {
             SignatureScheme::RSA_PKCS1_SHA512 => Some(&RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY),
             _ => None,
         };
-        let is_valid = if let Some(algorithm) = short.filter(|_| key.algorithm == *alg_id::RSA_ENCRYPTION) {
+        let is_valid = if key.algorithm == *alg_id::RSA_ENCRYPTION
+            && let Some(algorithm) = short
+        {
             UnparsedPublicKey::new(algorithm, &key.bytes).verify(message, signature).is_ok()
         } else {
             let named = self.algorithms.mapping.iter().filter(|(name, _)| *name == scheme);

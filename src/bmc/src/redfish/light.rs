@@ -1,4 +1,4 @@
-//! The identification light.
+//! Controls the identify LED, through `LocationIndicatorActive` or the older `IndicatorLED`.
 
 use serde_json::{Value, json};
 
@@ -30,10 +30,12 @@ pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), BmcErro
         (Light::Blink, false) => &["Blinking", "Lit"],
         (Light::Off, false) => &["Off"],
     };
-    let older = states.iter().filter(|_| place.at("/IndicatorLED").is_some());
-    let mut changes: Vec<_> = older.map(|state| json!({ "IndicatorLED": state })).collect();
+    let mut changes = Vec::new();
     if place.at("/LocationIndicatorActive").is_some() {
-        changes.insert(0, json!({ "LocationIndicatorActive": light != Light::Off }));
+        changes.push(json!({ "LocationIndicatorActive": light != Light::Off }));
+    }
+    if place.at("/IndicatorLED").is_some() {
+        changes.extend(states.iter().map(|state| json!({ "IndicatorLED": state })));
     }
     let mut reply = Reply::Done;
     for change in changes {

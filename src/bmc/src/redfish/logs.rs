@@ -1,4 +1,4 @@
-//! Which of a controller's logs has the machine's events.
+//! Selects the `LogService` that holds the node's hardware events, and merges logs that overlap.
 
 use std::collections::{BTreeMap, BTreeSet};
 

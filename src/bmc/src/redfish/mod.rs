@@ -1,7 +1,7 @@
-//! Redfish: JSON over HTTPS.
+//! A Redfish client. This module selects the node's `ComputerSystem` and implements `Controller` for it.
 //!
-//! Only the fields that are needed are read, and each may be missing. Real services differ from the standard in so many ways
-//! that a strict reader would refuse most of them.
+//! Responses are read as untyped JSON, and every property is optional. Real BMCs deviate from the schemas in so many ways that a
+//! strict parser would reject most of them.
 
 mod boot;
 mod causes;

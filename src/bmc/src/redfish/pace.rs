@@ -1,7 +1,7 @@
-//! How many requests a controller gets at a time.
+//! Adapts the number of concurrent requests to a BMC.
 //!
-//! It begins with a few. More are sent only while many documents wait and the controller answers several as quickly as one.
-//! One that gets slower gets fewer, and one that refuses or drops a request gets one at a time from then on.
+//! It starts low, and grows only while many resources are pending and the latency stays flat. It shrinks when the latency rises,
+//! and stays at one after the BMC has rejected or dropped a request.
 
 use std::time::Duration;
 

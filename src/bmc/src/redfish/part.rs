@@ -1,4 +1,4 @@
-//! One part, as a document or an entry of a list describes it.
+//! Converts one resource or array entry to a component: name, location, health, reading and thresholds.
 
 use serde_json::Value;
 

@@ -1,4 +1,4 @@
-//! The power of a machine.
+//! Power state and power control, through the `ComputerSystem.Reset` action.
 
 use std::time::Instant;
 

@@ -1,10 +1,10 @@
-//! Sensors, fans and power supplies.
+//! Reads the sensors, fans and power supplies of each chassis.
 //!
-//! | kind of documents | cost | read |
+//! | resources | requests | when they are read |
 //! |---|---|---|
-//! | `Thermal` and `Power`, with lists in them | two requests | always |
-//! | `Sensors`, with a document for each | up to some hundred | for what the lists lack or get wrong; the others if there is time |
-//! | `ThermalSubsystem` and `PowerSubsystem` | one for each fan and supply | if the lists have none; leak detectors always |
+//! | `Thermal` and `Power`, with arrays of readings | two | always |
+//! | `Sensors`, with a resource for each | up to several hundred | for what the arrays lack or get wrong; the rest if there is time |
+//! | `ThermalSubsystem` and `PowerSubsystem` | one for each fan and supply | if the arrays have none; leak detectors always |
 
 use std::collections::{BTreeMap, BTreeSet};
 

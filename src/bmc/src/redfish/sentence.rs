@@ -1,4 +1,4 @@
-//! What an entry of a log says, in words.
+//! Builds the message and severity of a `LogEntry`, also for entries that hold only raw IPMI event data.
 
 use serde_json::Value;
 
@@ -84,12 +84,16 @@ fn sensor_of(entry: &Value) -> Option<String> {
 /// Returns what the three bytes of an IPMI event mean, such as `0x07FFFF`. A fourth before them has the kind of reading.
 fn meaning(entry: &Value) -> Option<(String, Severity)> {
     // Other codes belong to other kinds of readings.
-    entry.text("/EntryCode").filter(|code| matches!(*code, "Assert" | "Deassert"))?;
+    if !matches!(entry.text("/EntryCode"), Some("Assert" | "Deassert")) {
+        return None;
+    }
     let kind = plain(entry.text("/SensorType")?);
     let subject = (1..).zip(SUBJECTS).find(|(_, name)| plain(name) == kind)?.0;
     let digits = ["/Message", "/MessageId"].into_iter().find_map(|place| entry.text(place)?.strip_prefix("0x"))?;
-    let [reading, data @ ..] =
-        u32::from_str_radix(digits, 16).ok().filter(|_| matches!(digits.len(), 6 | 8))?.to_be_bytes();
+    if !matches!(digits.len(), 6 | 8) {
+        return None;
+    }
+    let [reading, data @ ..] = u32::from_str_radix(digits, 16).ok()?.to_be_bytes();
     ipmi::meaning(subject, (digits.len() == 8).then_some(reading & 0x7f), data)
 }
 

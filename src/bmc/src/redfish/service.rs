@@ -1,4 +1,4 @@
-//! Requests to a Redfish service: login, redirects, versions of resources, tasks, and services that are not ready.
+//! Sends requests to a Redfish service: authentication and sessions, redirects, ETags, tasks, retries and parallel reads.
 
 use std::io::ErrorKind;
 use std::ops::Deref;
@@ -34,9 +34,10 @@ impl Resource {
         // Members in a list may lack the link to themselves, by which others name them.
         let list = bare(path.split('?').next().unwrap_or(path));
         for member in json.get_mut("Members").and_then(Value::as_array_mut).into_iter().flatten() {
-            let link = member.text("/Id").filter(|_| link_of(member).is_none()).map(|id| format!("{list}/{id}"));
-            if let (Some(link), Some(fields)) = (link, member.as_object_mut())
-                && is_expanded(path)
+            if is_expanded(path)
+                && link_of(member).is_none()
+                && let Some(link) = member.text("/Id").map(|id| format!("{list}/{id}"))
+                && let Some(fields) = member.as_object_mut()
             {
                 fields.insert("@odata.id".to_owned(), link.into());
             }
@@ -205,8 +206,8 @@ impl<'a> Service<'a> {
             return paths.iter().map(|path| (*path, Err(BmcError::Login))).collect();
         }
         self.access.interrupt.halt_if_received();
-        let timeouts = self.time_left();
-        if timeouts < self.access.timeouts.answer / 4 {
+        let timeout = self.time_left();
+        if timeout < self.access.timeouts.answer / 4 {
             return paths.iter().map(|path| (*path, Err(too_late()))).collect();
         }
         let mut pace = self.pace.unwrap_or_else(|| Pace::new(Duration::ZERO));
@@ -215,7 +216,7 @@ impl<'a> Service<'a> {
             return vec![(path, self.read_alone(path))];
         }
         let began = Instant::now();
-        let outcomes = self.ask_together(now, pace.connects_within().min(timeouts), timeouts);
+        let outcomes = self.ask_together(now, pace.connects_within().min(timeout), timeout);
         pace.answered(now.len(), began.elapsed(), later.len());
         let connected = outcomes.iter().flatten().count();
         if connected < now.len() {
@@ -251,7 +252,7 @@ impl<'a> Service<'a> {
         &mut self,
         paths: &[&str],
         connects_within: Duration,
-        timeouts: Duration,
+        timeout: Duration,
     ) -> Vec<Option<Result<Answer, ErrorKind>>> {
         let (access, offer, token) = (self.access, self.offer, self.session.as_ref().map(|session| &*session.token));
         let ask = move |path: &str, mut kept: Option<Connection>| {
@@ -261,7 +262,7 @@ impl<'a> Service<'a> {
                 let is_new = kept.is_none();
                 let open = || Connection::open(access, &mut { offer }, connects_within).ok();
                 let mut connection = kept.take().or_else(open)?;
-                match connection.exchange(request.as_bytes(), timeouts) {
+                match connection.exchange(request.as_bytes(), timeout) {
                     Ok(answer) => {
                         let kept = answer.keeps_open.then_some(connection);
                         return Some((Ok(answer), kept));
@@ -387,13 +388,13 @@ impl<'a> Service<'a> {
     }
 
     /// Sends a request, logs in if the service wants a session, and follows redirects.
-    fn send_within(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
+    fn send_within(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
         let mut path = local(self.access, path)?;
         for _ in 0..=REDIRECTS_MAX {
-            let mut answer = self.request(&path, call, timeouts)?;
+            let mut answer = self.request(&path, call, timeout)?;
             if answer.status == 401 && self.session.is_none() && !takes_passwords(&answer) {
                 self.log_in()?;
-                answer = self.request(&path, call, timeouts)?;
+                answer = self.request(&path, call, timeout)?;
             }
             match answer.status {
                 401 | 403 => return Err(self.turned_away(&answer, answer.status == 401).into()),
@@ -420,20 +421,20 @@ impl<'a> Service<'a> {
     }
 
     /// Sends one request, unless the login was rejected or the process is terminating.
-    fn request(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
+    fn request(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
         if self.is_rejected {
             return Err(BmcError::Login.into());
         }
-        let connection = self.connection(timeouts)?;
+        let connection = self.connection(timeout)?;
         self.access.interrupt.halt_if_received();
-        self.exchange(connection, path, call, timeouts)
+        self.exchange(connection, path, call, timeout)
     }
 
     /// Returns an idle connection, or opens a new one.
-    fn connection(&mut self, timeouts: Duration) -> Result<Connection, BmcError> {
+    fn connection(&mut self, timeout: Duration) -> Result<Connection, BmcError> {
         match self.idle.pop() {
             Some(connection) => Ok(connection),
-            None => Connection::open(self.access, &mut self.offer, timeouts),
+            None => Connection::open(self.access, &mut self.offer, timeout),
         }
     }
 
@@ -442,14 +443,14 @@ impl<'a> Service<'a> {
         mut connection: Connection,
         path: &str,
         call: Call<'_>,
-        timeouts: Duration,
+        timeout: Duration,
     ) -> Result<Answer, Trouble> {
         let request = call.written(self.access, self.session.as_ref().map(|session| &*session.token), path);
         // The others would be idle for long, and a command must not go into one that the service has closed.
         if call.method != "GET" {
             self.idle.clear();
         }
-        match connection.exchange(request.as_bytes(), timeouts) {
+        match connection.exchange(request.as_bytes(), timeout) {
             Ok(answer) => {
                 self.idle.extend(answer.keeps_open.then_some(connection));
                 Ok(answer)
@@ -490,10 +491,10 @@ impl Drop for Service<'_> {
     fn drop(&mut self) {
         let Some(path) = self.session.as_ref().and_then(|session| session.path.clone()) else { return };
         let access = self.access;
-        let timeouts = access.timeouts.answer / 3;
+        let timeout = access.timeouts.answer / 3;
         let mut logout = access.interrupt.logout();
-        if let Ok(connection) = self.connection(timeouts) {
-            let _ = self.exchange(connection, &path, Call::DELETE, timeouts);
+        if let Ok(connection) = self.connection(timeout) {
+            let _ = self.exchange(connection, &path, Call::DELETE, timeout);
         }
         *logout = None;
     }
@@ -504,9 +505,9 @@ fn logout_on_signal(access: &Access, mut offer: Offer, token: &str, path: &str) 
     let request = Call::DELETE.written(access, Some(token), path);
     let access = access.clone();
     Box::new(move || {
-        let timeouts = access.timeouts.answer / 3;
-        if let Ok(mut connection) = Connection::open(&access, &mut offer, timeouts) {
-            let _ = connection.exchange(request.as_bytes(), timeouts);
+        let timeout = access.timeouts.answer / 3;
+        if let Ok(mut connection) = Connection::open(&access, &mut offer, timeout) {
+            let _ = connection.exchange(request.as_bytes(), timeout);
         }
     })
 }

@@ -1,8 +1,8 @@
-//! The documents that were read so far, and those that are wanted next.
+//! A cache of Redfish resources that fetches on demand.
 //!
-//! A reader is a plain function of the tree. It asks for documents as if all were there, and gets none for those that are
-//! not. [`Tree::gather`] fetches these side by side and runs the reader again, until it misses nothing. So each document is
-//! read once, and no reader deals with connections.
+//! A reader is a plain function of the cache. It looks resources up as if all were present, and gets `None` for the others.
+//! [`Tree::gather`] fetches those in parallel and runs the reader again, until nothing is missing. So each resource is fetched
+//! once, and readers do no I/O.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -259,7 +259,8 @@ impl Tree {
 
     /// Returns the first page of a list: with its members if that works, and else as it is.
     fn expanded<'a>(&'a self, link: &'a str) -> Option<Document<'a>> {
-        let query = self.settled(|| self.root())?.and_then(expansion).filter(|_| !link.contains(['?', '#']));
+        let root = self.settled(|| self.root())?;
+        let query = if link.contains(['?', '#']) { None } else { root.and_then(expansion) };
         let path = query.map(|query| format!("{link}?$expand={query}"));
         if let Some(path) = path.filter(|path| !self.expands_badly.get() || self.found.contains_key(path)) {
             match self.answer(&path, false)? {

@@ -1,4 +1,4 @@
-//! Single requests to a service, as they are written, and its refusals in words.
+//! Serializes HTTP requests, checks that links stay on the same BMC, and extracts messages from error responses.
 
 use data_encoding::BASE64;
 use serde_json::Value;

@@ -55,7 +55,7 @@ impl Found {
             let is_about_member = [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Failure].contains(&error.code);
             return (!is_about_member).then(|| Self::new(STATE_UNKNOWN, &error.message));
         }
-        let verdict = status.and_then(|status| VERDICTS.get(status)).filter(|_| monitor == HEALTH);
+        let verdict = if monitor == HEALTH { status.and_then(|status| VERDICTS.get(status)) } else { None };
         Some(match (verdict, status?) {
             (Some(verdict), 0) => Self::new(verdict, ""),
             (Some(verdict), _) => Self::new(verdict, &printed.replace(&format!("{verdict}: "), "")),

@@ -1,4 +1,4 @@
-//! Faults and parts that the usual documents do not show.
+//! Tests of faults and components that the usual resources do not show.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! A Redfish service on loopback that misbehaves as a test wants.
+//! A fake Redfish service on loopback, whose responses a test can override.
 
 use std::collections::BTreeMap;
 use std::io::{BufReader, ErrorKind, Read as _, Write as _};

@@ -1,4 +1,4 @@
-//! A certificate is public: only its key proves who answers.
+//! Tests that a server must own the private key of the pinned certificate.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Logs that repeat, copy and hide their events.
+//! Tests of logs with repeated, copied or hidden entries.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! What is read of machines whose documents are arranged as real ones are.
+//! Tests of sensors, health, logs and inventory with resource trees laid out like those of real BMCs.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! The client against services that misbehave as real ones do.
+//! Tests of the Redfish client against a fake service with the quirks of real BMCs.
 
 mod boards;
 mod causes;

@@ -1,4 +1,4 @@
-//! How documents are asked for, and what becomes of those that a service does not give.
+//! Tests of how resources are requested, and of failed requests.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ fn a_list_comes_with_its_members_or_else_each_document_is_read_once() {
         let fake = many(move |request, state| {
             let members = (0..COUNT).map(|at| state.documents.get(&format!("/redfish/v1/S/{at}")));
             let list = json!({ "Members": members.collect::<Vec<_>>() });
-            answer(refusal.unwrap_or(200), &list).filter(|_| request.path == "/redfish/v1/S?$expand=.")
+            if request.path == "/redfish/v1/S?$expand=." { answer(refusal.unwrap_or(200), &list) } else { None }
         });
         assert_eq!(ask(&fake, "sensors"), said(&all()), "{refusal:?}");
         let mut read = fake.state().read.clone();
@@ -50,7 +50,7 @@ fn a_controller_that_serves_one_connection_or_is_overrun_is_read_all_the_same() 
     assert_eq!(ask(&fake, "sensors"), said(&all()));
     for refusal in [401, 429, 503] {
         let mut refusal = Some(refusal);
-        let fake = many(move |request, _| status(refusal.take_if(|_| request.path.ends_with("/S/2"))?));
+        let fake = many(move |request, _| if request.path.ends_with("/S/2") { status(refusal.take()?) } else { None });
         assert_eq!(ask(&fake, "sensors"), said(&all()));
     }
 }
@@ -59,7 +59,7 @@ fn a_controller_that_serves_one_connection_or_is_overrun_is_read_all_the_same() 
 fn what_could_not_be_read_is_named_and_a_failure_is_not_ok() {
     let failure = "not read: S/3 (the controller refuses with status 500)";
     for (refusal, line, health) in [(404, "not read: S/3", ("ok; ", 0)), (500, failure, ("unknown: ", 3))] {
-        let fake = many(move |request, _| status(refusal).filter(|_| request.path.ends_with("/S/3")));
+        let fake = many(move |request, _| if request.path.ends_with("/S/3") { status(refusal) } else { None });
         assert_eq!(ask(&fake, "sensors"), said(&format!("{}\n{line}", all().replace("T3: 3 V\n", ""))));
         assert_eq!(ask(&fake, "health"), Ok((format!("{}{line}\n", health.0), health.1)));
     }
@@ -67,7 +67,7 @@ fn what_could_not_be_read_is_named_and_a_failure_is_not_ok() {
 
 #[test]
 fn no_other_log_is_cleared_if_the_right_one_cannot_be_read() {
-    let fake = Fake::start(|request, _| status(500).filter(|_| request.path.ends_with("/SEL")));
+    let fake = Fake::start(|request, _| if request.path.ends_with("/SEL") { status(500) } else { None });
     put(&fake, &format!("{OWN}/LogServices"), json!({ "Members": [link("SEL"), link("EventLog")] }));
     put(&fake, "EventLog", json!({ "Entries": put_all(&fake, "E", [json!({ "Message": "Hello" })]) }));
     assert!(trouble(ask(&fake, "events clear")).contains("500"));
@@ -110,7 +110,9 @@ fn a_refusal_has_the_words_of_the_controller() {
 
 #[test]
 fn answers_are_asked_for_without_compression() {
-    let fake = Fake::start(|request, _| status(406).filter(|_| request.header("accept-encoding") != Some("identity")));
+    let fake = Fake::start(
+        |request, _| if request.header("accept-encoding") == Some("identity") { None } else { status(406) },
+    );
     assert_eq!(ask(&fake, "power"), said("off"));
 }
 
