@@ -13,7 +13,7 @@ use super::commands::console::ConsoleArgs;
 use super::commands::data::RangeAction;
 use super::commands::export::ExportArgs;
 use super::commands::hardware::{
-    AliveArgs, EventlogArgs, InventoryArgs, MachineArgs, PowerArgs, SensorsArgs, SetbootArgs, ShellArgs,
+    AliveArgs, EventlogArgs, FirmwareArgs, InventoryArgs, MachineArgs, PowerArgs, SensorsArgs, SetbootArgs, ShellArgs,
 };
 use super::commands::hooks::HooksAction;
 use super::commands::import::ImportArgs;
@@ -226,6 +226,8 @@ pub(super) enum Command {
     Eventlog(EventlogArgs),
     /// Show models, serial numbers and parts of machines, or store them as attributes
     Inventory(InventoryArgs),
+    /// List the firmware versions of nodes
+    Firmware(FirmwareArgs),
     /// Say which machines answer on the network
     Alive(AliveArgs),
     /// Run a command on machines, through ssh from their managers

@@ -248,6 +248,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Health(args) => hardware::act(cx, "health", args),
         Command::Eventlog(args) => hardware::eventlog(cx, args),
         Command::Inventory(args) => hardware::inventory(cx, args),
+        Command::Firmware(args) => hardware::firmware(cx, args),
         Command::Alive(args) => hardware::alive(cx, args),
         Command::Shell(args) => hardware::shell(cx, args),
         Command::Bmcreset(args) => hardware::act(cx, "bmcreset", args),
