@@ -282,3 +282,16 @@ fn a_critical_machine_decides_the_exit_code_beside_a_silent_one() {
         assert_eq!(site.run(&["health", nodes]).code, code, "{nodes}");
     }
 }
+
+#[test]
+fn firmware_folds_identical_nodes_and_never_runs_an_update() {
+    let site = site_with("n[1-3]");
+    action(std::slice::from_ref(&site), "firmware", "echo updated", "");
+    for (node, bios) in [("n1", "BIOS: 2"), ("n2", "BIOS: 1"), ("n3", "BIOS: 2")] {
+        says(&site, &format!("{node}.firmware"), &[bios, "BMC: 7"]);
+    }
+    let folded = site.ok(&["firmware", "n[1-3]", "--fold"]);
+    assert_eq!(folded, "n[1,3]: BIOS: 2\nn[1,3]: BMC: 7\nn2: BIOS: 1\nn2: BMC: 7\n");
+    assert_eq!(confluent(&site, "nodefirmware n2 list").good(), "n2: BIOS: 1\nn2: BMC: 7\n");
+    assert!(confluent(&site, "nodefirmware n2 update bios.bin").refused(64).contains("firmware-update.toml"));
+}

@@ -195,7 +195,7 @@ impl Right {
         let words: Vec<_> = arguments.iter().map(String::as_str).collect();
         match (action, &words[..]) {
             ("alive" | "certificate" | "health" | "inventory" | "sensors" | CONSOLE_ACTION | LIST_ACTIONS, _)
-            | ("eventlog" | "power" | "setboot", [] | [""])
+            | ("eventlog" | "firmware-versions" | "power" | "setboot", [] | [""])
             | ("power", ["status" | "stat" | "state"]) => Self::Look,
             ("bmcreset" | "eventlog" | "identify" | "power" | "setboot", _) => Self::Switch,
             _ => Self::Run(action.to_owned()),

@@ -1,7 +1,7 @@
 //! The `Controller` trait, which the Redfish and IPMI clients implement, and the types of its arguments.
 
 use super::BmcError;
-use super::model::{Inventory, Log, SensorReport};
+use super::model::{FirmwareReport, Inventory, Log, SensorReport};
 
 /// What to do with the power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,4 +92,9 @@ pub(super) trait Controller {
     fn clear_events(&mut self) -> Result<Vec<String>, BmcError>;
     fn restart(&mut self) -> Result<(), BmcError>;
     fn inventory(&mut self) -> Result<Inventory, BmcError>;
+    /// Returns the firmware versions; by default those that the inventory has.
+    fn firmware(&mut self) -> Result<FirmwareReport, BmcError> {
+        let Inventory { bmc, bios, .. } = self.inventory()?;
+        Ok(FirmwareReport { images: FirmwareReport::basic(bmc, bios), unread: Vec::new() })
+    }
 }

@@ -44,7 +44,7 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc identify on|off|blink
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
-       bmc health | restart | certificate
+       bmc health | firmware | restart | certificate
        bmc events [clear]
        bmc console
 The controller is in BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_KG, BMC_METHOD, BMC_PIN and BMC_SYSTEM.";

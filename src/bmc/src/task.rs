@@ -43,6 +43,7 @@ pub(super) enum Task {
     ClearEvents,
     Restart,
     Inventory(Selection),
+    Firmware,
 }
 
 impl Task {
@@ -68,6 +69,7 @@ impl Task {
             ["events"] => Self::Events,
             ["events", "clear"] => Self::ClearEvents,
             ["restart"] => Self::Restart,
+            ["firmware"] => Self::Firmware,
             ["inventory", names @ ..] => Self::Inventory(Selection::of_facts(names)?),
             _ => return Err(unknown()),
         })
@@ -110,6 +112,7 @@ impl Task {
                 Err(error) if error != BmcError::unknown_outcome() => Err(error),
                 _ => done("restarting"),
             },
+            Self::Firmware => Ok(listed(controller.firmware()?.lines(), true)),
             Self::Inventory(choice) => Ok(listed(choice.facts(&controller.inventory()?), true)),
         }
     }

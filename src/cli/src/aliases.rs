@@ -7,7 +7,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 /// The supported names, for `collective gen links`.
-pub(super) const NAMES: [&str; 23] = [
+pub(super) const NAMES: [&str; 24] = [
     "nodeattrib",
     "nodegroupattrib",
     "nodelist",
@@ -28,6 +28,7 @@ pub(super) const NAMES: [&str; 23] = [
     "nodeeventlog",
     "nodebmcreset",
     "nodeinventory",
+    "nodefirmware",
     "nodeping",
     "nodeshell",
     "nodeconsole",
@@ -84,6 +85,7 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
         "nodeeventlog" => &["eventlog"],
         "nodebmcreset" => &["bmcreset"],
         "nodeinventory" => &["inventory"],
+        "nodefirmware" => &["firmware"],
         "nodeping" => &["alive"],
         "nodeshell" => &["shell"],
         "nodeconsole" => &["console"],

@@ -41,7 +41,7 @@ const SUBJECTS: [(&str, &str); 7] = [
     ("What happened, and what would", "log jobs events monitor what-if wait ping"),
     (
         "Machines",
-        "power console health sensors eventlog inventory setboot identify bmcreset alive shell reserve release run",
+        "power console health sensors eventlog inventory firmware setboot identify bmcreset alive shell reserve release run",
     ),
     ("Inventory", "attrib node group range backup restore claim may-deploy"),
     ("Which server manages which node", "managers move rebalance drain undrain"),

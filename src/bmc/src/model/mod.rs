@@ -1,6 +1,7 @@
 //! The protocol-independent model of a node. The Redfish and IPMI clients fill it in; health rules and output formats live here.
 
 mod events;
+mod firmware;
 mod inventory;
 mod parts;
 #[cfg(test)]
@@ -9,6 +10,7 @@ mod tests;
 use std::fmt;
 
 pub(super) use events::{Event, Log, When};
+pub(super) use firmware::{Firmware, FirmwareReport};
 pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
 pub(super) use parts::{Kind, Limits, Part, Quantity, SensorReport, State, unknown};
 

@@ -68,6 +68,7 @@ pub fn redfish_documents(bytes: &[u8]) {
             .lines();
             SensorReport { parts: health::read(tree, system), ..SensorReport::default() }.health();
             inventory::read(tree, system).lines();
+            super::firmware::read(tree, system);
             Log { events: logs::events(tree, system).unwrap_or_default(), unread: Vec::new() }.lines();
         },
     );

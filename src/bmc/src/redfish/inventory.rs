@@ -103,7 +103,8 @@ fn label(json: &Value) -> Inventory {
     }
 }
 
-fn firmware<'a>(tree: &'a Tree, manager: Document<'a>) -> Option<Fact> {
+/// Returns the firmware version of a manager.
+pub(super) fn firmware<'a>(tree: &'a Tree, manager: Document<'a>) -> Option<Fact> {
     fact(&manager, "/FirmwareVersion").or_else(|| {
         let usual = format!("/redfish/v1/UpdateService/FirmwareInventory/{}", manager.id());
         let image = manager.link("/Links/ActiveSoftwareImage").unwrap_or(&usual);

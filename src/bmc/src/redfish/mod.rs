@@ -9,6 +9,7 @@ mod connection;
 mod document;
 mod events;
 mod family;
+mod firmware;
 #[cfg(any(test, fuzzing))]
 pub(super) mod fuzz;
 mod health;
@@ -31,7 +32,7 @@ mod wire;
 use serde_json::{Value, json};
 
 use super::interface::{Boot, Controller, Device, Light, Power};
-use super::model::{Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
+use super::model::{Fact, FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
 use super::{Access, Answer, BmcError, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
@@ -289,6 +290,18 @@ impl Controller for Machine<'_> {
         let kinds = power::kinds(&mut self.service, manager, "Manager.Reset")?;
         let kind = power::choose(&["GracefulRestart", "ForceRestart"], kinds.as_deref())?;
         self.service.post(&manager.target("Manager.Reset"), &json!({ "ResetType": kind }))?.accepted()
+    }
+
+    fn firmware(&mut self) -> Result<FirmwareReport, BmcError> {
+        let (images, gaps) = self.gather(|tree, system| {
+            let Some(images) = tree.settled(|| firmware::read(tree, system)) else { return Vec::new() };
+            if !images.is_empty() {
+                return images;
+            }
+            let bmc = family::managers(tree, system).first().and_then(|manager| inventory::firmware(tree, *manager));
+            FirmwareReport::basic(bmc, system.document.text("/BiosVersion").and_then(Fact::new))
+        })?;
+        Ok(FirmwareReport { images, unread: unread(&gaps) })
     }
 
     fn inventory(&mut self) -> Result<Inventory, BmcError> {

@@ -84,6 +84,32 @@ pub(crate) struct AliveArgs {
     count: Option<NonZeroUsize>,
 }
 
+/// The arguments of `firmware`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "With --fold, nodes with identical firmware share their lines. This runs the action firmware-versions."
+)]
+pub(crate) struct FirmwareArgs {
+    #[command(flatten)]
+    options: RunOptions,
+    /// Which nodes
+    noderange: String,
+    /// Confluent's `list` and `all`, which change nothing.
+    #[arg(hide = true)]
+    words: Vec<String>,
+}
+
+/// Lists firmware versions. The action is not called `firmware`, because sites use that name for their own updates.
+pub(crate) fn firmware(cx: &mut Context<'_, '_>, args: FirmwareArgs) -> Result<u8, Failure> {
+    let FirmwareArgs { options, noderange, words } = args;
+    if let Some(word) = words.iter().find(|word| !matches!(word.as_str(), "list" | "all")) {
+        let message = format!("firmware only lists all versions, and does not accept {word:?}");
+        let hint = "for updates, use an action such as /usr/share/doc/collective/examples/firmware-update.toml";
+        return Err(refuse(ErrorCode::Usage, message, hint));
+    }
+    act(cx, "firmware-versions", MachineArgs { manner: options, noderange, word: None })
+}
+
 /// Runs a shipped action.
 pub(crate) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
     let MachineArgs { mut manner, noderange, word } = args;

@@ -20,7 +20,7 @@ impl Queue {
     pub(super) fn of<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Self {
         let words: Vec<_> = arguments.into_iter().filter(|word| !word.is_empty()).collect();
         match words[..] {
-            ["inventory" | "sensors" | "health", ..] | ["events"] => Self::Surveys,
+            ["inventory" | "sensors" | "health" | "firmware", ..] | ["events"] => Self::Surveys,
             ["power" | "bootdev" | "certificate"] | ["power", "status" | "stat" | "state"] => Self::Questions,
             _ => Self::Changes,
         }
@@ -49,7 +49,7 @@ mod tests {
     #[test]
     fn only_what_is_known_to_read_leaves_the_queue_of_changes() {
         for (queue, lines) in [
-            (Queue::Surveys, &["inventory", "inventory model", "sensors fans", "health", "events "][..]),
+            (Queue::Surveys, &["inventory", "inventory model", "sensors fans", "health", "firmware", "events "][..]),
             (Queue::Questions, &["power", "power status", "bootdev   "]),
             (Queue::Changes, &["power off", "bootdev hd", "events clear", "identify on", "restart", "new"]),
         ] {

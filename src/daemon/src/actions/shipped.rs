@@ -5,12 +5,13 @@ use std::sync::LazyLock;
 use super::definition::{Action, parse};
 
 /// The definitions, by name. A file of the same name in the directory of actions replaces one.
-const SHIPPED: [(&str, &str); 12] = [
+const SHIPPED: [(&str, &str); 13] = [
     ("alive", include_str!("shipped/alive.toml")),
     ("bmcreset", include_str!("shipped/bmcreset.toml")),
     ("certificate", include_str!("shipped/certificate.toml")),
     ("console", include_str!("shipped/console.toml")),
     ("eventlog", include_str!("shipped/eventlog.toml")),
+    ("firmware-versions", include_str!("shipped/firmware-versions.toml")),
     ("health", include_str!("shipped/health.toml")),
     ("identify", include_str!("shipped/identify.toml")),
     ("inventory", include_str!("shipped/inventory.toml")),

@@ -485,8 +485,7 @@ async fn an_action_runs_with_the_attributes_of_its_node() {
 
     let broken = |name: &str| Actions::find(dir.path(), &Definitions::new(), name).expect_err(name).to_string();
     assert!(broken("typo").contains("typo.toml:2: unknown field `quorom`"), "{}", broken("typo"));
-    let others =
-        "alive, bmcreset, certificate, console, eventlog, health, identify, inventory, power, sensors, setboot, shell";
+    let others = "alive, bmcreset, certificate, console, eventlog, firmware-versions, health, identify, inventory, power, sensors, setboot, shell";
     assert_eq!(broken("pwoer"), format!("there is no action \"pwoer\"; there are: {others}"));
     assert!(broken("../power").contains("there is no action"));
     assert_eq!(Actions::find(dir.path(), &Definitions::new(), "power").as_ref(), Ok(&actions.actions["power"]));

@@ -160,3 +160,31 @@ fn accelerators_are_recognized_by_device_type_or_pci_function() {
     in_chassis(&fake, "/Oem", json!({ "Hpe": { "Links": { "Devices": put_all(&fake, "Devices", devices) } } }));
     assert_eq!(ask(&fake, "inventory accelerators"), said("accelerators: 1 x Acme G40"));
 }
+
+#[test]
+fn firmware_has_stable_names_and_leaves_out_old_images_and_neighbours() {
+    let fake = well();
+    assert_eq!(ask(&fake, "firmware"), said("BIOS: 1.2\nBMC: 2.34"));
+    let images = [
+        ("Installed-1-7.0__NIC.2", json!({ "Name": "NIC", "Version": "7.0" })),
+        ("Installed-1-7.1__NIC.1", json!({ "Name": "NIC", "Version": "7.1" })),
+        ("Current-1-7.1__NIC.1", json!({ "Name": "NIC", "Version": "7.1" })),
+        ("Previous-1-6.0__NIC.1", json!({ "Name": "NIC", "Version": "6.0" })),
+        (
+            "5d08",
+            json!({ "Name": "Software Inventory", "Description": "BMC image", "Version": "2", "Status": { "State": "StandbySpare" } }),
+        ),
+        ("437XR1138R2.BIOS", json!({ "Version": "1.6" })),
+        ("Other.BIOS", json!({ "Version": "1.5" })),
+        ("CPLD", json!({ "Version": "N/A" })),
+    ];
+    let links = images.map(|(id, image)| {
+        put(&fake, &format!("Images/{id}"), image);
+        link(&format!("Images/{id}"))
+    });
+    put(&fake, "Images", json!({ "Members": links }));
+    put(&fake, "Update", json!({ "FirmwareInventory": link("Images") }));
+    put(&fake, "", json!({ "UpdateService": link("Update") }));
+    let lines = "BIOS: 1.6\nBMC image: 2 (backup)\nNIC (NIC.1): 7.1\nNIC (NIC.2): 7.0";
+    assert_eq!(ask_as(&with_neighbour(&fake), "firmware"), said(lines));
+}

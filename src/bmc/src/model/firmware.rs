@@ -1,0 +1,44 @@
+//! Firmware versions, and the output of `firmware`.
+
+use super::{Fact, Unread, not_read, one_line};
+
+/// One firmware image.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Firmware {
+    pub(crate) name: String,
+    pub(crate) version: Fact,
+    /// Why it is not the running image, if it is not.
+    pub(crate) note: Option<&'static str>,
+}
+
+/// The firmware of a node.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FirmwareReport {
+    pub(crate) images: Vec<Firmware>,
+    pub(crate) unread: Vec<Unread>,
+}
+
+impl FirmwareReport {
+    /// Returns the versions that a BMC without a firmware inventory still reports.
+    pub(crate) fn basic(bmc: Option<Fact>, bios: Option<Fact>) -> Vec<Firmware> {
+        let image = |(name, version): (&str, Option<Fact>)| {
+            Some(Firmware { name: name.to_owned(), version: version?, note: None })
+        };
+        [("BMC", bmc), ("BIOS", bios)].into_iter().filter_map(image).collect()
+    }
+
+    /// Returns a line for each image, sorted by name, and one for what could not be read.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        if self.images.is_empty() && self.unread.is_empty() {
+            return vec!["not read: the BMC reports no firmware version".to_owned()];
+        }
+        let line = |Firmware { name, version, note }: &Firmware| {
+            let note = note.map(|note| format!(" ({note})")).unwrap_or_default();
+            format!("{}: {version}{note}", one_line(name))
+        };
+        let mut lines: Vec<_> = self.images.iter().map(line).collect();
+        lines.sort();
+        lines.extend(not_read(&self.unread));
+        lines
+    }
+}

@@ -1,0 +1,77 @@
+//! Lists firmware versions from `UpdateService/FirmwareInventory`.
+//!
+//! The names and their order do not depend on the versions or on the slot of the node, so that identical nodes print identical
+//! lines.
+
+use std::collections::BTreeSet;
+
+use super::document::{Document, Fields as _, bare, plain};
+use super::family::System;
+use super::tree::Tree;
+use crate::model::{Fact, Firmware};
+
+/// Reads the firmware of the node and of the components that it shares; nothing if the BMC has no firmware inventory.
+pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Firmware> {
+    let service = tree.find(tree.root().and_then(|root| root.link("/UpdateService")));
+    let all = tree.members(service.and_then(|service| service.json.link("/FirmwareInventory")));
+    let images: Vec<_> =
+        all.iter().copied().filter(|image| is_installed(*image, &all) && !is_of_neighbour(*image, system)).collect();
+    let mut found = Vec::new();
+    for image in &images {
+        let Some(version) = image.text("/Version").and_then(Fact::new) else { continue };
+        let note = match image.text("/Status/State") {
+            Some("StandbySpare") => Some("backup"),
+            Some("StandbyOffline") => Some("pending"),
+            _ => None,
+        };
+        found.push(Firmware { name: unique_name(*image, &images, system), version, note });
+    }
+    found
+}
+
+/// Returns false for the images that Dell lists for a rollback or an update, or a second time.
+fn is_installed(image: Document<'_>, all: &[Document<'_>]) -> bool {
+    match image.id().split_once('-') {
+        Some(("Previous" | "Available", _)) => false,
+        Some(("Current", rest)) => !all.iter().any(|other| other.id().strip_prefix("Installed-") == Some(rest)),
+        _ => true,
+    }
+}
+
+/// Returns whether an image belongs only to other nodes: by its links, or by an `Id` such as `Node1.BIOS`.
+fn is_of_neighbour(image: Document<'_>, system: System<'_>) -> bool {
+    let is_of = |owner: Document<'_>| {
+        let is_below = |link: &str| {
+            bare(link).strip_prefix(bare(owner.path)).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+        };
+        image.id().split_once('.').is_some_and(|(first, _)| first == owner.id())
+            || image.links("/RelatedItem").into_iter().any(is_below)
+    };
+    !is_of(system.document) && system.neighbours.iter().any(|other| is_of(*other))
+}
+
+/// Returns the name of an image, with its location or `Id` if others have the same name.
+fn unique_name(image: Document<'_>, all: &[Document<'_>], system: System<'_>) -> String {
+    let own_prefix = format!("{}.", system.document.id());
+    let own = name(image);
+    let namesakes: Vec<_> = all.iter().filter(|other| name(**other) == own).collect();
+    let short = own.strip_prefix(&own_prefix).unwrap_or(own);
+    if namesakes.len() < 2 {
+        return short.to_owned();
+    }
+    let is_distinct = |place: &&str| {
+        namesakes.iter().filter_map(|other| other.text(place)).collect::<BTreeSet<_>>().len() == namesakes.len()
+    };
+    let place = ["/Oem/Hpe/DeviceContext", "/Description"].into_iter().find(is_distinct);
+    // Dell's `Id` has the version, then the device: `Installed-1-2.0__NIC.Slot.1`.
+    let id = image.id().rsplit("__").next().unwrap_or_default();
+    format!("{short} ({})", place.and_then(|place| image.text(place)).unwrap_or(id))
+}
+
+/// Returns the first of `Name`, `Description` and `Id` that is more than the name of the schema.
+fn name(image: Document<'_>) -> &str {
+    let is_generic =
+        |text: &str| ["softwareinventory", "firmwareinventory", "firmware"].contains(&plain(text).as_str());
+    let mut texts = ["/Name", "/Description"].into_iter().filter_map(|place| image.json.text(place));
+    texts.find(|text| !is_generic(text)).unwrap_or(image.id())
+}
