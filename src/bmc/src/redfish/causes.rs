@@ -19,7 +19,11 @@ pub(super) fn components<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Docu
     let simple = members(tree, &systems, &["/SimpleStorage"]);
     let drives = [
         members(tree, chassis, &["/Drives", "/Links/Drives"]),
-        members(tree, &arrays, &["/Links/PhysicalDrives", "/Links/UnconfiguredDrives", "/Links/LogicalDrives"]),
+        members(
+            tree,
+            &arrays,
+            &["/Links/PhysicalDrives", "/Links/Drives", "/Links/UnconfiguredDrives", "/Links/LogicalDrives"],
+        ),
     ];
     let cards = [
         members(tree, chassis, &["/NetworkAdapters", "/PCIeDevices", "/Links/PCIeDevices", inventory::HPE_DEVICES]),
@@ -66,6 +70,17 @@ pub(super) fn is_reported(usual: &[Part], fault: &Part) -> bool {
         (Some(one), Some(other)) => one == other,
         _ => part.kind == fault.kind && fault.kind != Kind::Chassis || fault.name.starts_with(&part.name),
     })
+}
+
+/// Returns whether a component is among some parts already, and keeps the worse of its two descriptions there.
+pub(super) fn merge_same(parts: &mut [Part], new: &Part) -> bool {
+    let Some(known) = parts.iter_mut().find(|known| known.name == new.name && is_same(known, new)) else {
+        return false;
+    };
+    if new.severity() > known.severity() {
+        known.clone_from(new);
+    }
+    true
 }
 
 /// Returns whether two parts describe the same component.

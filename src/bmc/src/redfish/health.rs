@@ -25,8 +25,10 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
     for chassis in &chassis {
         let name = format!("Chassis {}", chassis.id());
         let own = part::read(Kind::Chassis, chassis, &name);
-        // A card or module that rates itself is a component, not a summary. Its conditions are reported already.
-        if family::is_small(*chassis) && own.severity() > GOOD && own.words.is_empty() {
+        // A card or backplane that rates itself is a component, not a summary. Its conditions are reported already.
+        let is_component =
+            family::is_small(*chassis) || !system.owns(*chassis) || chassis.at("/Links/ContainedBy").is_some();
+        if is_component && own.severity() > GOOD && own.words.is_empty() {
             parts.push(Part { name, place: None, ..own });
             continue;
         }
@@ -97,9 +99,7 @@ fn usual_parts<'a>(tree: &'a Tree, system: System<'a>, chassis: &[Document<'a>])
         }));
         if is_board {
             // A board may list the node's own CPUs a second time.
-            inner.retain(|new| {
-                !parts.iter().any(|part| causes::is_same(part, new) && part.severity() >= new.severity())
-            });
+            inner.retain(|new| !causes::merge_same(&mut parts, new));
         }
         parts.extend(inner);
         for (severity, text) in part::conditions(&document) {

@@ -128,15 +128,17 @@ fn of_chassis<'a>(tree: &'a Tree, system: System<'a>) -> Vec<&'a str> {
     own.flat_map(|chassis| tree.listed(chassis.json.link("/LogServices"))).collect()
 }
 
-/// Merges the SEL into a log that has copies of its entries. The SEL's version names the sensor, so it is preferred.
+/// Merges the SEL into a log that has copies of its entries. The SEL's version names the sensor, so it is preferred,
+/// unless the SEL lacks messages or rates the event lower.
 fn merge_sel<'a>(tree: &'a Tree, sel: &'a str, entries: &mut Vec<Document<'a>>) {
     let copies = tree.entries(tree.find(Some(sel)).and_then(|sel| sel.json.link("/Entries")));
     let mut copies: BTreeMap<_, _> = copies.into_iter().filter_map(|copy| Some((key(copy.json)?, copy))).collect();
     let count = copies.len();
+    let has_words = !copies.values().any(|copy| sentence::is_mute(copy));
     let severity = |entry: &Value| sentence::read(entry, false).1;
     for entry in entries.iter_mut() {
         if let Some(copy) = key(entry.json).and_then(|key| copies.remove(&key))
-            && (sentence::is_mute(entry) || !sentence::is_mute(&copy) && severity(&copy) >= severity(entry))
+            && (sentence::is_mute(entry) || has_words && severity(&copy) >= severity(entry))
         {
             *entry = copy;
         }

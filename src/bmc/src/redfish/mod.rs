@@ -126,7 +126,13 @@ impl<'a> Machine<'a> {
         let document = system.as_ref().map_or(Document { path: "", json: &Value::Null }, Resource::document);
         let others = &self.others;
         // This decides which documents belong to the node, so it comes first.
-        self.tree.gather(&mut self.service, |tree| documents(tree, others).len());
+        let (has_boards, _) = self
+            .tree
+            .gather(&mut self.service, |tree| !System::among(document, &documents(tree, others)).boards.is_empty());
+        if has_boards && let Some(budget) = &mut self.tree.budget {
+            // The sensors of a GPU baseboard alone use up the usual time.
+            budget.usual = budget.usual.max(self.service.access.timeouts.extras * 2);
+        }
         Ok(self.tree.gather(&mut self.service, |tree| {
             let others = tree.apart(|| documents(tree, others)).0;
             reader(tree, System::among(document, &others))

@@ -31,9 +31,6 @@ struct List {
 /// How far back a fan is looked for that is listed twice.
 const FANS_MAX: usize = 256;
 
-/// How many requests are spent on sensors that mostly repeat the lists.
-const FURTHER_MAX: usize = 200;
-
 const CONSUMPTION: &str = "/PowerControl";
 
 const LISTS: [List; 5] = [
@@ -253,12 +250,7 @@ fn supplements<'a>(tree: &'a Tree, link: Option<&'a str>, parts: &[Part]) -> Vec
 /// Adds the sensors that the lists do not have, and faults that they do not know.
 fn add_further<'a>(tree: &'a Tree, link: &'a str, parts: &mut Vec<Part>) {
     let rest = format!("the rest of {}", link.trim_start_matches(ROOT));
-    let (sensors, gaps) = tree.apart(|| {
-        tree.if_time(&rest, || tree.members_up_to(Some(link), FURTHER_MAX)).unwrap_or_else(|| {
-            tree.skips(&rest);
-            Vec::new()
-        })
-    });
+    let (sensors, gaps) = tree.apart(|| tree.if_time(&rest, || tree.members(Some(link))));
     let mut further: Vec<_> = sensors.iter().filter_map(|sensor| read_sensor(sensor)).collect();
     fill_blanks(parts, &further);
     if !gaps.is_empty() {

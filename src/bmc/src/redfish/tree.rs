@@ -19,6 +19,8 @@ use crate::model::Unread;
 const MEMBERS_MAX: usize = 10_000;
 /// The members of a longer list wait for other documents, behind which there may be more to read.
 const SHORT_LIST: usize = 8;
+/// An optional step that needs more documents than this must not use up the time of the others.
+const LONG_STEP: usize = 64;
 
 /// Something that could not be read.
 pub(super) struct Gap {
@@ -46,6 +48,8 @@ enum Need {
     First,
     Later,
     IfTime,
+    /// If there is time left after the other optional documents.
+    Last,
 }
 
 /// The time for documents that a reader can do without.
@@ -95,8 +99,8 @@ impl Tree {
             }
             wanted.sort_by_key(|(need, _)| *need);
             // Extras would hold up the others at a controller that answers in turn.
-            if (self.widest < 3 || self.is_uneven()) && wanted.iter().any(|(need, _)| *need != Need::IfTime) {
-                wanted.retain(|(need, _)| *need != Need::IfTime);
+            if (self.widest < 3 || self.is_uneven()) && wanted.iter().any(|(need, _)| *need < Need::IfTime) {
+                wanted.retain(|(need, _)| *need < Need::IfTime);
             }
             let mut seen = BTreeSet::new();
             let paths: Vec<_> = wanted.iter().map(|(_, path)| &**path).filter(|path| seen.insert(bare(path))).collect();
@@ -119,7 +123,8 @@ impl Tree {
         self.report(gaps.into_iter().filter(|gap| gap.error.is_some() || gap.is_skipped));
         let missed = self.wanted.borrow_mut().split_off(before);
         if self.has_time() {
-            self.wanted.borrow_mut().extend(missed.into_iter().map(|(_, path)| (Need::IfTime, path)));
+            let need = if missed.len() > LONG_STEP { Need::Last } else { Need::IfTime };
+            self.wanted.borrow_mut().extend(missed.into_iter().map(|(_, path)| (need, path)));
         } else if !missed.is_empty() {
             self.skips(what);
         }
@@ -140,7 +145,7 @@ impl Tree {
     }
 
     /// Reports that something is not asked for, to save time.
-    pub(super) fn skips(&self, what: &str) {
+    fn skips(&self, what: &str) {
         self.report([Gap { what: what.to_owned(), error: None, is_skipped: true }]);
     }
 
@@ -153,7 +158,7 @@ impl Tree {
 
     /// Returns whether the reader has missed nothing so far that it cannot do without.
     pub(super) fn is_settled(&self) -> bool {
-        self.wanted.borrow().iter().all(|(need, _)| *need == Need::IfTime)
+        self.wanted.borrow().iter().all(|(need, _)| *need >= Need::IfTime)
     }
 
     /// Returns what a step could not read, instead of reporting it.
@@ -215,7 +220,14 @@ impl Tree {
 
     /// Returns the members of a list, in one request if the service can do that.
     pub(super) fn members<'a>(&'a self, link: Option<&'a str>) -> Vec<Document<'a>> {
-        self.members_up_to(link, MEMBERS_MAX).unwrap_or_default()
+        let Some(first) = link.and_then(|link| self.expanded(link)) else { return Vec::new() };
+        let listed = self.pages(first);
+        let can_wait = listed.len() > SHORT_LIST;
+        let whole = |json: &'a Value| match link_of(json) {
+            Some(link) if !is_whole(json) => self.look_up(link, can_wait),
+            link => Some(Document { path: link.unwrap_or_default(), json }),
+        };
+        listed.into_iter().filter_map(whole).collect()
     }
 
     /// Returns the resources in a property that is either an array of links or a link to a collection.
@@ -225,21 +237,6 @@ impl Tree {
         } else {
             self.members(owner.json.link(place))
         }
-    }
-
-    /// Like [`Self::members`], but returns none if that takes more requests than given.
-    pub(super) fn members_up_to<'a>(&'a self, link: Option<&'a str>, requests: usize) -> Option<Vec<Document<'a>>> {
-        let Some(first) = link.and_then(|link| self.expanded(link)) else { return Some(Vec::new()) };
-        let listed = self.pages(first);
-        if listed.iter().filter(|member| !is_whole(member)).count() > requests {
-            return None;
-        }
-        let can_wait = listed.len() > SHORT_LIST;
-        let whole = |json: &'a Value| match link_of(json) {
-            Some(link) if !is_whole(json) => self.look_up(link, can_wait),
-            link => Some(Document { path: link.unwrap_or_default(), json }),
-        };
-        Some(listed.into_iter().filter_map(whole).collect())
     }
 
     /// Returns the members of a list that usually has them in it, such as a log. Some services refuse to expand those.
