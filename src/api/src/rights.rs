@@ -194,8 +194,12 @@ impl Right {
     pub fn of_action(action: &str, arguments: &[String]) -> Self {
         let words: Vec<_> = arguments.iter().map(String::as_str).collect();
         match (action, &words[..]) {
-            ("alive" | "certificate" | "health" | "inventory" | "sensors" | CONSOLE_ACTION | LIST_ACTIONS, _)
-            | ("eventlog" | "firmware-versions" | "power" | "setboot", [] | [""])
+            (
+                "alive" | "certificate" | "firmware-versions" | "health" | "inventory" | "sensors" | CONSOLE_ACTION
+                | LIST_ACTIONS,
+                _,
+            )
+            | ("eventlog" | "power" | "setboot", [] | [""])
             | ("power", ["status" | "stat" | "state"]) => Self::Look,
             ("bmcreset" | "eventlog" | "identify" | "power" | "setboot", _) => Self::Switch,
             _ => Self::Run(action.to_owned()),

@@ -26,8 +26,7 @@ pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Part> {
         let name = format!("Chassis {}", chassis.id());
         let own = part::read(Kind::Chassis, chassis, &name);
         // A card or backplane that rates itself is a component, not a summary. Its conditions are reported already.
-        let is_component =
-            family::is_small(*chassis) || !system.owns(*chassis) || chassis.at("/Links/ContainedBy").is_some();
+        let is_component = family::is_small(*chassis) || !system.owns(*chassis);
         if is_component && own.severity() > GOOD && own.words.is_empty() {
             parts.push(Part { name, place: None, ..own });
             continue;
