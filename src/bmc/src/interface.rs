@@ -1,7 +1,7 @@
-//! What every protocol can do for the commands, and the words for it.
+//! The `Controller` trait, which the Redfish and IPMI clients implement, and the types of its arguments.
 
 use super::BmcError;
-use super::model::{Inventory, Log, SensorReport};
+use super::model::{FirmwareReport, Inventory, Log, SensorReport};
 
 /// What to do with the power.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +88,13 @@ pub(super) trait Controller {
         self.sensors()
     }
     fn events(&mut self) -> Result<Log, BmcError>;
-    fn clear_events(&mut self) -> Result<(), BmcError>;
+    /// Clears the event log, and returns notes on what else was cleared, or was not.
+    fn clear_events(&mut self) -> Result<Vec<String>, BmcError>;
     fn restart(&mut self) -> Result<(), BmcError>;
     fn inventory(&mut self) -> Result<Inventory, BmcError>;
+    /// Returns the firmware versions; by default those that the inventory has.
+    fn firmware(&mut self) -> Result<FirmwareReport, BmcError> {
+        let Inventory { bmc, bios, .. } = self.inventory()?;
+        Ok(FirmwareReport { images: FirmwareReport::basic(bmc, bios), unread: Vec::new() })
+    }
 }

@@ -1,27 +1,28 @@
-//! The program `bmc`: speaks to the management controller of one machine.
+//! The `bmc` program: a Redfish and IPMI client for the baseboard management controller (BMC) of one node.
 //!
-//! Actions start it once for each node. It is a process of its own, so that nothing that old firmware sends is parsed
-//! beside the leases, and so that the daemon can end it before the next manager acts. Everything about the controller comes
-//! in the environment, because every user can read the arguments of a process:
+//! Actions start it once for each node. It runs as a separate process, so that the daemon never parses data from BMC firmware, and
+//! can terminate it before another manager takes over. Its settings come from the environment, because any user can read the
+//! arguments of a process:
 //!
-//! | variable | |
+//! | variable | meaning |
 //! |---|---|
-//! | `BMC_HOST`, `BMC_PORT` | its address or URL; port 623 for IPMI and 443 for Redfish if not set |
-//! | `BMC_USER`, `BMC_PASSWORD` | the user |
-//! | `BMC_KG` | IPMI: the key K_G, if the controller has one |
-//! | `BMC_CACHE` | IPMI: where the descriptions of sensors are kept; `~/.cache/collective` if not set |
-//! | `BMC_METHOD` | `ipmi`, or `redfish`; if it is not set, what the URL says, or else `ipmi` |
-//! | `BMC_PIN` | Redfish: the fingerprint of its certificate |
-//! | `BMC_SYSTEM` | Redfish: which machine is meant, if the controller has several |
-//! | `BMC_CONSOLE` | how the console is reached: `ipmi`, which is also meant if it is not set |
+//! | `BMC_HOST`, `BMC_PORT` | address or URL; the default port is 623 for IPMI and 443 for Redfish |
+//! | `BMC_USER`, `BMC_PASSWORD` | credentials |
+//! | `BMC_METHOD` | `ipmi` or `redfish`; the default is the scheme of the URL, or else `ipmi` |
+//! | `BMC_KG` | IPMI: the key K_G, if the BMC has one |
+//! | `BMC_CACHE` | IPMI: the directory of the SDR cache; the default is `~/.cache/collective` |
+//! | `BMC_PIN` | Redfish: the fingerprint of the BMC's certificate |
+//! | `BMC_SYSTEM` | Redfish: the `Id` of the system, if the BMC manages several |
+//! | `BMC_CONSOLE` | the console protocol; only `ipmi` (SOL) is built in |
 //!
-//! The answer is one line on standard output, or one line for each sensor, event or part. If something goes wrong, standard
-//! error says why. `console` connects standard input and output with the serial console until the input ends.
+//! The result goes to standard output, one line for each sensor, event or field, and errors go to standard error. `console`
+//! connects standard input and output to the serial console until the input ends.
 
 mod address;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod interface;
+mod interrupt;
 mod ipmi;
 mod model;
 mod redfish;
@@ -30,9 +31,11 @@ mod task;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use address::Address;
+use interrupt::Interrupt;
 use task::Task;
 
 const USAGE: &str = "\
@@ -41,7 +44,7 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc identify on|off|blink
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
-       bmc health | restart | certificate
+       bmc health | firmware | restart | certificate
        bmc events [clear]
        bmc console
 The controller is in BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_KG, BMC_METHOD, BMC_PIN and BMC_SYSTEM.";
@@ -136,6 +139,7 @@ const TIMEOUTS: Timeouts = Timeouts {
 };
 
 /// Where a controller is, and who logs in. It has no `Debug`, because it contains the password.
+#[derive(Clone)]
 struct Access {
     method: Method,
     host: String,
@@ -150,6 +154,7 @@ struct Access {
     system: Option<String>,
     console: Option<String>,
     timeouts: Timeouts,
+    interrupt: Arc<Interrupt>,
 }
 
 impl Access {
@@ -165,7 +170,7 @@ impl Access {
         let address = Address::parse(&host)?;
         let method = method.or(address.method).unwrap_or(Method::Ipmi);
         // The port of a URL is that of its own protocol.
-        let own_port = address.port.filter(|_| address.method.is_none_or(|own| own == method));
+        let own_port = if address.method.is_none_or(|own| own == method) { address.port } else { None };
         let usual_port = if method == Method::Ipmi { IPMI_PORT } else { 443 };
         // In Confluent the same attribute names the controller's network socket, such as `dedicated`.
         let port = text("BMC_PORT").filter(|port| !port.starts_with(char::is_alphabetic));
@@ -182,6 +187,7 @@ impl Access {
             system: text("BMC_SYSTEM").or(address.system.map(str::to_owned)),
             console: text("BMC_CONSOLE"),
             timeouts: TIMEOUTS,
+            interrupt: Arc::default(),
         })
     }
 }
@@ -199,6 +205,25 @@ pub type Answer = (String, u8);
 /// # Errors
 /// [`BmcError`] when the controller does not do it.
 pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> Result<Answer, BmcError> {
+    run_with(arguments, variable, Arc::default())
+}
+
+/// Like [`run`], for the main thread of a process: it reads the environment, and closes the BMC session on SIGINT, SIGTERM
+/// and SIGHUP before the signal terminates the process.
+///
+/// # Errors
+/// [`BmcError`] when the BMC does not carry out the command.
+pub fn run_as_program(arguments: &[String]) -> Result<Answer, BmcError> {
+    let interrupt = Arc::<Interrupt>::default();
+    Arc::clone(&interrupt).watch();
+    run_with(arguments, |name| std::env::var(name).ok(), interrupt)
+}
+
+fn run_with(
+    arguments: &[String],
+    variable: impl Fn(&str) -> Option<String>,
+    interrupt: Arc<Interrupt>,
+) -> Result<Answer, BmcError> {
     // An action passes an empty word for an argument that nobody gave.
     let words: Vec<_> = arguments.iter().map(String::as_str).filter(|word| !word.is_empty()).collect();
     match words[..] {
@@ -206,7 +231,7 @@ pub fn run(arguments: &[String], variable: impl Fn(&str) -> Option<String>) -> R
         ["--version" | "-V"] => return Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0)),
         _ => {}
     }
-    let access = Access::read(variable)?;
+    let access = Access { interrupt, ..Access::read(variable)? };
     perform(&words, &access).map_err(|error| if access.user.is_empty() { error.without_user() } else { error })
 }
 

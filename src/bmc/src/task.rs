@@ -1,4 +1,4 @@
-//! What can be asked of a controller, in the same words and with the same answers for every protocol.
+//! Parses the command line into a task, and runs it against a BMC. The output is the same for Redfish and IPMI.
 
 use std::time::Instant;
 
@@ -43,6 +43,7 @@ pub(super) enum Task {
     ClearEvents,
     Restart,
     Inventory(Selection),
+    Firmware,
 }
 
 impl Task {
@@ -68,6 +69,7 @@ impl Task {
             ["events"] => Self::Events,
             ["events", "clear"] => Self::ClearEvents,
             ["restart"] => Self::Restart,
+            ["firmware"] => Self::Firmware,
             ["inventory", names @ ..] => Self::Inventory(Selection::of_facts(names)?),
             _ => return Err(unknown()),
         })
@@ -102,12 +104,15 @@ impl Task {
                 report => Ok(report?.health()),
             },
             Self::Events => Ok((lines(controller.events()?.lines()), 0)),
-            Self::ClearEvents => controller.clear_events().and_then(|()| done("cleared")),
+            Self::ClearEvents => {
+                Ok((lines(std::iter::once("cleared".to_owned()).chain(controller.clear_events()?)), 0))
+            }
             Self::Restart => match controller.restart() {
                 // Many restart before they answer.
                 Err(error) if error != BmcError::unknown_outcome() => Err(error),
                 _ => done("restarting"),
             },
+            Self::Firmware => Ok(listed(controller.firmware()?.lines(), true)),
             Self::Inventory(choice) => Ok(listed(choice.facts(&controller.inventory()?), true)),
         }
     }
@@ -248,7 +253,7 @@ mod tests {
         fn events(&mut self) -> Result<model::Log, BmcError> {
             Err(BmcError::silent())
         }
-        fn clear_events(&mut self) -> Result<(), BmcError> {
+        fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
             Err(BmcError::silent())
         }
         fn restart(&mut self) -> Result<(), BmcError> {

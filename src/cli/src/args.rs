@@ -121,6 +121,8 @@ pub(super) enum Command {
     Eventlog(hardware::EventlogArgs),
     /// Show models, serial numbers and parts of machines, or store them as attributes
     Inventory(hardware::InventoryArgs),
+    /// List the firmware versions of nodes
+    Firmware(hardware::FirmwareArgs),
     /// Say which machines answer on the network
     Alive(hardware::AliveArgs),
     /// Run a command on machines, through ssh from their managers

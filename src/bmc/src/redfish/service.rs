@@ -1,4 +1,4 @@
-//! Requests to a Redfish service: login, redirects, versions of resources, tasks, and services that are not ready.
+//! Sends requests to a Redfish service: authentication and sessions, redirects, ETags, tasks, retries and parallel reads.
 
 use std::io::ErrorKind;
 use std::ops::Deref;
@@ -11,6 +11,7 @@ use super::document::{Document, Fields as _, bare, link_of};
 use super::http::Answer;
 use super::pace::Pace;
 use super::wire::{Call, SESSIONS, local, mentions, own_words, reason};
+use crate::interrupt::Logout;
 use crate::{Access, BmcError, printable};
 
 pub(super) const ROOT: &str = "/redfish/v1/";
@@ -33,9 +34,10 @@ impl Resource {
         // Members in a list may lack the link to themselves, by which others name them.
         let list = bare(path.split('?').next().unwrap_or(path));
         for member in json.get_mut("Members").and_then(Value::as_array_mut).into_iter().flatten() {
-            let link = member.text("/Id").filter(|_| link_of(member).is_none()).map(|id| format!("{list}/{id}"));
-            if let (Some(link), Some(fields)) = (link, member.as_object_mut())
-                && is_expanded(path)
+            if is_expanded(path)
+                && link_of(member).is_none()
+                && let Some(link) = member.text("/Id").map(|id| format!("{list}/{id}"))
+                && let Some(fields) = member.as_object_mut()
             {
                 fields.insert("@odata.id".to_owned(), link.into());
             }
@@ -113,6 +115,8 @@ pub(super) struct Service<'a> {
     /// The one that was used last is at the end.
     idle: Vec<Connection>,
     session: Option<Session>,
+    /// Whether the credentials were rejected. Nothing is sent afterwards, because every attempt counts towards a lockout.
+    is_rejected: bool,
     pub(super) began: Instant,
     connected_in: Duration,
     /// None before the first document.
@@ -136,6 +140,7 @@ impl<'a> Service<'a> {
             offer,
             idle,
             session: None,
+            is_rejected: false,
             began,
             connected_in: began.elapsed(),
             pace: None,
@@ -197,8 +202,12 @@ impl<'a> Service<'a> {
 
     /// Reads the first few of some documents side by side: at least one.
     pub(super) fn read_some<'p>(&mut self, paths: &[&'p str]) -> Vec<(&'p str, Found)> {
-        let timeouts = self.time_left();
-        if timeouts < self.access.timeouts.answer / 4 {
+        if self.is_rejected {
+            return paths.iter().map(|path| (*path, Err(BmcError::Login))).collect();
+        }
+        self.access.interrupt.halt_if_received();
+        let timeout = self.time_left();
+        if timeout < self.access.timeouts.answer / 4 {
             return paths.iter().map(|path| (*path, Err(too_late()))).collect();
         }
         let mut pace = self.pace.unwrap_or_else(|| Pace::new(Duration::ZERO));
@@ -207,7 +216,7 @@ impl<'a> Service<'a> {
             return vec![(path, self.read_alone(path))];
         }
         let began = Instant::now();
-        let outcomes = self.ask_together(now, pace.connects_within().min(timeouts), timeouts);
+        let outcomes = self.ask_together(now, pace.connects_within().min(timeout), timeout);
         pace.answered(now.len(), began.elapsed(), later.len());
         let connected = outcomes.iter().flatten().count();
         if connected < now.len() {
@@ -243,7 +252,7 @@ impl<'a> Service<'a> {
         &mut self,
         paths: &[&str],
         connects_within: Duration,
-        timeouts: Duration,
+        timeout: Duration,
     ) -> Vec<Option<Result<Answer, ErrorKind>>> {
         let (access, offer, token) = (self.access, self.offer, self.session.as_ref().map(|session| &*session.token));
         let ask = move |path: &str, mut kept: Option<Connection>| {
@@ -253,7 +262,7 @@ impl<'a> Service<'a> {
                 let is_new = kept.is_none();
                 let open = || Connection::open(access, &mut { offer }, connects_within).ok();
                 let mut connection = kept.take().or_else(open)?;
-                match connection.exchange(request.as_bytes(), timeouts) {
+                match connection.exchange(request.as_bytes(), timeout) {
                     Ok(answer) => {
                         let kept = answer.keeps_open.then_some(connection);
                         return Some((Ok(answer), kept));
@@ -379,13 +388,13 @@ impl<'a> Service<'a> {
     }
 
     /// Sends a request, logs in if the service wants a session, and follows redirects.
-    fn send_within(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
+    fn send_within(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
         let mut path = local(self.access, path)?;
         for _ in 0..=REDIRECTS_MAX {
-            let mut answer = self.exchange(&path, call, timeouts)?;
+            let mut answer = self.request(&path, call, timeout)?;
             if answer.status == 401 && self.session.is_none() && !takes_passwords(&answer) {
                 self.log_in()?;
-                answer = self.exchange(&path, call, timeouts)?;
+                answer = self.request(&path, call, timeout)?;
             }
             match answer.status {
                 401 | 403 => return Err(self.turned_away(&answer, answer.status == 401).into()),
@@ -400,28 +409,48 @@ impl<'a> Service<'a> {
     }
 
     /// Returns why the user is not served. The password is called wrong only if the service names no other reason.
-    fn turned_away(&self, answer: &Answer, at_login: bool) -> BmcError {
+    fn turned_away(&mut self, answer: &Answer, at_login: bool) -> BmcError {
         if mentions(answer, "SessionLimit") {
             no_session()
         } else if at_login && !mentions(answer, "PasswordChangeRequired") {
+            self.is_rejected = true;
             BmcError::Login
         } else {
             BmcError::Refused(reason(self.access, answer))
         }
     }
 
-    /// Sends one request over an open connection, or over a new one.
-    fn exchange(&mut self, path: &str, call: Call<'_>, timeouts: Duration) -> Result<Answer, Trouble> {
+    /// Sends one request, unless the login was rejected or the process is terminating.
+    fn request(&mut self, path: &str, call: Call<'_>, timeout: Duration) -> Result<Answer, Trouble> {
+        if self.is_rejected {
+            return Err(BmcError::Login.into());
+        }
+        let connection = self.connection(timeout)?;
+        self.access.interrupt.halt_if_received();
+        self.exchange(connection, path, call, timeout)
+    }
+
+    /// Returns an idle connection, or opens a new one.
+    fn connection(&mut self, timeout: Duration) -> Result<Connection, BmcError> {
+        match self.idle.pop() {
+            Some(connection) => Ok(connection),
+            None => Connection::open(self.access, &mut self.offer, timeout),
+        }
+    }
+
+    fn exchange(
+        &mut self,
+        mut connection: Connection,
+        path: &str,
+        call: Call<'_>,
+        timeout: Duration,
+    ) -> Result<Answer, Trouble> {
         let request = call.written(self.access, self.session.as_ref().map(|session| &*session.token), path);
-        let mut connection = match self.idle.pop() {
-            Some(connection) => connection,
-            None => Connection::open(self.access, &mut self.offer, timeouts)?,
-        };
         // The others would be idle for long, and a command must not go into one that the service has closed.
         if call.method != "GET" {
             self.idle.clear();
         }
-        match connection.exchange(request.as_bytes(), timeouts) {
+        match connection.exchange(request.as_bytes(), timeout) {
             Ok(answer) => {
                 self.idle.extend(answer.keeps_open.then_some(connection));
                 Ok(answer)
@@ -438,11 +467,16 @@ impl<'a> Service<'a> {
     fn log_in(&mut self) -> Result<(), Trouble> {
         let login = json!({ "UserName": self.access.user, "Password": self.access.password });
         let call = Call { method: "POST", body: Some(&login), version: None };
-        let answer = self.exchange(SESSIONS, call, self.access.timeouts.answer)?;
+        let access = self.access;
+        let connection = self.connection(access.timeouts.answer)?;
+        let mut logout = access.interrupt.logout();
+        let answer = self.exchange(connection, SESSIONS, call, access.timeouts.answer)?;
         let token = answer.header("X-Auth-Token").filter(|token| !token.contains(char::is_control));
         match (answer.status, token) {
             (200..=299, Some(token)) => {
-                let path = answer.header("Location").and_then(|link| local(self.access, link).ok());
+                let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+                let path = answer.header("Location").or(link_of(&body)).and_then(|link| local(access, link).ok());
+                *logout = path.as_ref().map(|path| logout_on_signal(access, self.offer, token, path));
                 self.session = Some(Session { token: token.to_owned(), path });
                 Ok(())
             }
@@ -455,10 +489,27 @@ impl<'a> Service<'a> {
 
 impl Drop for Service<'_> {
     fn drop(&mut self) {
-        if let Some(path) = self.session.as_ref().and_then(|session| session.path.clone()) {
-            let _ = self.exchange(&path, Call { method: "DELETE", ..Call::GET }, self.access.timeouts.answer / 3);
+        let Some(path) = self.session.as_ref().and_then(|session| session.path.clone()) else { return };
+        let access = self.access;
+        let timeout = access.timeouts.answer / 3;
+        let mut logout = access.interrupt.logout();
+        if let Ok(connection) = self.connection(timeout) {
+            let _ = self.exchange(connection, &path, Call::DELETE, timeout);
         }
+        *logout = None;
     }
+}
+
+/// Returns a function that deletes a session over a connection of its own.
+fn logout_on_signal(access: &Access, mut offer: Offer, token: &str, path: &str) -> Logout {
+    let request = Call::DELETE.written(access, Some(token), path);
+    let access = access.clone();
+    Box::new(move || {
+        let timeout = access.timeouts.answer / 3;
+        if let Ok(mut connection) = Connection::open(&access, &mut offer, timeout) {
+            let _ = connection.exchange(request.as_bytes(), timeout);
+        }
+    })
 }
 
 /// Returns the document in an answer, or that there is none; none if the answer says neither.

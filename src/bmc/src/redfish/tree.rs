@@ -1,8 +1,8 @@
-//! The documents that were read so far, and those that are wanted next.
+//! A cache of Redfish resources that fetches on demand.
 //!
-//! A reader is a plain function of the tree. It asks for documents as if all were there, and gets none for those that are
-//! not. [`Tree::gather`] fetches these side by side and runs the reader again, until it misses nothing. So each document is
-//! read once, and no reader deals with connections.
+//! A reader is a plain function of the cache. It looks resources up as if all were present, and gets `None` for the others.
+//! [`Tree::gather`] fetches those in parallel and runs the reader again, until nothing is missing. So each resource is fetched
+//! once, and readers do no I/O.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,8 @@ use crate::model::Unread;
 const MEMBERS_MAX: usize = 10_000;
 /// The members of a longer list wait for other documents, behind which there may be more to read.
 const SHORT_LIST: usize = 8;
+/// An optional step that needs more documents than this must not use up the time of the others.
+const LONG_STEP: usize = 64;
 
 /// Something that could not be read.
 pub(super) struct Gap {
@@ -46,6 +48,8 @@ enum Need {
     First,
     Later,
     IfTime,
+    /// If there is time left after the other optional documents.
+    Last,
 }
 
 /// The time for documents that a reader can do without.
@@ -95,8 +99,8 @@ impl Tree {
             }
             wanted.sort_by_key(|(need, _)| *need);
             // Extras would hold up the others at a controller that answers in turn.
-            if (self.widest < 3 || self.is_uneven()) && wanted.iter().any(|(need, _)| *need != Need::IfTime) {
-                wanted.retain(|(need, _)| *need != Need::IfTime);
+            if (self.widest < 3 || self.is_uneven()) && wanted.iter().any(|(need, _)| *need < Need::IfTime) {
+                wanted.retain(|(need, _)| *need < Need::IfTime);
             }
             let mut seen = BTreeSet::new();
             let paths: Vec<_> = wanted.iter().map(|(_, path)| &**path).filter(|path| seen.insert(bare(path))).collect();
@@ -119,7 +123,8 @@ impl Tree {
         self.report(gaps.into_iter().filter(|gap| gap.error.is_some() || gap.is_skipped));
         let missed = self.wanted.borrow_mut().split_off(before);
         if self.has_time() {
-            self.wanted.borrow_mut().extend(missed.into_iter().map(|(_, path)| (Need::IfTime, path)));
+            let need = if missed.len() > LONG_STEP { Need::Last } else { Need::IfTime };
+            self.wanted.borrow_mut().extend(missed.into_iter().map(|(_, path)| (need, path)));
         } else if !missed.is_empty() {
             self.skips(what);
         }
@@ -140,7 +145,7 @@ impl Tree {
     }
 
     /// Reports that something is not asked for, to save time.
-    pub(super) fn skips(&self, what: &str) {
+    fn skips(&self, what: &str) {
         self.report([Gap { what: what.to_owned(), error: None, is_skipped: true }]);
     }
 
@@ -153,7 +158,7 @@ impl Tree {
 
     /// Returns whether the reader has missed nothing so far that it cannot do without.
     pub(super) fn is_settled(&self) -> bool {
-        self.wanted.borrow().iter().all(|(need, _)| *need == Need::IfTime)
+        self.wanted.borrow().iter().all(|(need, _)| *need >= Need::IfTime)
     }
 
     /// Returns what a step could not read, instead of reporting it.
@@ -215,22 +220,23 @@ impl Tree {
 
     /// Returns the members of a list, in one request if the service can do that.
     pub(super) fn members<'a>(&'a self, link: Option<&'a str>) -> Vec<Document<'a>> {
-        self.members_up_to(link, MEMBERS_MAX).unwrap_or_default()
-    }
-
-    /// Does the same, but returns none if that takes more requests than given.
-    pub(super) fn members_up_to<'a>(&'a self, link: Option<&'a str>, requests: usize) -> Option<Vec<Document<'a>>> {
-        let Some(first) = link.and_then(|link| self.expanded(link)) else { return Some(Vec::new()) };
+        let Some(first) = link.and_then(|link| self.expanded(link)) else { return Vec::new() };
         let listed = self.pages(first);
-        if listed.iter().filter(|member| !is_whole(member)).count() > requests {
-            return None;
-        }
         let can_wait = listed.len() > SHORT_LIST;
         let whole = |json: &'a Value| match link_of(json) {
             Some(link) if !is_whole(json) => self.look_up(link, can_wait),
             link => Some(Document { path: link.unwrap_or_default(), json }),
         };
-        Some(listed.into_iter().filter_map(whole).collect())
+        listed.into_iter().filter_map(whole).collect()
+    }
+
+    /// Returns the resources in a property that is either an array of links or a link to a collection.
+    pub(super) fn members_at<'a>(&'a self, owner: Document<'a>, place: &str) -> Vec<Document<'a>> {
+        if owner.json.at(place).is_some_and(Value::is_array) {
+            self.find_all(owner.json.links(place))
+        } else {
+            self.members(owner.json.link(place))
+        }
     }
 
     /// Returns the members of a list that usually has them in it, such as a log. Some services refuse to expand those.
@@ -250,7 +256,8 @@ impl Tree {
 
     /// Returns the first page of a list: with its members if that works, and else as it is.
     fn expanded<'a>(&'a self, link: &'a str) -> Option<Document<'a>> {
-        let query = self.settled(|| self.root())?.and_then(expansion).filter(|_| !link.contains(['?', '#']));
+        let root = self.settled(|| self.root())?;
+        let query = if link.contains(['?', '#']) { None } else { root.and_then(expansion) };
         let path = query.map(|query| format!("{link}?$expand={query}"));
         if let Some(path) = path.filter(|path| !self.expands_badly.get() || self.found.contains_key(path)) {
             match self.answer(&path, false)? {

@@ -1,4 +1,4 @@
-//! Single requests to a service, as they are written, and its refusals in words.
+//! Serializes HTTP requests, checks that links stay on the same BMC, and extracts messages from error responses.
 
 use data_encoding::BASE64;
 use serde_json::Value;
@@ -23,6 +23,8 @@ pub(super) struct Call<'a> {
 impl Call<'_> {
     /// Reads.
     pub(super) const GET: Self = Self { method: "GET", body: None, version: None };
+    /// Deletes.
+    pub(super) const DELETE: Self = Self { method: "DELETE", ..Self::GET };
 
     /// Returns the request, with the token of a session or else with the password.
     pub(super) fn written(self, access: &Access, token: Option<&str>, path: &str) -> String {

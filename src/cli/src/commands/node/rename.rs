@@ -72,8 +72,7 @@ fn new_names(
     } else {
         let target = Target::Nodes(nodes.iter().map(NodeName::as_str).collect::<Vec<_>>().join(","));
         let request = call::Attributes { target, names, blame: false, stale: false };
-        let found = cx.call(request, ANSWER_TIMEOUT)?;
-        found
+        cx.call(request, ANSWER_TIMEOUT)?
     };
     let values: BTreeMap<&str, _> =
         attributes.nodes.iter().map(|found| (found.node.as_str(), &found.attributes)).collect();
