@@ -1,7 +1,7 @@
-//! Measures the processor time that the core alone needs: no disk, no network, one thread.
+//! Measures the CPU time of the core alone: no disk, no network, one thread.
 //!
 //! `cargo bench --bench core` prints a table. `cargo bench --bench core -- settle apply` prints only the sections whose
-//! titles contain one of these words. The benchmark asserts nothing about time.
+//! titles contain one of these words. The benchmark makes no assertions about time.
 
 mod past;
 #[path = "../support/mod.rs"]

@@ -1,4 +1,4 @@
-//! The past of a large database: undoing one change, and a backup with all of it.
+//! Benchmarks history operations on a large database: undoing one change, and a backup with the full history.
 
 use std::hint::black_box;
 use std::path::Path;

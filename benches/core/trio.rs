@@ -1,4 +1,4 @@
-//! Three cores with a perfect disk and network between them, in virtual time.
+//! A benchmark fixture: three cores with ideal disks and an ideal network, in virtual time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

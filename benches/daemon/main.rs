@@ -1,8 +1,8 @@
-//! Measures the cost and the speed of a collective of three real daemons, next to the speed of the disk under them.
+//! Measures the resource use and latency of a collective of three real daemons, and the underlying disk for comparison.
 //!
 //! `cargo bench --bench daemon` starts the built programs on loopback with the default profile and prints a table.
 //! `cargo bench --bench daemon -- idle takeover` prints only the sections whose titles contain one of these words. The
-//! benchmark asserts nothing about time.
+//! benchmark makes no assertions about time.
 
 #[allow(dead_code, reason = "each benchmark uses a part")]
 #[path = "../support/fleet.rs"]

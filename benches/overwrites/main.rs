@@ -1,8 +1,8 @@
-//! Overwrites the same values again and again, and measures what that leaves behind: on disk, in memory and in the time of a
-//! start. In the middle one of three members is cut off for a tenth of the writes.
+//! Overwrites the same values repeatedly, and measures the growth in disk use, memory and startup time. Halfway
+//! through, one of three members is partitioned for a tenth of the writes.
 //!
-//! `cargo bench --bench overwrites` makes a million writes; `-- 100000` fewer. It fails if an acknowledged write is missing on
-//! a member, and asserts nothing about time.
+//! `cargo bench --bench overwrites` makes a million writes; `-- 100000` makes fewer. It fails if an acknowledged write
+//! is missing on a member, and makes no assertions about time.
 
 #[allow(dead_code, reason = "each benchmark uses a part")]
 #[path = "../support/fleet.rs"]

@@ -1,4 +1,4 @@
-//! Three members of etcd on loopback, and as much of its protocol as a benchmark needs: gRPC calls with one message each.
+//! Runs a three-member etcd cluster on loopback, with a minimal client for unary gRPC calls.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

@@ -1,10 +1,10 @@
-//! Compares three members with three members of etcd, in turn and in one run, on loopback.
+//! Benchmarks a three-member collective against a three-member etcd cluster on loopback, alternating within one run.
 //!
-//! `cargo bench --bench peers` prints a table with the ratio of each pair of figures; `-- 10000` measures with that many
-//! nodes. Without etcd (`apt install etcd-server`) the table has one column.
+//! `cargo bench --bench peers` prints a table with the ratio of each pair of results; `-- 10000` measures with that
+//! many nodes. Without etcd (`apt install etcd-server`) the table has one column.
 //!
-//! With `BEFORE=DIRECTORY` the other column is the `collectived` in there. The benchmark then fails if a write takes a
-//! quarter more processor time than with that one.
+//! With `BEFORE=DIRECTORY` the baseline is the `collectived` in that directory. The benchmark then fails if a write
+//! takes 25% more CPU time than the baseline.
 
 mod etcd;
 #[allow(dead_code, reason = "each benchmark uses a part")]

@@ -1,4 +1,4 @@
-//! The figures that depend on the processor, in short rounds. The systems take turns, so that a busy moment hits both.
+//! The CPU-bound measurements. The two systems alternate in short rounds, so that background load affects both alike.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! What the benchmark does with either system.
+//! The common interface through which the benchmark drives Collective and etcd.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Three daemons, started as a user would: separate directories, loopback, joined by tokens over the admin sockets.
+//! Starts a collective of real daemons as a user would: separate directories, loopback, and joins by token over the
+//! admin sockets.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

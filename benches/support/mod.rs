@@ -1,4 +1,4 @@
-//! Shared by the benchmarks: samples, and the table that they print.
+//! Shared benchmark support: latency samples with percentiles, and the results table.
 
 use std::fmt::Write as _;
 use std::io::Write as _;

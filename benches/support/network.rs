@@ -1,4 +1,4 @@
-//! A network of its own for a benchmark, whose loopback carries only the packets of what is measured.
+//! Reruns a benchmark in its own network namespace, so that the loopback interface carries only the measured traffic.
 
 use std::process::{Command, ExitStatus, Stdio};
 

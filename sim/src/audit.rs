@@ -1,4 +1,4 @@
-//! Checks a trace without the run that produced it, by feeding its lines to the same checkers.
+//! Checks a saved trace offline, by feeding its lines to the same invariant checkers that a live run uses.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Measures what a member costs: processor time, events and bytes per virtual second, for collectives of different
-//! sizes.
+//! Measures the cost of an idle member in collectives of different sizes: CPU time, events and bytes per virtual
+//! second.
 
 use std::time::Duration;
 

@@ -1,8 +1,8 @@
-//! Cases: failures saved as files, with everything needed to reproduce them.
+//! Saved failures ("cases"): files with everything needed to reproduce a failed run.
 //!
-//! A case is the text of a scenario in which every fault is written out, so that the seed only determines the random
-//! draws, and a `[case]` section with the expected result of the run. The trace is saved beside it, so that a later run
-//! that differs can be compared line by line.
+//! A case is a scenario in which every fault is explicit, so that the seed only determines the random draws, plus a
+//! `[case]` section with the expected result. The trace is saved next to it, so that a later run that differs can be
+//! compared line by line.
 
 use std::path::{Path, PathBuf};
 

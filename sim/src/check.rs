@@ -1,8 +1,8 @@
-//! The checkers: what must never happen (I1, I2, I3, I5, I6, I10, I11), what must hold when nothing happens (I7), and what must
-//! hold at the end of a run (I4).
+//! The invariant checkers: safety properties (I1, I2, I3, I5, I6, I10, I11), agreement in quiescent periods (I7), and
+//! convergence at the end of a run (I4). docs/simulation.md lists the invariants.
 //!
-//! They know nothing about how the core makes its decisions: observations go in, violations come out. So the self-test
-//! can feed each checker a broken trace and verify that it reports a violation.
+//! The checkers know nothing of the core's internals: they consume observations and report violations. So the self-test
+//! can feed each one a broken trace and verify that it reports a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

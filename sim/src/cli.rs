@@ -1,4 +1,4 @@
-//! The command line.
+//! The command-line interface of `collective-sim`: its arguments and subcommands.
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

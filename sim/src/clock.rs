@@ -1,4 +1,4 @@
-//! The clocks of a member. They start at a random time and drift, and only that member reads them.
+//! The simulated clocks of a member. They start at a random offset and drift, and only that member reads them.
 
 use collective_types::time::{Instant, Now, WallTime};
 

@@ -1,5 +1,5 @@
-//! Decides what happens to each datagram between two daemons, on simulated and on real networks. The decision depends
-//! on the seed, the direction, and how many datagrams went that way before.
+//! The packet fault model: decides whether and when each datagram between two daemons arrives, on simulated and real
+//! networks. The decision depends only on the seed, the direction and the datagram's sequence number.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
-//! The disk of a member. Saves become durable in order. Saves that arrive during one fsync are made durable together by
-//! the next one, as in the store's thread. A crash may lose saves that are not yet durable.
+//! The simulated disk of a member at level `core`.
+//!
+//! Saves become durable in order. Saves that arrive during one fsync are committed together by the next, as in the
+//! store's thread. A crash may lose saves that are not yet durable.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Faults: what is broken, where, and for how long.
+//! The fault types that the simulator can inject, with their targets and durations.
 
 mod active;
 pub(crate) mod plan;

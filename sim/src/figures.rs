@@ -1,8 +1,8 @@
-//! Measures how long members take to see failures and to take over nodes, over many seeds.
+//! Measures failure detection and failover times over many seeds.
 //!
 //! Each seed runs its own collective, restored from prepared disks, with random clocks, delays and fsync times. A fault
-//! or another change happens at a random time, and the result is how long it takes until every affected member knows.
-//! All checkers run as well. Results are in true time, in steps of ten milliseconds.
+//! or another change happens at a random time, and the result is the time until every affected member knows. All
+//! checkers run as well. Results are in true simulated time, at a resolution of ten milliseconds.
 
 use std::sync::Mutex;
 

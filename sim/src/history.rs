@@ -1,12 +1,12 @@
-//! What clients asked and what they were told, and a checker for it: what was acknowledged stays.
+//! A consistency checker for client histories, in the style of Jepsen: no acknowledged write may be lost.
 //!
-//! Nothing here knows a process, a clock or a collective. Whoever runs clients notes their requests in a [`History`], asks
-//! all members once nothing happens any more, and calls [`History::check`]. The next history begins with what they agreed
-//! on, so a long run needs little memory.
+//! It knows nothing of processes, clocks or the collective. The caller records client requests in a [`History`], reads
+//! from all members once the system is quiescent, and calls [`History::check`]. The next history starts from the agreed
+//! state, so a long run needs little memory.
 //!
-//! A [`Register`] is anything that has one value at a time: an attribute of a node, or whether a node is in a group. Two
-//! requests overlap unless one began after the other had ended. Overlapping ones may take effect in either order. One
-//! whose end nobody knows may take effect at any time, or never.
+//! A [`Register`] is anything that has one value at a time: an attribute of a node, or whether a node is in a group.
+//! Two requests overlap unless one began after the other ended. Overlapping requests may take effect in either order. A
+//! request with an unknown outcome may take effect at any time, or never.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;

@@ -1,6 +1,6 @@
-//! The HTML report of a run: one self-contained page, drawn from the trace alone.
+//! Generates the HTML report of a run: one self-contained page, built from the trace alone.
 //!
-//! The page data are intervals, not events: which state each member had from when to when. The page shows them as a
+//! Its data are intervals, not events: which state each member had, from when to when. The page shows them as a
 //! timeline and as text.
 
 use std::collections::BTreeMap;

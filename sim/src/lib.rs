@@ -1,8 +1,11 @@
-//! The simulator: runs the shipped code in virtual time, with simulated networks, disks and clocks.
+//! The deterministic simulator: runs the production code in virtual time, with simulated networks, disks and clocks.
+//!
+//! It has three levels: `core` runs the state machines (`world`), `quic` runs whole daemons on simulated hosts
+//! (`quic`), and `netns` runs real processes in real time (`netns`). Production code must never depend on this crate.
 //!
 //! `collective-sim list` shows the scenarios; see also docs/simulation.md.
 //!
-//! It is a library only so that it is compiled at the same time as `collective`. A program would wait for that.
+//! It is a library only so that it compiles in parallel with `collective`, for which a binary would have to wait.
 
 mod audit;
 mod bench;

@@ -1,4 +1,4 @@
-//! Random draws: each is a function of the seed, its purpose and an index.
+//! Counter-based random numbers: each draw is a function of the seed, its purpose and an index.
 //!
 //! No draw depends on how many were made before, so removing one fault from a run does not change the others. This
 //! makes failures shrinkable.

@@ -1,7 +1,7 @@
-//! The network between sites: the links that each end has open, and the frames in transit.
+//! The simulated network at level `core`: the links that each member has open, and the frames in transit.
 //!
-//! The two ends of a link may differ: one end may have closed the link while the other has not noticed. Each link has
-//! its own number, so that no frame of an old link arrives on a new one.
+//! A link may be half-open: one end has closed it and the other has not noticed. Each link has its own number, so that
+//! no frame of an old link arrives on a new one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! How scenarios write durations, shares, members and other values. Faults, steps and checks are made of these.
+//! The syntax of values in scenario files: durations, percentages, members and others, used by faults, steps and
+//! checks.
 
 pub(crate) mod form;
 pub(crate) mod names;

@@ -1,11 +1,11 @@
-//! Which of several writes of one value may be the last (I8, I9).
+//! Checks the real-time order of writes: which of several writes to one value may be the final one (I8, I9).
 //!
-//! A write counts from a moment between its request and its answer, or from any later one if nobody knows what became of
-//! it. So a value must not remain if every write of it was answered before another write began that was acknowledged:
+//! A write takes effect between its request and its response, or at any later time if its outcome is unknown. So a
+//! value must not be final if every write of it completed before another, acknowledged write began:
 //!
 //! ```text
-//! m1  |-- v=a --|ok                       a is over
-//! m2               |-- v=b --|ok          b may remain, and so may c, but not a
+//! m1  |-- v=a --|ok                       a is superseded
+//! m2               |-- v=b --|ok          b or c may be final, but not a
 //! m3                       |-- v=c --|ok
 //! ```
 

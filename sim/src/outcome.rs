@@ -1,4 +1,4 @@
-//! How a request ended, as far as its client knows.
+//! The outcome of a request as its client sees it: succeeded, rejected or unknown.
 
 use std::fmt;
 

@@ -1,5 +1,5 @@
-//! Measures the gossip of members when nothing changes: the shipped chitchat for many members in one thread, with
-//! queues instead of links, in virtual time.
+//! Measures idle gossip traffic. It runs the production gossip code for many members on one thread, with queues instead
+//! of links, in virtual time.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};

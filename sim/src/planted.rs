@@ -1,4 +1,5 @@
-//! The self-test: plants bugs, including disabled safety rules, and verifies that the checkers find each one.
+//! Mutation testing: enables deliberate bugs, including disabled safety rules, and verifies that the checkers detect
+//! each.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

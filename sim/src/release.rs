@@ -1,15 +1,16 @@
-//! Simulates the next release. Like GREASE (RFC 8701), it adds whatever docs/protocol.md, "Versions", allows to frames,
-//! records and gossip, so that today's release meets such additions before an upgrade.
+//! Simulates the next release, to test forward compatibility. Like GREASE (RFC 8701), it adds whatever
+//! docs/protocol.md, "Versions", allows to frames, records and gossip, so that the current release meets such additions
+//! before an upgrade.
 //!
 //! ```text
-//! today's       82 01    a2 00 07 01 09               choice 1, a map of two fields
-//! the next's    82 01    a3 00 07 01 09 18c8 17       with a new field
-//! today's       82 03 81 05                           choice 3, one value
-//! the next's    82 03 82 05 17                        with one more value
+//! current    82 01    a2 00 07 01 09               variant 1, a map of two fields
+//! next       82 01    a3 00 07 01 09 18c8 17       with a new field
+//! current    82 03 81 05                           variant 3, one value
+//! next       82 03 82 05 17                        with one more value
 //! ```
 //!
-//! Maps of fields have numbers as keys, and maps of data have ids, so the bytes tell them apart. Rosters are not
-//! changed, because their encoding is hashed.
+//! Maps of fields have numbers as keys, and maps of data have IDs, so they can be distinguished from the bytes alone.
+//! Rosters are not changed, because their encoding is hashed.
 
 use collective_protocols::facts::Facts;
 use collective_protocols::message::{Hello, WIRE_MAX};

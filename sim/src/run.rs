@@ -1,4 +1,4 @@
-//! One run at level `core`, and the report of a run.
+//! Runs one scenario with one seed at level `core`, and defines the report of a run.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,6 +1,7 @@
-//! One run: founding, joins, load and faults, recovery, convergence.
+//! The scenario runner, which drives a run through its phases: bootstrap, joins, load and faults, recovery,
+//! convergence.
 //!
-//! All levels share this code. A [`Platform`] runs the members and observes them.
+//! All simulation levels share this code. A [`Platform`] runs the members and observes them.
 
 pub(crate) mod actions;
 mod admin;

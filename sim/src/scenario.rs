@@ -1,4 +1,5 @@
-//! Scenarios, which are written in TOML. The library contains named ones.
+//! The scenario type, which describes a simulated collective, its faults and its steps in TOML, and the library of
+//! named scenarios.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Tests the checkers: each must accept sound observations and report broken ones.
+//! The self-test of the invariant checkers: each must accept valid observations and report invalid ones.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! One simulated site: a machine with its clock and disk, and the process that runs on it.
+//! One simulated host at level `core`: its clock, its disk, and the member's process that runs on it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Measures the processor time of a thread, which does not depend on other load on the machine.
+//! Measures the CPU time of a thread, which does not depend on other load on the host.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The steps of a scenario: timed requests to members, their expected answers, and the expected state.
+//! The types for the steps of a scenario: timed requests to members, their expected responses, and the expected state.
 
 use std::collections::BTreeMap;
 

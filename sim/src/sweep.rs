@@ -1,4 +1,4 @@
-//! Sweeps: run many seeds on several threads with a progress bar. The first failure is saved and shrunk.
+//! Seed sweeps: runs a scenario with many seeds on several threads. The first failure is saved and shrunk.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

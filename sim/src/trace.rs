@@ -1,4 +1,4 @@
-//! The trace of a run: what is visible from outside, line by line, such as processes, leases, requests and answers.
+//! The trace of a run: a log of externally visible events, such as process starts, leases, requests and responses.
 //!
 //! The format is JSON lines, documented in docs/simulation.md. Observations of real daemons can use it as well.
 

@@ -1,4 +1,4 @@
-//! The workload: requests of administrators while faults happen.
+//! Generates the random workload: the administrator requests that run while faults are injected.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Level `core`: runs shipped cores on an event queue in virtual time, and performs their effects in the order given.
+//! Simulation level `core`: a discrete-event simulation that runs production cores in virtual time, and performs their
+//! effects in the order given.
 
 mod answers;
 mod gossip;

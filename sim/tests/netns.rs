@@ -1,5 +1,5 @@
-//! Runs level `netns` as users do: the shipped daemons in network namespaces. Also checks that the checkers find bugs
-//! in them.
+//! Black-box tests of level `netns`: the production daemons in network namespaces. They also verify that the checkers
+//! find deliberate bugs in those daemons.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,4 @@
-//! The command line of a collective.
+//! The program `collective`, the command-line client. When invoked as `collectived`, it runs the daemon instead.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;

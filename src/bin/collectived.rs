@@ -1,4 +1,4 @@
-//! The daemon of one member.
+//! The program `collectived`, the daemon that runs on each member.
 
 fn main() -> std::process::ExitCode {
     collective::daemon::program::main()

@@ -1,4 +1,4 @@
-//! Bad input on every interface: it gets one clear error line and does no harm.
+//! Tests that bad input on every interface produces one clear error line and does no harm.
 
 use std::fs::Permissions;
 use std::io::{Read, Write};

@@ -1,4 +1,4 @@
-//! Node actions and hooks: only the acting manager runs them, on whichever member they are requested.
+//! Tests of node actions and hooks: only the node's manager runs them, whichever member receives the request.
 
 use std::io::Write as _;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Answers and exit codes that scripts rely on.
+//! Tests of the command output, JSON formats and exit codes that scripts rely on.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

@@ -1,4 +1,4 @@
-//! Consoles of nodes: reached from any member, shared, recorded, and followed to the next manager.
+//! Tests of node consoles: access from any member, sharing, logging and failover to the next manager.
 
 use std::io::{Read, Write};
 use std::process::{Child, ChildStdin, Stdio};

@@ -1,4 +1,5 @@
-//! Damaged state directories: the daemon refuses them or refills them, and never treats them as new.
+//! Tests of corrupt state directories: the daemon refuses to start or restores them from peers, and never treats them
+//! as new.
 
 use std::collections::BTreeSet;
 use std::fs::Permissions;

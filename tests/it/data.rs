@@ -1,4 +1,4 @@
-//! Nodes, groups and attributes, written on one member and read on another.
+//! Tests of nodes, groups and attributes that are written on one member and read on another.
 
 use crate::site::{PATIENCE, Plan, Site, assemble, settle, three, wait_for, wait_until};
 

@@ -1,4 +1,4 @@
-//! Answers that lead somebody to the node, the value or the file that is meant.
+//! Tests of node search, and of hints that lead users to the node, value or file that they meant.
 
 use crate::actions::script;
 use crate::site::{Site, collective, three};

@@ -1,4 +1,4 @@
-//! Services that follow the manager of a node: the shipped example for addresses, on real networks.
+//! Tests of services that follow a node's manager, using the shipped virtual IP example on real networks.
 
 use std::path::{Path, PathBuf};
 

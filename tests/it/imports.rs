@@ -1,4 +1,4 @@
-//! Imports inventories in the formats that users have, with the real programs.
+//! Tests of inventory import in the supported formats, and of round trips through export.
 
 use crate::site::{Output, Site};
 

@@ -1,4 +1,4 @@
-//! `bmc` against OpenIPMI's simulator, beside `ipmitool` and FreeIPMI's `ipmi-sensors`.
+//! Tests `bmc` against OpenIPMI's simulator, and compares it with `ipmitool` and FreeIPMI's `ipmi-sensors`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Joining: the command from the man page, and all tokens that must be refused.
+//! Tests of joining a collective: the command from the man page, and every kind of token that must be rejected.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The network of one test: a namespace for each member, and a switch that can drop packets.
+//! The network fixture for tests: a namespace for each member, and a switch that can drop packets.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -1,5 +1,5 @@
-//! Checks the order of the core's parts, and the links between the pages of the manual. The compiler checks the layers
-//! between crates.
+//! Checks the import order of the core's components, and the links between the pages of the manual. The compiler
+//! enforces the layers between crates.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

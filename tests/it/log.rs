@@ -1,4 +1,4 @@
-//! The log of actions and changes, the hand-over for the next shift, and what undo says.
+//! Tests of the audit log of actions and changes, and of the output of undo.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;

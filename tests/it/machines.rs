@@ -1,4 +1,4 @@
-//! Commands for machines, with the shipped actions. Scripts stand in the place of `bmc` and `ssh`.
+//! Tests of the hardware commands with the built-in actions. Scripts stand in for `bmc` and `ssh`.
 
 use std::fs::File;
 use std::os::unix::process::CommandExt;

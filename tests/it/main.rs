@@ -1,7 +1,7 @@
 //! Black-box tests: the real programs over real QUIC, on loopback and in network namespaces.
 //!
-//! Every test creates its own members in a temporary directory, ends only what it started, and waits for conditions
-//! instead of fixed times. Tests named `s1_...` to `s14_...` cover the situations in the feature table.
+//! Every test creates its own members in a temporary directory, stops only the processes that it started, and waits for
+//! conditions instead of fixed times.
 
 mod abuse;
 mod actions;

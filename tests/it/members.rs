@@ -1,4 +1,4 @@
-//! Changes of the member list: leaving, deletion, return, roles and keys.
+//! Tests of membership changes: leaving, removal, rejoining, renaming, roles and keys.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Metrics, the alerts and the dashboard that use them, and the page.
+//! Tests of the Prometheus metrics, the packaged alerts and dashboard that use them, and the web dashboard.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};

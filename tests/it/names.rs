@@ -1,4 +1,4 @@
-//! Renamings and removals on several members at the same moment.
+//! Tests of concurrent renames and removals on several members.
 
 use crate::site::{PATIENCE, Site, three, wait_until};
 

@@ -1,4 +1,4 @@
-//! Members that are joined by two networks, in network namespaces.
+//! Tests of members that are connected by two redundant networks, in network namespaces.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Nodes that are spread over all members, and their managers.
+//! Test helpers that define nodes spread over all members, and query or wait for their managers.
 
 use std::time::{Duration, Instant};
 

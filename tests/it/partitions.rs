@@ -1,4 +1,4 @@
-//! Partitions of three members with the default timing, in network namespaces.
+//! Tests of network partitions with the default timing, in network namespaces.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Earlier data: exports and their import, history, undo and backups.
+//! Tests of export and reimport, change history, undo, backup and restore.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;

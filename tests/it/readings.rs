@@ -1,4 +1,4 @@
-//! An import shows how it reads, can be corrected, and is safe to repeat.
+//! Tests that an import shows its column mapping, accepts corrections, and is safe to repeat.
 
 use crate::site::{Output, Site};
 

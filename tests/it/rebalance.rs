@@ -1,4 +1,4 @@
-//! Spreading nodes evenly again.
+//! Tests of rebalancing nodes across members.
 
 use crate::actions::action;
 use crate::nodes::{managers, manages};

@@ -1,4 +1,4 @@
-//! Actions that all members share, and the receipts of what they did.
+//! Tests of shared actions, and of the audit records that actions and monitors leave.
 
 use std::thread::spawn;
 

@@ -1,5 +1,5 @@
-//! Most voters are lost permanently. An administrator lets the others continue, and lost members that return are
-//! fenced. Or one member returns with an old copy of its disk.
+//! Tests of disaster recovery. After most voters are permanently lost, the others continue and returning members are
+//! fenced. Also tests a member that returns with a rolled-back disk.
 
 use crate::site::{Output, PATIENCE, Site, clean, run, settle, three, wait_until};
 

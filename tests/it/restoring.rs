@@ -1,4 +1,5 @@
-//! What a restore brings back beside nodes and groups, and the questions before much is lost at once.
+//! Tests that a restore brings back actions, hooks and secrets, and of the confirmation prompts before destructive
+//! commands.
 
 use crate::actions::script;
 use crate::site::Site;

@@ -1,4 +1,4 @@
-//! Rights of users who are not administrators: by command, on the socket, and through other members.
+//! Tests of access control for users who are not administrators: by command, on the socket, and through other members.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Restarting all members one after the other, with the loop of the page about upgrades.
+//! Tests a rolling restart of all members, using the shell loop from the upgrade guide.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};

@@ -1,4 +1,4 @@
-//! Secrets on running members: sealed on every disk, only shown on request, and never lost with a member.
+//! Tests that secrets are encrypted on every disk, shown only on request, and survive the loss of a member.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! Starting on real machines: with any host name, with addresses that appear later, and under a service manager that
-//! expects status notifications.
+//! Tests of daemon startup and shutdown in real environments: unusual host names, addresses that appear late, and a
+//! service manager that expects status notifications.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;

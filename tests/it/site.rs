@@ -1,4 +1,4 @@
-//! One member under test: a daemon with its own directories, and the client for it.
+//! The fixture for one member under test: a daemon with its own directories, and helpers to run the client against it.
 
 use std::fs::File;
 use std::io::{Read, Write};

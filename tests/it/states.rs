@@ -1,4 +1,4 @@
-//! Monitors: the last known states of machines, and the events and hooks for their changes.
+//! Tests of monitors: the last known states of nodes, and the events and hooks for state changes.
 
 use crate::actions::{manager, script};
 use crate::metrics::get;

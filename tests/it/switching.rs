@@ -1,4 +1,4 @@
-//! Actions that change many machines: the question before them, reservations, and what a lost manager leaves behind.
+//! Tests of actions that change many nodes, such as power control: confirmation prompts, reservations and failover.
 
 use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};

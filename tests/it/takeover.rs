@@ -1,4 +1,4 @@
-//! The hooks of a takeover end with the lease of the manager that took over.
+//! Tests that hooks which run on a failover get the new manager's lease expiry as their deadline.
 
 use crate::site::{PATIENCE, Site, clean, run, wait_for};
 

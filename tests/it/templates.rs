@@ -1,4 +1,4 @@
-//! The shipped templates and their hook, tried with the programs that read their files.
+//! Tests the shipped export templates and their hook against the programs that read the generated files.
 
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::{Path, PathBuf};

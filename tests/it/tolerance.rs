@@ -1,4 +1,5 @@
-//! What is said about the loss of servers: how many may fail, even votes, and what works without quorum.
+//! Tests of failure tolerance reports: how many members may fail, even numbers of voters, and what works without
+//! quorum.
 
 use std::path::Path;
 

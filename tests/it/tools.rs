@@ -1,4 +1,4 @@
-//! What other programs read from a member, tried with these programs.
+//! Tests the integrations with other tools, such as ClusterShell, Prometheus and Ansible, using those tools.
 
 use std::path::Path;
 use std::process::Command;

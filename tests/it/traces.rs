@@ -1,7 +1,7 @@
-//! What members leave behind is searched for secrets, after every test: their databases, logs and backups.
+//! A leak check that runs after every test: searches the members' databases, logs and backups for plaintext secrets.
 //!
-//! Secrets in these tests begin with [`SECRET`]. Files in which a test writes or exports them in clear are made with
-//! [`Site::in_clear`].
+//! Secrets in these tests begin with [`SECRET`]. A test that writes or exports them in plaintext gets the file's path
+//! from [`Site::in_clear`].
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Background tasks of tests: writers that record every answer, and a watch for the acting managers of nodes.
+//! Background tasks for tests: writers that record every response, and a poller that records the manager of each node.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

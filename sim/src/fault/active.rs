@@ -1,4 +1,4 @@
-//! The faults that are active now, and what they do to the traffic between two members.
+//! Tracks the currently active faults, and their effect on the traffic between two members.
 
 use std::mem::discriminant;
 

@@ -1,4 +1,4 @@
-//! Draws the faults of a seed: which ones, when, and in which combinations.
+//! Generates the random fault schedule for a seed: which faults, when, and in which combinations.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Tells how a member came to show a wrong value: the requests around it, and the faults at that time.
+//! Explains a consistency violation as a timeline of the surrounding requests and faults.
 
 use std::fmt::Write as _;
 

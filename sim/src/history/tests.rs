@@ -1,4 +1,4 @@
-//! Each rule finds a planted history, and correct histories pass.
+//! Tests that the history checker detects each kind of anomaly, and accepts correct histories.
 
 use super::*;
 

@@ -1,12 +1,12 @@
-//! A model of two writers of one value: of two writes in a row, both acknowledged, the later one remains (I8, R14).
+//! A model of two writers of one value: of two consecutive acknowledged writes, the later one wins (I8, R14).
 //!
-//! Each writer is a member. It stores a change, which spreads to the others in any order or not at all, and waits until
-//! a majority of the voters has confirmed it. A confirmation names what the member holds and the writer did not know.
-//! Meanwhile votes may move. Of changes that do not know each other, the one with the higher number is shown, and then
-//! that of the second writer, as in the documents.
+//! Each writer is a member. It stores a change, which replicates in any order or not at all, and waits until a majority
+//! of the voters has acknowledged it. An acknowledgement lists the changes that the voter holds and the writer did not
+//! know. Meanwhile the voter set may change. Of concurrent changes, the one with the higher number is visible, with
+//! ties going to the second writer, as in the database.
 //!
-//! A member that crashed does nothing more. So crashes need no steps of their own: every path on which a member does
-//! nothing more is searched, too. The same is true of lost messages.
+//! A crashed member takes no further steps. So crashes need no steps of their own: the search also covers every path on
+//! which a member does nothing more. The same holds for lost messages.
 
 use super::explore::{Model, Step};
 use super::{Rule, majority};

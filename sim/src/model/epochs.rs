@@ -1,9 +1,8 @@
-//! A model of how an epoch is decided: the Paxos of rule R1, with crashes, competing proposers, and messages that stay
-//! in the network.
+//! A model of the Paxos round that decides a roster (R1), with crashes, competing proposers and delayed messages.
 //!
-//! The behaviour of acceptors and proposers is not modelled: the model asks the shipped [`Acceptor`] and [`Proposer`],
-//! and remembers their answers. It adds their environment: a disk that lags behind memory, crashes, and a network that
-//! may lose, delay and duplicate any message.
+//! Acceptors and proposers are not modelled: the model calls the production `Acceptor` and `Proposer`, and caches their
+//! replies. It adds their environment: a disk that lags behind memory, crashes, and a network that may lose, delay and
+//! duplicate any message.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

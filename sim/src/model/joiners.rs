@@ -1,8 +1,8 @@
-//! A model of joining members: a member that gets a vote must be able to use it (R3).
+//! A model of joining members, which checks that a member can use its vote by the time that it gets one (R3).
 //!
-//! One voter, which has all documents, lets others in. Time passes equally for all, half of T at a step. As long as no
-//! member fails, some majority of the voters must be able to grant, and must hold the writes acknowledged before the
-//! others joined. Later writes are covered by R13 and the model `writes`.
+//! One voter, which has all documents, admits the others. Time passes equally for all, in steps of half the lease
+//! duration T. As long as no member fails, some majority of the voters must be able to grant leases, and must hold the
+//! writes acknowledged before the others joined. Later writes are covered by R13 and the model `writes`.
 
 use super::explore::{Model, Step};
 use super::{Rule, majority};

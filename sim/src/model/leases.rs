@@ -1,12 +1,12 @@
-//! A model of the leases: rules R1, R2 and R4 to R7, over every order of exchanges, delays, restarts and epochs.
+//! A model of the lease protocol (R1, R2, R4 to R7), over every interleaving of exchanges, delays, restarts and epochs.
 //!
 //! Two holders compete for one node, with the voters of each roster. Time passes in ticks. Each duration has the
-//! largest clock error in the harmful direction: what a voter measures ends early, what a holder measures ends late.
-//! How an epoch is decided is left to another model ([epochs](mod@super::epochs)). Here it is one step, possible once a
-//! majority of the voters of the previous epoch has stored that epoch.
+//! largest clock error in the harmful direction: a voter's timer expires early, and a holder's expires late. Deciding
+//! an epoch is left to the model `epochs`. Here it is one step, possible once a majority of the voters of the previous
+//! epoch has stored that epoch.
 //!
-//! An exchange is one step: the voter reads the request when it is sent, and the answer may be lost. Some bounds also
-//! allow requests and answers that take any time, are duplicated, and overtake one another.
+//! An exchange is one step: the voter reads the request when it is sent, and the reply may be lost. Some bounds also
+//! allow requests and replies to be arbitrarily delayed, duplicated and reordered.
 
 use super::explore::{Model, Step};
 use super::{Rule, majority};

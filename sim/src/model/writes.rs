@@ -1,9 +1,9 @@
-//! A model of writes while votes move: an acknowledged write stays where every majority includes a copy (I3, R13).
+//! A model of writes during voter changes: an acknowledged write stays on a voter of every majority (I3, R13).
 //!
-//! One write spreads to the members in any order. It is acknowledged once a majority of the present voters holds it,
-//! or, until R2's wait is over, a majority of the previous ones. Meanwhile a proposer moves one vote after the other
+//! One write replicates to the members in any order. It is acknowledged once a majority of the current voters holds it,
+//! or, until R2's wait is over, a majority of the previous voters. Meanwhile a proposer changes one vote at a time
 //! along a list of voter sets. The rules are simple enough to be modelled directly; the scenario `votes-and-writes`
-//! runs the shipped core.
+//! runs the production core.
 
 use super::explore::{Model, Step};
 use super::{Rule, majority};

@@ -1,4 +1,4 @@
-//! The state of a run: the machines, the faults applied to them, the answers of their members, and the trace.
+//! The shared state of a run at level `netns`: the hosts, the injected faults, the members' responses and the trace.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

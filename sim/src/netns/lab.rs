@@ -1,4 +1,4 @@
-//! A network of real packets: one namespace for each machine, and a switch that drops the traffic blocked by faults.
+//! A real test network: one namespace for each host, and a switch that drops the traffic that faults block.
 //!
 //! The switch is a bridge in another namespace, and a second network is a second bridge there. The black-box tests also
 //! include this file.

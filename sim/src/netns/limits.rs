@@ -1,4 +1,4 @@
-//! Refuses what this level cannot do, with its place in the scenario.
+//! Rejects scenario features that level `netns` cannot run, with their position in the scenario file.
 
 use anyhow::bail;
 use collective_types::planted::{Bug, Planted};

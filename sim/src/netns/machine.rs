@@ -1,4 +1,4 @@
-//! One machine: its directories, and the shipped daemon that runs on it.
+//! One host at level `netns`: its directories, and the real daemon process that runs on it.
 
 use std::ffi::OsString;
 use std::fs::File;

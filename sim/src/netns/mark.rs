@@ -1,7 +1,7 @@
-//! The program that runs as an action of the workload. It records when it ran, on the clock that leases use.
+//! The probe program that the workload runs as an action. It records when it ran, on the clock that leases use.
 //!
 //! All members of a run share one kernel, and so one `CLOCK_BOOTTIME`. The records therefore show exactly whether two
-//! actions for one node ever ran at the same time.
+//! actions for one node ever overlapped.
 
 use std::collections::BTreeMap;
 use std::fs::File;

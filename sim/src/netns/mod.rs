@@ -1,4 +1,4 @@
-//! Level `netns`: the shipped daemons as processes in network namespaces, in real time.
+//! Simulation level `netns`: the production daemons as processes in network namespaces, in real time.
 //!
 //! The scenarios, the trace and the checkers are the same as at the other levels. docs/simulation.md explains what can
 //! be observed from outside and what cannot.

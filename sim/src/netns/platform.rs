@@ -1,4 +1,4 @@
-//! The platform of this level: shipped daemons in network namespaces, with real processes, packets and directories.
+//! Implements the runner's `Platform` for level `netns`, with real processes, packets and directories.
 
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};

@@ -1,5 +1,7 @@
-//! A network that can do more to packets than drop them. Each machine is connected to its own port namespace, in which
-//! [`Switch`](super::switch::Switch) opens a socket for each other machine, under that machine's address.
+//! The namespace topology for the user-space switch, which can do more to packets than drop them.
+//!
+//! Each host is connected to its own port namespace, in which `Switch` opens a socket for each other host, under that
+//! host's address.
 
 use super::lab::{Lab, address, ip};
 

@@ -1,6 +1,7 @@
-//! A switch in user space. It forwards every datagram between two machines, and cuts, loses, delays, duplicates,
-//! reorders or damages them according to the faults. As at the other levels, the decision depends on the seed, the
-//! direction, and how many datagrams went that way before.
+//! A user-space switch for fault injection. It forwards the datagrams between hosts, and blocks, drops, delays,
+//! duplicates, reorders or corrupts them according to the active faults.
+//!
+//! As at the other levels, the decision depends only on the seed, the direction and the datagram's sequence number.
 
 use std::collections::BTreeMap;
 use std::fs::File;

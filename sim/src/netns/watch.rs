@@ -1,4 +1,4 @@
-//! Watches one machine: polls its member for its status, the nodes for which it acts, and its events.
+//! Polls one real member for its status, the nodes that it manages, and its events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Lets a field use another format than its type: `#[serde(with = "As::<Ms>")]`.
+//! A serde adapter that gives a field a different format from that of its type: `#[serde(with = "As::<Ms>")]`.
 
 use std::marker::PhantomData;
 

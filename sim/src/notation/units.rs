@@ -1,4 +1,4 @@
-//! Parses and formats durations and shares.
+//! Parses and formats durations and percentages.
 
 /// Nanoseconds in a millisecond of true time.
 pub(crate) const MS: u64 = 1_000_000;

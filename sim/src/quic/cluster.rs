@@ -1,4 +1,4 @@
-//! The state shared by the members of one simulation, including what the checkers observe.
+//! The shared state of a run at level `quic`: the hosts, their processes, and the observations for the checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};

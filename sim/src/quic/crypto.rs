@@ -1,5 +1,4 @@
-//! The cryptography of the shipped network, with both of its sources of randomness seeded: the random bytes of TLS, and
-//! the keys of the key exchange.
+//! A deterministic TLS crypto provider: ring's, with the random bytes of TLS and the key exchange seeded.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
-//! The disk under a member's shipped store. Written bytes are readable at once, and durable after a sync.
+//! The simulated disk under the production store. Written bytes are readable immediately, and durable after a sync.
 //!
-//! A killed process leaves everything that it wrote. A power cut leaves what was synced, and any part of the later
-//! writes, in any order.
+//! A killed process leaves everything that it wrote. Power loss leaves what was synced, and any subset of the later
+//! writes.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

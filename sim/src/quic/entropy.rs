@@ -1,7 +1,7 @@
-//! The random numbers of a simulation: all random bytes drawn on its thread come from the seed.
+//! Makes all randomness on a simulation's thread deterministic, by deriving it from the seed.
 //!
 //! quinn, rustls and the daemon take a random source as a parameter. chitchat, the standard library's hash maps and
-//! tokio's `select!` call the C library's `getrandom`, so this module replaces that function. A thread without a seed
+//! tokio's `select!` call the C library's `getrandom`, so this module overrides that function. A thread without a seed
 //! gets random bytes from the kernel, so that nothing else in the process becomes predictable.
 
 use std::cell::RefCell;

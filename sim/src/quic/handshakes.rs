@@ -1,5 +1,5 @@
-//! Tests that only this level can run: handshakes, idle links, pinned keys and tokens, between two networks or whole
-//! daemons.
+//! Transport tests that only level `quic` can run: handshakes, idle timeouts, pinned keys and tokens, between two
+//! endpoints or whole daemons.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

@@ -1,4 +1,5 @@
-//! The storage of a member on a simulated disk: the shipped store, and a writer with simulated fsync delays.
+//! Implements the daemon's `Storage` on a simulated disk: the production store, and a writer with simulated fsync
+//! delays.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Simulated actions and services of nodes.
+//! Implements the daemon's `Jobs` with simulated node actions and services.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;

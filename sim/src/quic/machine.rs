@@ -1,4 +1,5 @@
-//! The machine of a simulated daemon: drifting clocks, seeded random numbers, and a simulated socket and disk.
+//! Implements the daemon's `Machine` for a simulated host: drifting clocks, seeded randomness, and a simulated socket
+//! and disk.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

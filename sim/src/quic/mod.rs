@@ -1,4 +1,5 @@
-//! Level `quic`: complete shipped daemons with quinn, rustls, chitchat and redb, over simulated UDP in virtual time.
+//! Simulation level `quic`: complete production daemons with quinn, rustls, chitchat and redb, over simulated UDP in
+//! virtual time.
 //!
 //! Each run uses one single-threaded tokio runtime with a paused clock. All random values come from the seed, so a run
 //! can be repeated byte for byte. See docs/simulation.md.

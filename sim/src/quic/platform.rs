@@ -1,4 +1,4 @@
-//! The platform of this level: complete daemons on simulated machines.
+//! Implements the runner's `Platform` for level `quic`: complete daemons on simulated hosts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};

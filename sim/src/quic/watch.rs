@@ -1,4 +1,4 @@
-//! Observes each core before and after each event.
+//! Observes the core of each simulated daemon before and after every event, and checks the invariants.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Simulated UDP. Datagrams between members may be delayed, lost, duplicated or cut, and each is part of the trace
+//! Simulated UDP. Datagrams between members may be delayed, lost, duplicated or blocked, and each is part of the trace
 //! hash.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
-//! The actions on nodes that may still run.
+//! Tracks the simulated actions that may still be running on nodes, and checks them against reservations (I10).
 //!
-//! They outlive the process that started them. A watchdog kills each when its lease ends, on the clock of its machine.
+//! They outlive the process that started them. A watchdog kills each when its lease expires, on the clock of its host.
 
 use std::time::Duration;
 

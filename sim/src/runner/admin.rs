@@ -1,5 +1,5 @@
-//! The administrators of a run. They reinstall and re-invite members that lost their disk, run from an old or cloned
-//! one, or were removed.
+//! Simulated administrators. They reinstall and re-invite members that lost their disk, run from a rolled-back or
+//! cloned one, or were removed.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! Commands that change many nodes at once: backup, removal and restore. Also tracks which acknowledged writes must
-//! still be present after them.
+//! Simulates the bulk commands backup, removal and restore, and tracks which acknowledged writes must survive them.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Clients that write the same values through several members in turn, as real ones do.
+//! Simulated clients that write the same values through several members in succession, as real clients do.
 
 use std::time::Duration;
 

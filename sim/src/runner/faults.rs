@@ -1,4 +1,4 @@
-//! Begins and ends faults.
+//! Injects and heals the faults of a run at their scheduled times.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

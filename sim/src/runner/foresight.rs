@@ -1,4 +1,4 @@
-//! Compares what `what-if` foretells with what then happens, in many collectives.
+//! Tests the predictions of `what-if` against what then happens, in many random collectives.
 
 use crate::run::run;
 use crate::scenario::Scenario;

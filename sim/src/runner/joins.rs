@@ -1,4 +1,4 @@
-//! Crashes hosts during a join, at the step that a fault names.
+//! Crashes the admitting member at a given step of the join handshake, as a fault specifies.
 
 use std::time::Duration;
 

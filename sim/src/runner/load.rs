@@ -1,4 +1,4 @@
-//! The workload: requests of administrators while faults happen.
+//! Sends the random workload of administrator requests while faults are injected. `workload.rs` generates the requests.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What users would notice, second by second: on which members a write succeeds, and who manages each node.
+//! Availability probes, once per second: on which members a write succeeds, and which member manages each node.
 
 use collective_api::ErrorCode;
 use schemars::JsonSchema;

@@ -1,7 +1,7 @@
-//! One truth (I7): when nothing has happened for a while, all members with a seat must name the same manager for each
-//! node, and that one must act for it.
+//! Checks agreement on managers (I7): after a quiescent period, all seated members must report the same manager for
+//! each node, and that member must be acting for it.
 //!
-//! Members are asked at their next events, without requests: so the rule changes nothing in a run.
+//! Members are inspected at their next events, without requests, so the check does not affect the run.
 
 use std::collections::BTreeMap;
 

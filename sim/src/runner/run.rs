@@ -1,4 +1,4 @@
-//! The state of a run that all levels share.
+//! The state of a run that all simulation levels share, and the final check of the scenario's expectations.
 
 use std::collections::{BTreeMap, BTreeSet};
 

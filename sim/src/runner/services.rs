@@ -1,6 +1,6 @@
-//! The services that hooks keep on the managers of nodes.
+//! Tracks the simulated services that hooks run on the managers of nodes.
 //!
-//! They outlive the process that started them. A guard stops each when its lease ends, and stopping takes time.
+//! They outlive the process that started them. A guard stops each when its lease expires, and stopping takes time.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Values that several clients write through different members.
+//! Checks values that several clients write through different members (I8, I9).
 //!
-//! I8: a write that began after another one was acknowledged is not hidden by it. I9: a node that was put into a group
-//! stays there until somebody takes it out. Members are compared with what was acknowledged at quiet moments and at the
+//! I8: a write that began after another was acknowledged is not hidden by it. I9: a node that was added to a group
+//! stays in it until it is removed. Members are compared with the acknowledged writes in quiescent periods and at the
 //! end, without requests.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The steps of a scenario: requests, their expected answers, and the expected state.
+//! Executes the steps of a scenario: sends their requests, and checks the responses and the resulting state.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a run knows about its members, and the checks of steps.
+//! The `View` trait, through which the runner inspects members at any level, and the evaluation of scenario checks.
 
 use std::fmt::{Debug, Write};
 use std::ops::DerefMut;

@@ -1,4 +1,4 @@
-//! Observes each core after each event, and checks what must always hold.
+//! Observes each core after every event, and checks the safety invariants.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! Requests to members and their answers. Checks that acknowledged writes are, and stay, on the disks of a majority.
+//! Tracks requests to simulated members and their responses. Checks that acknowledged writes are, and stay, on the
+//! disks of a majority.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

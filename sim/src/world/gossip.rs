@@ -1,5 +1,5 @@
-//! A simple replacement for chitchat. It only sends facts that the receiver does not have, and other members relay
-//! them.
+//! A simplified stand-in for chitchat at level `core`. It sends only metadata that the receiver lacks, and other
+//! members relay it.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

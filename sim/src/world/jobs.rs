@@ -1,4 +1,4 @@
-//! Runs the actions and services that the cores ask for.
+//! Simulates the actions and services that the cores request.
 
 use collective_api::ActionResult;
 use collective_core::event::{Event, Job, JobId, Service, ServiceNews, Work};

@@ -1,4 +1,4 @@
-//! Enrolment: the founder's first roster, and the shipped join protocol for all other members: token, proof, welcome.
+//! Simulates cluster formation: the founder's first roster, and the production join handshake for all other members.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

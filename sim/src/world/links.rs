@@ -1,4 +1,4 @@
-//! Links between members: dialling, keep-alive checks, and loss.
+//! Simulates the links between members: dialling, keep-alives and connection loss.
 
 use collective_core::event::Event;
 use collective_protocols::message::Hello;

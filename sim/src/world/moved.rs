@@ -1,6 +1,6 @@
-//! Machines that all get new addresses at the same time, and how members find each other again.
+//! Simulates renumbering: all hosts get new addresses at once, and the members must find each other again.
 //!
-//! In such runs, a member can only be dialled at addresses and names that one of the two members knows, as in the real
+//! In such runs, a member can only be dialled at addresses and names that one of the two members knows, as on a real
 //! network. In all other runs, addresses never change and every member can be dialled.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Notes in the trace what the members of a world do.
+//! Records the state changes of simulated members in the trace.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The platform of this level: cores on simulated machines.
+//! Implements the runner's `Platform` for level `core`: cores on simulated hosts.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! Processes: they start and end, handle events, and have their effects performed in the order given.
+//! Simulated member processes: they start, crash and handle events, and their effects are performed in the order given.
 
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};

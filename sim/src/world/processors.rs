@@ -1,6 +1,7 @@
-//! The processors that all members share, if a scenario limits them: then each event takes time, by the work in it.
+//! A model of CPU contention, for scenarios that limit the shared processors: each event takes time according to its
+//! work.
 //!
-//! The costs are rough. What matters is that work on thousands of nodes, at all members at once, delays what comes next.
+//! The costs are rough. What matters is that work on thousands of nodes, on all members at once, delays later events.
 
 use collective_core::event::{Effect, Event};
 use collective_protocols::lease::ClaimSet;

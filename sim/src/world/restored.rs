@@ -1,4 +1,4 @@
-//! Large collectives that start from prepared disks, so that a thousand members need not join one after the other.
+//! Starts large collectives from prepared disks, so that a thousand members need not join one at a time.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Traffic between members, subject to the active network faults.
+//! Delivers frames between simulated members, subject to the active network faults.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,4 +1,4 @@
-//! The trace hash, and what is checked after every event.
+//! Updates the trace hash, and runs the invariant checks after every event at level `core`.
 
 use collective_core::event::Ticket;
 use collective_store::StoredRecord;

@@ -1,4 +1,4 @@
-//! Runs the simulator as users do: a seed gives the same trace in any process and with any number of jobs.
+//! Tests that the simulator is deterministic: a seed gives the same trace in any process and with any number of jobs.
 
 use std::process::Output;
 

@@ -1,4 +1,4 @@
-//! The files of the simulator, as users handle them: their own scenarios, saved, shrunk and replayed cases, and traces.
+//! Tests of the simulator's files: custom scenarios, saved failures with shrinking and replay, and traces.
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -1,4 +1,4 @@
-//! Runs the simulator as users do, in virtual time. All tests are in one program, so that they share the machine.
+//! Black-box tests of the simulator in virtual time. They form one test binary, so that they run in parallel.
 
 use std::process::{Command, Output};
 

@@ -1,4 +1,4 @@
-//! Runs level `quic` as users do: whole daemons, reproducible byte for byte.
+//! Black-box tests of level `quic`: whole daemons, reproducible byte for byte.
 
 use super::sim;
 

@@ -1,4 +1,5 @@
-//! Bugs that few seeds reveal, each with the faults that trigger it: a quick sample here, many seeds in `.ci/nightly`.
+//! Regression sweeps for bugs that few seeds reveal, each with the faults that trigger it. This is a quick sample;
+//! `.ci/nightly` runs many seeds.
 
 use std::path::{Path, PathBuf};
 

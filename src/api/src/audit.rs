@@ -1,4 +1,4 @@
-//! Receipts: what members did and changed on request. The lines in which members keep them, and what users are told.
+//! The audit log: the JSON records that members store for actions and changes, and the entries returned to users.
 
 mod changes;
 mod merge;

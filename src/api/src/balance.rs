@@ -1,4 +1,4 @@
-//! The JSON format of moves that spread nodes evenly.
+//! The JSON formats of rebalancing plans and of what-if forecasts for the loss of members.
 
 use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The JSON formats of consoles: what a machine prints now, and what it has printed.
+//! The JSON formats for node consoles: input, live output and recorded logs.
 
 use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! The events of a member.
+//! The kinds of events that a member logs, and their JSON format.
 
 use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};

@@ -1,8 +1,10 @@
-//! Requests and responses: what an administrator can request from a member, what each request requires, and the JSON
-//! formats that scripts rely on.
+//! The types of the administrative API: the requests that a member accepts, what each requires, and the JSON responses
+//! that scripts rely on.
 //!
-//! The command line builds a [`Request`] and prints a [`Response`], without decisions of its own. The JSON form of a
-//! response is the output of `-o json`, with its `schema` key. Within a schema version, keys are only ever added.
+//! The command line builds a [`Request`] and prints a [`Response`]. The JSON form of a response is the output of
+//! `-o json`, with its `schema` key. Within a schema version, keys are only ever added.
+//!
+//! This crate must never know the core or the database, so that clients can use it without them.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

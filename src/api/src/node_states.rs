@@ -1,4 +1,4 @@
-//! What is known about machines without asking them: their last states, and their reservations.
+//! The JSON formats of the last monitored states of nodes and of their reservations.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

@@ -1,4 +1,4 @@
-//! Refusals: why a request failed, and what to do about it.
+//! API errors: a message with a suggested fix, and an error code that maps to an exit code and an HTTP status.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The responses, one for each shape of JSON.
+//! The `Response` enum, with one variant for each JSON response format.
 
 use serde::{Deserialize, Serialize};
 

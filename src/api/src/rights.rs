@@ -1,4 +1,5 @@
-//! Rights: what users of the servers may do who are not administrators, and the JSON format that lists them.
+//! The access control types: rights that users other than administrators can hold, their grantees, and their JSON
+//! format.
 
 use std::fmt;
 use std::str::FromStr;

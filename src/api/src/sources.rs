@@ -1,4 +1,5 @@
-//! The JSON format of what a member's hooks and actions come from, beside those that all members share.
+//! The JSON format that lists a member's local hook and action files and its built-in actions, and the naming rules for
+//! hook files. Shared definitions are not included.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

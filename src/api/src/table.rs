@@ -1,4 +1,4 @@
-//! The table of requests: what must be known about a request before it is answered. Each request has one row.
+//! Per-request metadata, one row for each request: what it requires of a member, what serves it, and who may send it.
 
 use super::Request;
 

@@ -1,4 +1,4 @@
-//! The JSON of requests and responses.
+//! Tests of the JSON encoding of requests and responses, and that the request reference in the manual is current.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,4 +1,5 @@
-//! Confluent's command names. If the program is called by one of them, the command line is translated.
+//! Confluent compatibility: when the program is invoked by one of Confluent's command names, such as `nodeattrib`,
+//! translates the command line.
 
 pub(super) mod answers;
 pub(super) mod options;

@@ -1,7 +1,6 @@
-//! What a shell offers at the tab key: commands, options, and the names of the collective's members, nodes, groups and
-//! actions.
+//! Shell tab completion for commands, options, and the names of the collective's members, nodes, groups and actions.
 //!
-//! The script that `gen completions` prints calls this program with the variable `COMPLETE` for each tab key.
+//! The script that `gen completions` prints calls this program with the variable `COMPLETE` for each completion.
 
 use std::ffi::{OsStr, OsString};
 use std::io;

@@ -1,4 +1,4 @@
-//! The context of every command: the daemon, the streams and the output format.
+//! The context passed to every command: the connection to the daemon, the standard streams and the output format.
 
 pub(super) mod clock;
 

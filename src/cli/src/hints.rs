@@ -1,4 +1,4 @@
-//! Commands in hints and notes: they must work when they are pasted.
+//! Adjusts the commands suggested in hints and notes so that they work when pasted: shell quoting and `--socket`.
 
 use std::net::Ipv6Addr;
 use std::path::Path;

@@ -1,6 +1,8 @@
-//! The command line: it builds a request and prints the response, without decisions of its own.
+//! The command-line client `collective`: it parses arguments, sends requests to the daemon and prints the responses.
 //!
-//! [`run`] receives its arguments, environment and streams from the caller, so that tests reach every exit code.
+//! This crate must never know the core, the network between members or the store.
+//!
+//! [`run`] receives its arguments, environment and streams from the caller, so that tests can reach every exit code.
 
 mod aliases;
 mod args;

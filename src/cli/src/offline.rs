@@ -1,4 +1,5 @@
-//! The commands that work without a running daemon. The program passes in their functions, since they use the daemon's code.
+//! The interface to the commands that run without a daemon: `init`, `recover` and `demo`. They use the daemon's code,
+//! which this crate cannot import, so the program passes in their implementations.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

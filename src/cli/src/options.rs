@@ -1,4 +1,4 @@
-//! The options of every command, and the types that several commands share.
+//! The global options, and argument types that several commands share.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The lists of commands in the help: those of a day on one screen, and all of them by their subjects.
+//! The command lists in the help: the everyday commands on one screen, and all commands grouped by topic.
 
 use std::fmt::Write as _;
 

@@ -1,7 +1,8 @@
-//! Text for users, made of whole lines: a value is one line, and its content never controls a terminal.
+//! Line-oriented text output that escapes control characters, so that a value stays on one line and cannot control the
+//! terminal.
 //!
-//! Authors of values, notes and the output of actions must not be able to forge the line of another node or to repaint
-//! the screen. So every line passes through [`shown`]. JSON has its own escapes for such characters, and is exact.
+//! Authors of values, notes and action output must not be able to forge another node's line or repaint the screen. So
+//! every line passes through [`shown`]. JSON output has its own escapes for such characters, and is exact.
 
 use std::borrow::Cow;
 use std::fmt::Display;

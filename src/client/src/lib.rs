@@ -1,4 +1,6 @@
-//! The client of the local API: one connection to a member's socket, and errors that say what to do.
+//! The client library for the daemon's local API: one connection to a member's Unix socket, with actionable errors.
+//!
+//! This crate must never know the core, the database or the daemon: it needs only the types of `collective-api`.
 
 mod call;
 pub mod people;

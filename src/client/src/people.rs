@@ -1,4 +1,4 @@
-//! Users and groups of this server, as its system knows them. Each lookup may have to ask a directory server, and blocks.
+//! Looks up users and their groups in the system's user database. Each lookup blocks, and may query a directory server.
 
 use std::collections::BTreeSet;
 use std::ffi::CString;

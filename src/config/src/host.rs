@@ -1,4 +1,4 @@
-//! The name of a member without a configured one, derived from the machine's host name.
+//! Derives the default member name from the host name.
 
 use std::net::IpAddr;
 

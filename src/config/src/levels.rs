@@ -1,4 +1,5 @@
-//! Log filters. Common names for the levels are accepted, and filters that would log nothing by mistake are refused.
+//! Parses log filters. Common aliases of the levels are accepted, and filters that would log nothing by mistake are
+//! rejected.
 
 use std::fmt;
 use std::str::FromStr;

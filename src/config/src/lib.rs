@@ -1,7 +1,9 @@
-//! Configuration: the keys, the source of each value, and the errors in files.
+//! Layered configuration: the keys, the origin of each value, and errors in configuration files.
 //!
 //! A flag overrides its `COLLECTIVE_*` variable, which overrides `conf.d/*.toml` (the last file by name has priority),
 //! which overrides `collective.toml`, which overrides the default.
+//!
+//! This crate must never know the database or the state of a running member.
 
 mod address;
 mod file;

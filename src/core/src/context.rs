@@ -1,8 +1,8 @@
-//! The context that every part receives with an event: the time, this member's identity, the roster in force, and the
-//! outbox.
+//! The context passed to every component of the core with an event: the time, this member's identity, the current
+//! roster and the outbox for effects.
 //!
-//! A part reads the context and puts effects into the outbox. Parts may also change `trouble`, `changed` and
-//! `requesters`; only [`Core`](super::core::Core) changes the rest.
+//! A component reads the context and appends effects to the outbox. Components may also modify `trouble`, `changed` and
+//! `requesters`; only `Core` modifies the rest.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;

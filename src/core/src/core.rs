@@ -1,30 +1,29 @@
-//! One member as a state machine: events go in, effects come out.
+//! The state machine of one member: it consumes events and returns effects for the daemon to perform.
 //!
 //! ```text
-//!   Event ──> take_in: change state ──> end_turn: derive what follows ──> Vec<Effect>
-//!     ^──────────────┘ more events, if they only concern values
+//!   Event ──> take_in: change state ──> end_turn: recompute derived state ──> Vec<Effect>
+//!     ^──────────────┘ more events in the same batch, if they only concern values
 //! ```
 //!
-//! An event changes state, and may reply and send; `update` derives the rest from the state. Nothing is shown to others
-//! before it is durable. The state is divided into parts. Each part
-//! changes its own fields only, reads the `Context`, and may call the parts above it:
+//! An event changes state, and may reply and send messages; `update` derives the rest. The state is divided into
+//! components. Each modifies only its own fields, reads the `Context`, and may call the components listed above it:
 //!
-//! | part | what it decides |
+//! | component | responsibility |
 //! |---|---|
-//! | `peers` | which members are up and where, and what this member publishes about itself |
-//! | `calls` | what this member asks of others, and which of their answers are still missing |
+//! | `peers` | which members are up, their addresses, and what this member publishes about itself |
+//! | `calls` | remote calls to other members, and their outstanding responses |
 //! | `leases` | whether this member has quorum, and its grants to others |
-//! | `data` | documents, writes and their confirmation |
-//! | `membership` | the next roster: admissions and votes |
+//! | `data` | the replicated database: writes and their acknowledgement |
+//! | `membership` | roster changes: joins and votes |
 //! | `ownership` | which nodes this member manages, and actions on them |
 //!
-//! Answers read, orders act: `api` answers questions and plans writes from [`CoreView`], through which nothing can be changed.
-//! What a request changes is done in `src/core/src/core/commands.rs`.
+//! Queries are separate from commands. `queries` answers reads and plans writes through the read-only `CoreView`.
+//! Requests that change state are executed in `core/commands.rs`.
 //!
-//! The daemon performs the effects in the order given. Anything that must be durable before others see it is saved
-//! first and sent when the save's `Saved` event arrives.
+//! The daemon performs the effects in the order given. Anything that must be durable before other members see it is
+//! saved first, and sent when the `Saved` event of that save arrives.
 
-// What only reads takes `Parts`.
+// What only reads takes `CoreView`.
 #![cfg_attr(not(test), warn(clippy::needless_pass_by_ref_mut))]
 
 mod adopt;

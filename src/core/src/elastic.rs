@@ -1,9 +1,9 @@
-//! The elastic voter set: which vote is given or taken next, from the wanted number of voters and the available
-//! members.
+//! The policy for automatic voter management: which member gains or loses a vote next, given the desired number of
+//! voters and the available members.
 //!
-//! This module only names the next step; R1 to R3 decide whether and when it is taken. The number of voters is the
-//! denominator of quorum, so it never shrinks because a member is silent. A dead voter keeps its vote until a live
-//! volunteer has got one (`replace_after`), or until fewer voters are wanted.
+//! This module only chooses the next step; R1 to R3 decide whether and when it is taken. The number of voters is the
+//! denominator of quorum, so it never shrinks just because a member is unreachable. A failed voter keeps its vote until
+//! a live volunteer has been given one (`replace_after`), or until fewer voters are desired.
 
 use std::time::Duration;
 

@@ -1,16 +1,16 @@
-//! The election: which member should manage a node, and why. It depends on the node's attributes, its holder and the
-//! available members.
+//! The manager election: which member should manage a node, and why. Its inputs are the node's attributes, its current
+//! manager and the available members.
 //!
-//! It is a pure function, so members with the same view elect the same manager. Members with different views are kept
-//! apart by claims, not by the election. In order:
+//! It is a pure function, so members with the same view elect the same manager. When views differ, mutual exclusion
+//! comes from claims, not from the election. The first matching rule wins:
 //!
-//! 1. If `collective.manager` names an available member: that member (the holder releases before it claims).
-//! 2. The holder keeps the node while it is available and eligible: no node moves without need.
+//! 1. If `collective.manager` names an available member: that member (the current manager releases the node first).
+//! 2. The current manager, while it is available and eligible: no node moves without need.
 //! 3. The first available candidate, in rank order.
-//! 4. No member. Without candidates a node never fails over.
+//! 4. No member. A node without candidates never fails over.
 //!
 //! The policy `spread` ranks candidates by rendezvous hashing (Thaler and Ravishankar 1998), highest first:
-//! `u64::from_be(SHA-256(cluster 0 node 0 member)[..8])`, where the cluster id is its 16 bytes, the names are their
+//! `u64::from_be(SHA-256(cluster 0 node 0 member)[..8])`, where the cluster ID is its 16 bytes, the names are their
 //! bytes, and each 0 is one zero byte; the lower name breaks a tie. Test vectors for cluster
 //! `00112233445566778899aabbccddeeff`:
 //!
@@ -21,7 +21,7 @@
 //! | n1 | mgt3 | `37fde6b317c3bf30` |
 //! | n2 | mgt1 | `29a5978178117476` |
 //!
-//! The policy `ordered` ranks candidates in the order in which they are written.
+//! The policy `ordered` ranks candidates in the order in which they are listed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The events that a member remembers. Those that come by the thousand do not push the others out.
+//! A bounded in-memory log of this member's recent events. High-volume events do not evict the other kinds.
 
 use std::collections::VecDeque;
 

@@ -1,12 +1,13 @@
-//! Decides which hooks start next, and with which events.
+//! The hook scheduler: decides which hooks start next, and with which events. The daemon runs them.
 //!
 //! ```text
-//!   event ─> arrived ─(the directory was read)─┬─> waiting: one entry for each hook ──┬─> running ─> ended
-//!                                              └─> gathering: a list for each batch hook ─┘
+//!   event ─> arrived ─(hook directory read)─┬─> waiting: one entry per hook ────────┬─> running ─> ended
+//!                                           └─> gathering: one list per batch hook ─┘
 //! ```
 //!
-//! A hook that runs because this member began to manage a node acts for that node. It starts only while this member
-//! manages the node, and must end with that (R5). An entry whose node has moved on is never started; it is counted.
+//! A hook that runs because this member became the manager of a node acts on that node's behalf. It starts only while
+//! this member manages the node, and must end when that ends (R5). An entry whose node has moved to another manager is
+//! counted as missed and never started.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;

@@ -1,7 +1,8 @@
-//! Every decision, and nothing else.
+//! All decisions of a member, as a deterministic state machine without I/O. Events go in and effects come out; start at
+//! the `core` module.
 //!
-//! No clock, socket, file, task, random source or hash order is named here. Facts come in as events, decisions go out
-//! as effects; see [`core`].
+//! This crate must never use a clock, socket, file, thread, async runtime, system randomness or hash iteration order.
+//! The same events therefore produce the same effects in the daemon and in the simulator.
 
 //!
 //! The parts that hold state lie beside the wire format and the records (`message`, `protocols`, `record`), because those

@@ -1,5 +1,5 @@
-//! What a member must still know after a start, and must keep for the next one: the whole core, from outside, while the
-//! disk and the other members are played by hand.
+//! Tests of the state that a member must persist and recover across a restart. They drive the whole core from outside,
+//! with the disk and the other members scripted by the test.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

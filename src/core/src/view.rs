@@ -1,4 +1,4 @@
-//! The parts of a member, as the core lends them to whoever only reads: answers, plans of writes, the daemon and the
+//! `CoreView`: read-only access to the components of the core, for queries, write planning, the daemon and the
 //! simulator.
 
 use std::net::SocketAddr;
@@ -23,7 +23,7 @@ use crate::ownership::candidates::is_draining;
 use crate::peers::Peers;
 use crate::peers::publish::OwnFacts;
 
-/// The parts of a member, to look at. Nothing can be changed through them; the functions of `api` are their methods, too.
+/// The parts of a member, to look at. Nothing can be changed through them; the functions of `queries` are their methods, too.
 #[derive(Clone, Copy, Debug)]
 pub struct CoreView<'a> {
     pub(super) cx: &'a Context,

@@ -1,4 +1,5 @@
-//! Copies the log from before this member joined. Otherwise it would be gone once all servers were replaced.
+//! Copies the audit log from before this member joined from the other members. Otherwise those records would be lost
+//! once all original members had been replaced.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

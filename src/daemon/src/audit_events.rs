@@ -1,5 +1,6 @@
-//! What a member notes by itself: who manages its nodes, what monitoring finds, and new rosters. It is written to the
-//! receipts soon, not at once, because thousands of nodes may change together.
+//! Writes audit records for events that no user requested: manager changes, monitored state changes and new rosters.
+//!
+//! They are buffered briefly, because thousands of nodes may change at once.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! Deletes databases that were set aside long ago.
+//! A background task that deletes old databases which were set aside after damage or a join, once their retention ends.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};

@@ -1,4 +1,4 @@
-//! Reads the two clocks in one place.
+//! Reads the monotonic clock (`CLOCK_BOOTTIME`) and the wall clock for the core, and converts instants for tokio.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 

@@ -1,7 +1,7 @@
-//! Open consoles: one session with each machine, on its manager, and any number of people who look at it.
+//! Shares node consoles: the manager keeps one session per node, to which any number of users can attach.
 //!
-//! Everybody who opens a console runs the action `console`. The first one starts its process, which the others share. It ends
-//! a moment after the last one has left. What it prints is kept for those who come later, and recorded.
+//! Each user who opens a console runs the action `console`. The first starts its process, which the others share. The
+//! process ends shortly after the last user leaves. Its output is buffered for users who attach later, and logged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

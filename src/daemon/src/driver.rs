@@ -1,4 +1,6 @@
-//! One session of a daemon: the loop that passes events to the core and performs the core's effects in order.
+//! The daemon's event loop for one session: it passes events to the core and performs the core's effects in order.
+//!
+//! A session ends when the daemon stops or the member restarts in place.
 
 mod addresses;
 mod batching;

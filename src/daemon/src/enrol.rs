@@ -1,4 +1,5 @@
-//! Both sides of a join: frames in and out. The core makes every decision.
+//! The network I/O of the join handshake, for both the joining server and the admitting member. The core decides who is
+//! admitted.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,5 +1,5 @@
-//! What is on the disk beside the database: hooks and actions, which other members should have, too, and databases that were
-//! set aside. It is read again and again beside the loop, so that no lease waits for a slow disk.
+//! Periodically scans the files outside the database: hooks and actions, which should match on all members, and
+//! databases that were set aside. The scan runs off the event loop, so that a slow disk does not delay leases.
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;

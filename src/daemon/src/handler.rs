@@ -1,4 +1,4 @@
-//! Passes requests from the local API to the loop, and the answers back.
+//! The channel that carries requests from the local API to the event loop, and their responses back.
 
 use std::sync::Arc;
 use std::time::Duration;

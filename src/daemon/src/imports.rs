@@ -1,4 +1,4 @@
-//! Reads imported documents outside the loop, since a large one takes longer than a lease may wait.
+//! Parses an imported inventory and hashes its passwords off the event loop, where a large one would delay leases.
 
 use std::collections::BTreeMap;
 

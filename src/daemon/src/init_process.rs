@@ -1,5 +1,5 @@
-//! The first process of a container. It inherits every process whose parent has ended, and has to collect them, or they
-//! stay as zombies. So the daemon runs as its child.
+//! A minimal init for running as PID 1 in a container: runs the daemon as a child, forwards signals to it, and reaps
+//! orphaned processes.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitCode};

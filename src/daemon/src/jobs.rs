@@ -1,4 +1,5 @@
-//! Runs the core's jobs through the actions module: finds the command, passes the authority to act, reports the result.
+//! Executes the jobs that the core requests, using the `actions` module: looks up the command, passes it the fencing
+//! token and deadline, and reports the result. It also reads and writes audit records for the core.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,9 +1,13 @@
-//! The daemon: one event loop around the core, and the modules that it connects.
+//! The daemon `collectived`: one event loop that connects the core to the network, the store, child processes and the
+//! local API.
 //!
-//! [`run`] opens the state directory and the sockets once, then runs one driver after another in the same process.
-//! A new driver starts from the store when the member joins another collective, takes a new key into use, or finds a
-//! document broken. Everything it needs from the operating system comes through [`machine::Machine`], which the caller
-//! of [`run_on`] supplies.
+//! This crate must never decide anything about membership, leases or data: the core decides, and the daemon performs
+//! its effects in order.
+//!
+//! [`run`] opens the state directory and the sockets once, then runs one session after another in the same process. A
+//! new session starts from the store when the member joins another collective, switches to a new key, or finds a
+//! corrupt document. All access to the operating system goes through [`machine::Machine`], which the caller of
+//! [`run_on`] supplies.
 
 pub mod actions;
 pub mod admin;

@@ -1,6 +1,6 @@
-//! What a daemon needs from its machine: clocks, random bytes, a socket, storage and processes.
+//! The daemon's abstraction of the operating system: clocks, randomness, a socket, storage and processes.
 //!
-//! `Host` uses the operating system. The simulator has machines of its own, so that the rest of the daemon is the same
+//! `Host` is the real implementation. The simulator supplies its own, so that the rest of the daemon runs unchanged
 //! there.
 
 mod interfaces;

@@ -1,4 +1,4 @@
-//! Decides when monitors look at the nodes that this member manages. The core runs them, and keeps what they find.
+//! Schedules the monitors that poll the nodes which this member manages. The core runs them and stores their results.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,4 @@
-//! Replaces passwords in requests by their hashes if nobody has to read them again.
+//! Hashes the write-only passwords (`crypted.*`) in a request before it reaches the core.
 
 use collective_api::Request;
 use collective_core::core::Stored;

@@ -1,4 +1,4 @@
-//! Converts between the core's records and the stored ones. Decoding reports every damaged part.
+//! Converts between the core's records and their stored form. Decoding reports every corrupt part.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The program `collectived`: parses the arguments, sets up logging, runs.
+//! The entry point of `collectived`: parses the arguments, sets up logging and signal handling, and runs the daemon.
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};

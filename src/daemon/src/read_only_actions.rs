@@ -1,4 +1,5 @@
-//! Runs actions that only read, on a member without quorum. The core decides for which nodes: `src/core/src/queries/read_only_actions.rs`.
+//! Runs read-only actions on a member without quorum. The core decides for which nodes (its
+//! `queries/read_only_actions.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Keeps the consoles open that are to be recorded all the time, on the nodes that this member manages.
+//! Continuous console logging: keeps the consoles open on this member's nodes that are configured for it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

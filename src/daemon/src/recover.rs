@@ -1,4 +1,5 @@
-//! Emergency recovery on a stopped member: most voters are gone for good, and the others continue without them. R11.
+//! `collective recover`: offline disaster recovery on a stopped member, which lets the surviving members continue after
+//! most voters are permanently lost (R11).
 
 mod repair;
 

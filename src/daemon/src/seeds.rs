@@ -1,4 +1,5 @@
-//! Automatic clustering: a new member with seeds and a token joins by itself, and retries until it succeeds.
+//! Automatic join: a new member that is configured with seed addresses and a token joins by itself, and retries until
+//! it succeeds.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Ends a stopping process in time, whatever hangs.
+//! Enforces a deadline on shutdown: exits the process even if a thread hangs.
 //!
-//! A stopping daemon hands its nodes over, kills actions, announces that it leaves and closes the store. Each step has
-//! its own limit, but a disk or a name server that does not answer can block a thread forever.
+//! A stopping daemon hands over its nodes, kills actions, announces that it is leaving and closes the store. Each step
+//! has its own timeout, but an unresponsive disk or name server can block a thread forever.
 
 use std::io;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The state from which a session starts: the member's home, opened, locked, and filled on the first start.
+//! Opens and locks the member's storage, initializes it on the first start, and loads the state for a session.
 
 mod loss;
 

@@ -1,7 +1,7 @@
-//! Reports to systemd: that the daemon serves, the state of its collective, and that its loop is running.
+//! systemd notifications (`sd_notify`): readiness, a status line about the collective, and watchdog keep-alives.
 //!
-//! The loop itself reports when it handles events. Whatever blocks it therefore also stops the watchdog messages, and
-//! no other thread or timer sends them in its place.
+//! The event loop sends the keep-alives itself as it handles events, and no other thread or timer does. So anything
+//! that blocks the loop triggers the watchdog.
 
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};

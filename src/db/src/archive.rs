@@ -1,12 +1,12 @@
-//! Writes a document with its history in Automerge's format, for a backup.
+//! Exports a document with its history in Automerge's document format, for backups.
 //!
-//! Automerge itself applies one change after the other, with several pieces of memory for each value. This writes the same bytes
-//! in a fraction of the time. Tests let Automerge read them, and write them again.
+//! The Automerge library applies changes one at a time, with several allocations per value. This encoder writes the
+//! same bytes in a fraction of the time. Tests have the library read the output and write it again.
 //!
-//! What a change followed on may be forgotten. So here each change follows on the one before, and operations get new numbers:
-//! Automerge's format has no room for gaps between them. Their order, which decides conflicts, stays.
+//! The dependencies of a change may have been dropped. So in the export each change depends on the previous one, and
+//! operations are renumbered, because the format allows no gaps. Their order, which resolves conflicts, is preserved.
 //!
-//! The format is <https://automerge.org/automerge-binary-format-spec/>.
+//! The format is specified at <https://automerge.org/automerge-binary-format-spec/>.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

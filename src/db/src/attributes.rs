@@ -1,4 +1,5 @@
-//! Implements [`Source`] for the documents: the visible attributes, without internal ones.
+//! Implements the attribute `Source` trait of `collective-nodes` for the database. It exposes the visible attributes
+//! and hides internal keys.
 
 use collective_nodes::attributes::{self, CollectedRow, Rows, Source, collected_rows};
 use collective_types::name::{GroupName, NodeName};

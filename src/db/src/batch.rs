@@ -1,4 +1,4 @@
-//! Cuts a write into batches, each of which becomes one change of one document.
+//! Splits a write into size-limited batches, each of which becomes one change to one document.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

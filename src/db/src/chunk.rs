@@ -1,7 +1,8 @@
-//! Writes a change byte for byte as Automerge does, but only the columns that puts and deletes of strings need.
+//! Encodes a change as an Automerge change chunk, byte for byte as the library does, but only with the columns that
+//! string puts and deletes need.
 //!
-//! Every member writes every change once, to make it or to check it. Automerge's own encoder copies each value and author
-//! several times on the way. The format is at <https://automerge.org/automerge-binary-format-spec/>.
+//! Every member encodes every change once, to create or to validate it. The library's encoder copies each value and
+//! author several times. The format is specified at <https://automerge.org/automerge-binary-format-spec/>.
 
 use std::iter::repeat_n;
 use std::mem::replace;

@@ -1,4 +1,4 @@
-//! Columns as Automerge stores them: values of one kind, each run of equal ones once.
+//! Encoders for Automerge's columnar format: LEB128 numbers, run-length encoded columns and delta columns.
 
 use std::io::Write;
 

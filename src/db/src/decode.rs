@@ -1,12 +1,12 @@
-//! Decides from the bytes alone whether a change from a peer may be passed to Automerge.
+//! Decodes and validates an untrusted change in Automerge's binary format.
 //!
-//! Automerge panics or requests gigabytes on many malformed changes with a valid checksum, and a panic ends a process
-//! that is built to abort. So this module first parses a change into puts and deletes of strings. The memory for this
-//! is bounded by the size of the change. Then the same change is written again, and refused unless the
-//! bytes are equal. So Automerge only ever applies changes that it could have written itself.
+//! The Automerge library panics or allocates gigabytes on many malformed changes with a valid checksum, and a panic
+//! aborts the process. So this module has its own parser, which accepts only puts and deletes of strings and uses
+//! memory bounded by the size of the change. The change is then re-encoded, and rejected unless the bytes are
+//! identical. So the database only holds changes that Automerge could have written itself. They are applied by
+//! `shard.rs` and `read.rs`.
 //!
-//! The format is that of change chunks in the Automerge binary format,
-//! <https://automerge.org/automerge-binary-format-spec/>.
+//! The format is that of change chunks in <https://automerge.org/automerge-binary-format-spec/>.
 
 use std::num::NonZeroU64;
 use std::ops::Range;

@@ -1,7 +1,7 @@
-//! The initial document of all members: 64 empty bucket maps and nothing else.
+//! The initial state of every document on every member: 64 empty bucket maps.
 //!
 //! Its single change has the same hash everywhere, so it is neither sent nor stored. No other object is ever created:
-//! if two sides created the same map, each map would hide the other one.
+//! if two members created the same map concurrently, one map would hide the other.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;

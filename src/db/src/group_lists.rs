@@ -1,14 +1,15 @@
-//! Lists of groups that members changed at the same moment: what each of them added and removed counts.
+//! Merges concurrent edits to a node's group list, so that every member's additions and removals take effect.
 //!
-//! A list is one value, so of two edits at the same moment only one is visible. So each edit also writes [`EDITS`], which has
-//! a number for the edit and, for the groups that the node joined or left lately, the number of the last edit that did it:
+//! A list is stored as one value, so only one of two concurrent edits is visible. Each edit therefore also writes the
+//! key `EDITS`, which holds an edit number and, for each group recently joined or left, the number of the last edit to
+//! it:
 //!
 //! ```text
 //!   gpu ─┬─> rack1,gpu    1,1 +rack1
-//!        └─> (cleared)    1,1 -gpu        together: rack1    2,1 -gpu,1 +rack1
+//!        └─> (cleared)    1,1 -gpu        merged: rack1    2,1 -gpu,1 +rack1
 //! ```
-//! Together, the node is in the groups of all versions of the list, except those that it left last. That depends only on the
-//! versions, so members that merge at the same moment write the same, and nothing is left to merge then.
+//! The merged list is the union of all versions, minus the groups whose last edit was a removal. The result depends
+//! only on the versions, so members that merge concurrently write the same value and no further merge is needed.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
-//! The past: changes of attributes with their authors, and the database at a given time.
+//! History queries: attribute changes with their authors, and the database as of a given time.
 //!
-//! A member keeps old changes on disk and not in memory. Whoever answers reads them there ([`ChangeHistory::remember`]), outside the
-//! core.
+//! A member keeps old changes on disk, not in memory. The caller supplies a reader for them
+//! (`ChangeHistory::remember`), and runs the query outside the core.
 
 use std::collections::BTreeMap;
 use std::fmt;

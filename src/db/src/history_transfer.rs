@@ -1,4 +1,5 @@
-//! The past of documents that came without it: a member that joined later or was away gets it from another one, part by part.
+//! Backfills missing history. A member that received documents as snapshots, because it joined late or was offline,
+//! fetches their old changes from another member in chunks.
 
 use std::io::{Read, Write};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Keys determine the document and the bucket of an attribute, based on the name of its entity.
+//! Database addressing: shard and change IDs, and the mapping from a node or group name to its document and bucket.
 
 use std::fmt;
 

@@ -1,11 +1,16 @@
-//! The database: 65 Automerge documents. Only durable changes are visible and counted.
+//! The replicated database: 65 CRDT documents, of which 64 hold the nodes and one holds the groups and settings.
 //!
-//! A change passes through three steps. [`Documents::write`] and [`Documents::receive`] add it to its document, where it is
-//! not visible yet. The store saves it. [`Documents::durable`] then adds it to the read map, vectors and digests. So a crash
-//! never loses anything that was shown. Peers get a change while it is being saved.
+//! The documents use Automerge's format and merge rules. This crate applies changes with its own code, so that history
+//! can be dropped; the Automerge library reads backups and is the oracle in tests. The crate must never know about the
+//! network, the disk or leases: its caller stores and sends the changes.
 //!
-//! From time to time a document is stored as a snapshot, without its history, and old changes leave the memory. A member
-//! that lacks one of them merges a snapshot ([`Documents::merge`]).
+//! Only durable changes are visible. A change passes through three steps. [`Documents::write`] or
+//! [`Documents::receive`] adds it to its document, where it is not visible yet. The store saves it.
+//! [`Documents::durable`] then adds it to the read map, version vectors and digests. So a crash never loses anything
+//! that was shown. Peers receive a change while it is being saved.
+//!
+//! From time to time a document is stored as a snapshot, without its history, and old changes are dropped from memory.
+//! A member that lacks one of those changes merges a snapshot instead ([`Documents::merge`]).
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

@@ -1,4 +1,4 @@
-//! Reads stored snapshots, and documents that were saved in Automerge's format: by earlier releases, and in backups.
+//! Loads stored snapshots, and documents in Automerge's format from backups and older releases.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,4 +1,5 @@
-//! The latest changes of a document, for members that lack only a few, and what the history needs of them.
+//! The in-memory log of a document's recent changes. It serves peers that are only slightly behind, and records the
+//! replaced values that the history needs.
 
 use std::collections::VecDeque;
 

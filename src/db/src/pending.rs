@@ -1,7 +1,7 @@
-//! The documents as they will be once all changes received here are durable.
+//! A view of the database that includes changes which are accepted but not durable yet.
 //!
-//! This state is not shown to users, because a crash may undo it. But a value that is computed from the previous one,
-//! such as a list with one more item, must be based on it. Otherwise it would undo changes that are being saved.
+//! Users never see this view, because a crash may lose those changes. But read-modify-write operations, such as
+//! appending to a list, must use it. Otherwise they would overwrite changes that are being saved.
 
 use std::cell::OnceCell;
 use std::cmp::Reverse;

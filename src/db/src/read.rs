@@ -1,10 +1,9 @@
-//! The read map contains every durable value, in order. Each change updates it, and it is never rebuilt for a request.
-//! A copy is very cheap and is not affected by later writes.
+//! The read map: an ordered, materialized view of all durable values. Each change updates it incrementally. A copy is
+//! very cheap and is not affected by later writes.
 //!
 //! A put replaces exactly the versions that its author had seen (its predecessors) and coexists with all others. The
-//! version with the highest operation counter is visible; the actor breaks ties. These are Automerge's rules for
-//! scalars in a map, and a test compares both. Because they are implemented here, the map shows durable changes only,
-//! even if the Automerge document already has newer ones.
+//! version with the highest operation counter is visible; the actor ID breaks ties. These are Automerge's merge rules
+//! for scalars in a map. They are implemented here, and a test compares the result with the Automerge library.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! Records on whose behalf a member wrote a change.
+//! Records the user and command on whose behalf a member wrote a change.
 //!
-//! Members reject changes with a message. So the requester is stored as the last value of a change, as an attribute of
-//! the first node or group that it writes. Members of every version store this attribute and show it to nobody.
+//! Members reject changes that have a commit message. So the requester is stored as the last value of the change, in an
+//! internal attribute of the first node or group that it writes. Members of every release store this attribute and hide
+//! it.
 
 use std::fmt::Write;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Which settings of a backup a restore brings back, and which it leaves out.
+//! Classifies the settings in a backup into those that a restore brings back and those that it skips.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
-//! One document: how far it follows each author, its latest changes, and which of them are durable.
+//! One document (shard) of the database: its version vector, its recent changes, and which of them are durable.
 //!
-//! Members exchange changes as Automerge encodes them, and the read map follows Automerge's rules. So a document needs no
-//! Automerge in memory, where that would keep every change for ever. What was written to a value, and by whom, is in the
-//! history on disk. Tests compare both with Automerge itself.
+//! Members exchange changes in Automerge's encoding, and the read map follows Automerge's merge rules. No document of
+//! the Automerge library is held in memory, because it would keep every change forever. Past values and their authors
+//! are in the history on disk. Tests compare both with the library.
 //!
-//! Vectors, heads and operations for the read map cover durable changes only. Peers may also get the others: a later
-//! change, which they have, may depend on them.
+//! Version vectors, heads and operations for the read map cover durable changes only. Peers may also be sent the
+//! others, because a later change that they have may depend on them.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,7 +1,7 @@
-//! Everything that is known to have happened to one document.
+//! The full known change history of one document, assembled from disk and memory.
 //!
-//! Most questions are about few of its changes. So at first each change is only read as far as it describes itself
-//! ([`decode::head`]), and its operations when they are needed.
+//! Most queries concern only a few changes. So at first only the header of each change is decoded (`decode::head`), and
+//! its operations on demand.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,7 @@
-//! An ordered map with very cheap copies, which share all data until one of them is changed.
+//! A copy-on-write ordered map: clones are very cheap, and share all data until one of them is modified.
 //!
-//! The map consists of chunks. For every copy in use, a write copies only one chunk of names and the record that it
-//! changes. So a request about a hundred thousand nodes is answered from a copy while writes continue.
+//! The map consists of chunks. For every clone in use, a write copies only one chunk of keys and the record that it
+//! changes. So a query about a hundred thousand nodes can be answered from a clone while writes continue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,9 +1,9 @@
-//! A document without its history: its present values, and how far it follows each author.
+//! A snapshot of a document: its current values and its version vector, without history.
 //!
-//! That is all a member needs to go on. An operation that a document covers, but whose value it does not have, was
-//! replaced. So two documents can be merged without the changes between them ([`Snapshot::merge`]), and a deleted value
-//! leaves nothing behind. Each value keeps the id of the operation that wrote it, its author and its time: the values are
-//! stored and sent as Automerge changes that write nothing else.
+//! That is enough to keep replicating. If the version vector covers an operation whose value is absent, that value was
+//! overwritten or deleted. So two documents can be merged without the changes between them (`Snapshot::merge`), and
+//! deletions need no tombstones. Each value keeps its operation ID, author and time: the values are stored and sent as
+//! Automerge changes that write nothing else.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};

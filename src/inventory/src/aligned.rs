@@ -1,4 +1,4 @@
-//! Tables whose columns are aligned with blanks, as many programs print them.
+//! Splits whitespace-aligned tables, as many programs print them, into cells.
 
 use super::grid::Line;
 

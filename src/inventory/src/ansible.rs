@@ -1,4 +1,5 @@
-//! Ansible: the output of `ansible-inventory --list` and of dynamic inventory scripts, and static inventories in YAML.
+//! Imports Ansible inventories: the output of `ansible-inventory --list` and of dynamic inventory scripts, and static
+//! inventories in YAML.
 //!
 //! Both are maps of groups, and differ in what may be omitted. A group has `hosts`, `children` and `vars`. In YAML
 //! `hosts` and `children` are maps, which include the variables of a host and the description of a group. A script may

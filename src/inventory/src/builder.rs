@@ -1,6 +1,6 @@
-//! The intake receives nodes, groups and values from all readers, and records what is not valid.
+//! `InventoryBuilder`: collects and validates the nodes, groups and values that the format readers find.
 //!
-//! Invalid names, attributes and values are left out and reported with their place. The rest is imported.
+//! Invalid names, attributes and values are skipped and reported with their location. The rest is imported.
 
 mod column_report;
 mod nested;

@@ -1,4 +1,5 @@
-//! Columns: decides by their names and values which one names the nodes, and where the others go.
+//! Infers a table's column mapping from the headers and values: which column has the node names, and which attributes
+//! the other columns become.
 
 use std::collections::BTreeSet;
 

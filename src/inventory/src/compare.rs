@@ -1,4 +1,5 @@
-//! Compares an inventory with what is stored, where the file alone does not tell what it means.
+//! Reconciles an inventory with the stored nodes and groups, where the file alone is ambiguous or existing ones must be
+//! kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! Confluent: the `main.json` or `main.yaml` that `confluentdbutil dump` writes.
+//! Imports Confluent dumps: the `main.json` or `main.yaml` that `confluentdbutil dump` writes.
 //!
-//! Only the list of groups of each node determines membership. The nodes that groups list are ignored, as in Confluent.
-//! An attribute is `{"value": ...}` or `{"expression": ...}`, and both are imported unchanged. A group may follow a
-//! noderange.
+//! Only each node's group list determines membership. The nodes that groups list are ignored, as in Confluent. An
+//! attribute is `{"value": ...}` or `{"expression": ...}`, and both are imported unchanged. A group may be dynamic,
+//! defined by a noderange.
 
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Owner};
 use collective_nodes::expression::Expression;

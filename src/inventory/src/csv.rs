@@ -1,4 +1,4 @@
-//! Tables in texts: with commas, semicolons, tabs or bars between the cells, or aligned with blanks.
+//! Imports text tables, and detects their delimiter: comma, semicolon, tab, pipe or aligned whitespace.
 
 use super::builder::InventoryBuilder;
 use super::grid::{self, HEADER_LINES, Line};

@@ -1,4 +1,4 @@
-//! Findings: what the reader of an inventory tells the user, each message with all places to which it applies.
+//! Collects the diagnostics of an import. Identical messages are merged, and list the locations to which they apply.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

@@ -1,11 +1,11 @@
-//! The key of a Confluent dump, which is in `keys.json` and opens the secrets in `main.json`.
+//! Decrypts and encrypts the secrets in a Confluent dump's `main.json`, with the key from its `keys.json`.
 //!
-//! The parts of a value are encoded in base64 and joined by `!`. A password-protected key is sealed with AES-128-GCM,
-//! under a key that PBKDF2 derives from the password in two passes. A secret is sealed with AES-256-GCM under the
-//! dump's key.
+//! The parts of a value are encoded in base64 and joined by `!`. A password-protected key is encrypted with
+//! AES-128-GCM, under a key that PBKDF2 derives from the password in two passes. A secret is encrypted with AES-256-GCM
+//! under the dump's key.
 //!
-//! Collectives from before July 2019 have a second key, `integritykey`. What they sealed has three parts instead of four:
-//! AES-CBC, and HMAC-SHA256 under the second key. Such values are read, never written.
+//! Confluent collectives from before July 2019 have a second key, `integritykey`. Their values have three parts instead
+//! of four: AES-CBC, and HMAC-SHA256 under the second key. Such values are read, never written.
 
 use std::fmt;
 use std::num::NonZeroU32;

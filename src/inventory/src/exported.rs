@@ -1,8 +1,8 @@
-//! Exports of Collective for Ansible: what their own section tells besides Ansible's variables.
+//! Reimports Collective's own Ansible exports, using the extra section that they contain.
 //!
-//! Ansible needs the present value of each variable on each host. The section has the values of groups and nodes as
-//! they were typed. A variable that says the same as these, or as the host's groups, is not written to the node.
-//! Otherwise somebody has changed it in the file, and it counts.
+//! Ansible needs the effective value of each variable on each host. The extra section has the values of groups and
+//! nodes as they were typed. A variable that matches these, or the host's groups, is not written to the node. A
+//! variable that differs was edited in the file, and is imported.
 
 use std::borrow::Cow;
 use std::cell::LazyCell;

@@ -1,4 +1,4 @@
-//! Fields: what the name of a column, key or variable says about its values.
+//! Maps the name of a column, key or variable, in any common spelling (`IPMI IPADDR`, `bmcAddress`), to an attribute.
 
 use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema::{self, CONTROLLER};

@@ -1,4 +1,4 @@
-//! Formats: recognises the format of a text by its contents.
+//! Detects the format of an inventory from its contents, and calls the matching reader.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use super::{
     FileFormat, InventoryError, ansible, confluent, csv, ini, lists, record_search, refuse, slurm, warewulf, xcat,
 };
 
-/// Passes a text in one format to the intake.
+/// Passes a text in one format to the builder.
 type Reader = fn(&str, &mut InventoryBuilder) -> Result<(), InventoryError>;
 /// Returns whether a text is in one format.
 type Mark = fn(&str) -> bool;

@@ -1,4 +1,4 @@
-//! Grids: finds the tables in lines of cells, as texts and workbooks have them, with titles, rules and sums around them.
+//! Locates the tables in rows of cells from a text or spreadsheet, skipping titles, ruler lines and totals.
 
 use collective_nodes::schema;
 

@@ -1,4 +1,4 @@
-//! The request to import an inventory.
+//! The API request to import an inventory, and its JSON form.
 
 use serde::{Deserialize, Serialize, Serializer};
 

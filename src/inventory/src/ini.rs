@@ -1,4 +1,4 @@
-//! Ansible's INI: `[group]` with one host per line, `[group:children]` and `[group:vars]`.
+//! Imports Ansible's INI inventories: `[group]` with one host per line, `[group:children]` and `[group:vars]`.
 
 use collective_nodes::attributes::Owner;
 

@@ -1,4 +1,4 @@
-//! Objects of Kubernetes, as `kubectl get` prints them: nodes, and the bare-metal hosts of Metal3.
+//! Imports Kubernetes objects as `kubectl get` prints them: nodes, and the bare-metal hosts of Metal3.
 
 use super::builder::{InventoryBuilder, Severity};
 use super::records::Record;

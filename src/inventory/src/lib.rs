@@ -1,14 +1,16 @@
-//! Reads inventories in the formats of other tools: their nodes, groups and attributes.
+//! Importers for inventories in the formats of other tools: their nodes, groups and attributes.
 //!
-//! The bytes of a file become an [`Inventory`], and [`changes`] returns what it would change in a store. Whatever has a
-//! row, record or line for each node becomes a `table`, whose `columns` are judged in one way. Only formats with groups
-//! of their own need more. All pass what they find to the `intake`, which obeys the user's corrections, decides what is
-//! valid, and records how it read.
+//! This crate must never know the database, the network or the core: it turns the bytes of a file into an
+//! [`Inventory`], and [`changes`] returns what that would change in a store.
+//!
+//! Every format with one row, record or line per node becomes a `table`, whose `columns` are mapped to attributes in
+//! one common way. Only formats with their own groups need more. All readers pass their results to the `builder`, which
+//! applies the user's corrections, validates the values, and records the column mapping.
 //!
 //! ```text
-//! bytes -> text -> format -> ansible, ini, confluent, slurm ------------------> intake -> Inventory
-//!                         -> evidence -> records (JSON, YAML) --> table, columns -^
-//!                         -> csv, aligned --> grid -------------^
+//! bytes -> text -> format -> ansible, ini, confluent, slurm -----------------------> builder -> Inventory
+//!                         -> record_search -> records (JSON, YAML) --> table, columns -^
+//!                         -> csv, aligned --> grid ------------------^
 //!       -> workbook -----------------------^
 //! ```
 

@@ -1,4 +1,5 @@
-//! Lists: /etc/hosts, plain names, the output of `nodeattrib`, and the groups of ClusterShell and genders.
+//! Imports line-based formats: /etc/hosts, /etc/ethers, plain names, `nodeattrib` output, ClusterShell groups and
+//! genders.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Managers of the nodes in an inventory, which must be members of this collective.
+//! Validates the managers and manager candidates in an inventory against the members of this collective.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! The options for reading a file that is imported.
+//! The options of an import, such as the file format, column overrides and what to replace.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Ranges in host names: Ansible's `web[01:20]`, `web[1:9:2]` and `rack[a:d]`, and ClusterShell's `n[1-4,7]`.
+//! Expands ranges in host names: Ansible's `web[01:20]`, `web[1:9:2]` and `rack[a:d]`, and ClusterShell's `n[1-4,7]`.
 
 use std::fmt::Display;
 

@@ -1,5 +1,5 @@
-//! Evidence: finds the records of machines in JSON and YAML. Something in them must show what they are, because the
-//! answers of most programs are objects, too.
+//! Finds the records that describe nodes in arbitrary JSON or YAML. It requires positive evidence in them, because most
+//! programs print objects that are not about nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,5 @@
-//! Records: objects in JSON and YAML become the rows of a table. Values within them that mean something become columns,
-//! named by their paths; the rest stays as it is.
+//! Flattens JSON and YAML objects into table rows. Recognized nested values become columns named by their paths; the
+//! rest is kept as it is.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

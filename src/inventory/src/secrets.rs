@@ -1,7 +1,7 @@
-//! Recognises variables that are likely to hold a secret, by their name or value.
+//! Heuristics that detect, by name or value, which imported variables probably hold a secret.
 //!
-//! A false alarm is better than a missed secret, as long as the user is informed. Values that only relate to secrets,
-//! such as a password policy or the path of a key, are not secrets.
+//! A false positive is better than a missed secret, as long as the user is informed. Values that only relate to
+//! secrets, such as a password policy or the path of a key, are not secrets.
 
 use super::tree::Tree;
 

@@ -1,6 +1,7 @@
-//! Slurm: `slurm.conf` and the files that it includes, `topology.conf`, and what `scontrol show node` and `sinfo` print.
+//! Imports Slurm's `slurm.conf` and its included files, `topology.conf`, and the output of `scontrol show node` and
+//! `sinfo`.
 //!
-//! Partitions are groups. Of the other settings, those are read that describe the machine.
+//! Partitions become groups. Of the other settings, those that describe the node's hardware are imported.
 
 use std::collections::BTreeMap;
 

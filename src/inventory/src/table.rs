@@ -1,4 +1,4 @@
-//! Tables: rows of cells in named columns. Every file with a row, record or line for each node becomes one.
+//! The intermediate table, rows of cells in named columns, for every format with one row, record or line per node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -79,7 +79,7 @@ impl<'a> Table<'a> {
         self.rows.last_mut().expect("a row was added above")
     }
 
-    /// Decides what the columns are, and passes the rows to the intake.
+    /// Decides what the columns are, and passes the rows to the builder.
     ///
     /// # Errors
     /// [`InventoryError`] if no column names the nodes, or if there are too many.
@@ -196,7 +196,7 @@ fn ip(text: &str) -> Option<IpAddr> {
     values::address_in(text).and_then(schema::address::read)
 }
 
-/// Passes one cell to the intake, given the place of its row and the address of the controller there.
+/// Passes one cell to the builder, given the place of its row and the address of the controller there.
 fn take(
     owner: &Owner,
     name: &str,

@@ -1,4 +1,4 @@
-//! Text: decodes the bytes of a file, whichever editor or system wrote them.
+//! Decodes the bytes of a file into text: detects the character encoding, and strips terminal colors and code fences.
 
 use std::borrow::Cow;
 

@@ -1,8 +1,7 @@
-//! Trees: the common structure of JSON and YAML, in which each value has its place.
+//! A common document tree for JSON and YAML, in which each value knows its path.
 //!
-//! JSON is opened one level at a time, so that a large inventory is never in memory twice. YAML is read as a whole from
-//! the parser's events, which keep each value as it was written: `007`, `1.10` and `52:54:00:12:34:56` are not numbers
-//! here.
+//! JSON is parsed one level at a time, so that a large inventory is never in memory twice. YAML is read in full from
+//! the parser's events, which preserve each scalar as written: `007`, `1.10` and `52:54:00:12:34:56` stay strings.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

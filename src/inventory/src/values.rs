@@ -1,4 +1,4 @@
-//! Values: what a text is, whichever way a program or a spreadsheet wrote it.
+//! Normalizes and classifies imported values, such as addresses, in whichever notation a program or spreadsheet used.
 
 use std::borrow::Cow;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Warewulf: `nodes.conf`, and what `wwctl node export` prints. Its profiles are groups with attributes.
+//! Imports Warewulf's `nodes.conf` and the output of `wwctl node export`. Profiles become groups with attributes.
 
 use collective_nodes::attributes::GROUPS;
 

@@ -1,4 +1,4 @@
-//! Workbooks: xlsx, xls and ods. Each sheet with a header is a separate table.
+//! Imports spreadsheets in the formats xlsx, xls and ods. Each sheet with a header is a separate table.
 
 mod cells;
 mod merged;

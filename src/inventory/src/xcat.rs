@@ -1,4 +1,4 @@
-//! xCAT: the stanzas that `lsdef -z` prints, and the special features of the tables that `tabdump` prints.
+//! Imports xCAT data: the stanzas that `lsdef -z` prints, and the peculiarities of the tables that `tabdump` prints.
 //!
 //! A stanza is a name with a colon, followed by indented `name=value` lines.
 

@@ -1,4 +1,4 @@
-//! Dialling: every peer without a link is dialled at all its addresses, for as long as it is on the roster.
+//! Outgoing connections: dials every peer that has no link at all its addresses, for as long as it is on the roster.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The endpoint: one QUIC socket for dialling and accepting, and the order in which callers are accepted.
+//! The QUIC endpoint: one socket for outgoing and incoming connections, and admission control for the incoming ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

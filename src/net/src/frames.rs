@@ -1,6 +1,6 @@
-//! Frames on a stream, each preceded by its length as a big-endian `u32`.
+//! Length-prefixed framing on QUIC streams. Each frame is preceded by its length as a big-endian `u32`.
 //!
-//! Each call to QUIC costs more than a small frame, so frames that wait together are written and read together.
+//! A call into QUIC costs more than a small frame, so queued frames are written and read in batches.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use quinn::{ConnectionError, ReadError, ReadExactError, RecvStream, SendStream, WriteError};

@@ -1,12 +1,12 @@
-//! Gossip: spreads each member's small public facts to all others, with chitchat over any transport.
+//! Gossip: disseminates each member's published metadata (`Facts`) to all others, using chitchat over any transport.
 //!
 //! Only this module uses chitchat's terms. A chitchat node is a member here, and its address is derived from the
-//! member's fingerprint ([`address_of`]). chitchat's view of who is alive only decides whom to gossip with. It shows
-//! that somebody receives the member's heartbeats.
+//! member's key fingerprint (`address_of`). chitchat's own failure detector only selects whom to gossip with: it shows
+//! that some member receives that member's heartbeats.
 //!
-//! Updates are sent at once and passed on for a few intervals, each time to a few members that may lack them. Facts
-//! that change with every write wait for the next interval if other updates are being passed on. If there are no
-//! updates, chitchat's own rounds, which are less frequent, deliver what was lost on the way.
+//! Updates are pushed immediately and forwarded for a few intervals, each time to a few members that may lack them.
+//! Metadata that changes with every write waits for the next interval if other updates are being forwarded. When there
+//! are no updates, chitchat's own, less frequent rounds deliver anything that was lost.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Connection IDs: eight bytes that nobody can guess, and by which this member knows a packet for one of its own.
+//! Generates unguessable eight-byte QUIC connection IDs. Each contains a keyed hash by which this member recognizes it.
 
 use quinn::{ConnectionId, ConnectionIdGenerator};
 use rand_chacha::ChaCha20Rng;

@@ -1,8 +1,8 @@
-//! Joining: one stream between a joiner with a token and a member.
+//! The transport for the join handshake: one stream between a server that has an invitation token and a member.
 //!
-//! The joiner knows the inviter's key from the token; any other member must show that it knows the invitation. The member
-//! accepts any key here and trusts nothing yet: the joiner's proof signs the exporter of this TLS session, and the core
-//! checks it.
+//! The joining server knows the inviter's key from the token; any other member must prove that it knows the invitation.
+//! The member accepts any key here and trusts nothing yet: the joiner's proof signs the exporter value of this TLS
+//! session (channel binding), and the core verifies it.
 
 use std::fmt;
 use std::net::SocketAddr;

@@ -1,22 +1,24 @@
-//! The network between members: opaque frames from one certificate fingerprint to another, over QUIC.
+//! The network transport between members: opaque frames over QUIC, between peers identified by key fingerprints.
 //!
-//! This module knows which fingerprints may connect, keeps one link to each of them, and reports what happens to it. It
-//! does not interpret the frames, whether they carry leases, documents or gossip.
+//! This crate knows which fingerprints may connect, keeps one connection (a *link*) to each peer, and reports link
+//! events. It also runs gossip. It must never know the core, or interpret the frames for leases and documents.
 //!
-//! | file | what it decides |
+//! | module | responsibility |
 //! |---|---|
-//! | [`tls`] | which keys are accepted |
-//! | [`endpoint`] | which callers are accepted, and in what order |
+//! | [`tls`] | mutual TLS with pinned keys |
+//! | [`endpoint`] | the QUIC socket; admission control for incoming connections |
 //! | `dial` | when and where a peer is dialled |
-//! | `slot` | which of several connections to a peer is the link |
-//! | `link` | which streams a link has, which go first, and how much may wait |
-//! | `frames` | how frames lie in a stream |
-//! | `route` | to which of a peer's addresses each packet of a link goes |
-//! | `paths` | which route a packet belongs to; it lies between QUIC and the socket |
-//! | `ids` | which connection IDs are this member's |
-//! | [`join`] | how a server with a token talks to a member |
-//! | [`limits`] | every limit |
-//! | `switch` | nothing: it disconnects a member for the demo |
+//! | `slot` | which of several connections to a peer becomes the link |
+//! | `link` | the streams of a link, their priorities and queue limits |
+//! | `frames` | length-prefixed framing |
+//! | `route` | to which of a peer's addresses each packet goes |
+//! | `paths` | the layer between QUIC and the socket that applies the routes |
+//! | `source` | the source address of outgoing packets |
+//! | `ids` | QUIC connection IDs |
+//! | [`gossip`] | dissemination of member metadata with chitchat |
+//! | [`join`] | the transport for the join handshake |
+//! | [`limits`] | resource limits and timeouts |
+//! | `switch` | simulated disconnection for the demo |
 //!
 //! All randomness and time come through [`NetConfig`] and tokio's clock, so that a simulator can control them.
 

@@ -1,4 +1,4 @@
-//! Limits on what a peer or an unknown caller can make this member hold or do.
+//! Resource limits, rate limits and timeouts that protect this member from peers and unauthenticated clients.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,9 +1,9 @@
-//! Links: the streams of a connection between two members, their priorities, and how much data may wait.
+//! A link, which is the QUIC connection between two members: its streams, their priorities and their queue limits.
 //!
-//! The dialler opens the first bidirectional stream, the control stream, and sends its hello there. The acceptor
-//! answers on the same stream. After that, each side opens one bidirectional stream per channel when it first has
+//! The dialling side opens the first bidirectional stream, the control stream, and sends its hello there. The accepting
+//! side replies on the same stream. After that, each side opens one bidirectional stream per channel when it first has
 //! something to send on it, and uses only its own half: a tag byte, then frames (`frames.rs`). A datagram is a tag byte
-//! and one frame. One that is too large gets a unidirectional stream of its own instead.
+//! and one frame. A frame that is too large for a datagram is sent on its own unidirectional stream.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

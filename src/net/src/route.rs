@@ -1,13 +1,18 @@
-//! The route of one link: to which of the peer's addresses each packet goes. Times come in, so tests can tell any story.
+//! Path selection for one link: decides to which of the peer's addresses each packet goes.
 //!
-//! | rule | |
-//! |---|---|
-//! | one way | A packet goes to one address. Nothing is sent twice. |
-//! | follow | Packets go where the peer was heard last. After a change, the member that chooses ignores for a moment what still arrives the old way; otherwise the two would keep changing each other. |
-//! | doubt | If nothing answers the second packet, the addresses take turns until one answers. The first packet does not count: it is often a receipt. QUIC's repetitions drive the turns, so there is no timer. |
-//! | heard lately | Only an address at which the peer was heard lately has a turn. A release without routes sends from one address, and so is never called elsewhere. |
-//! | sign of life | Now and then the addresses that are not in use get a sign of life, together with a packet that is sent anyway. |
-//! | no way back | No network is declared up or down, and a link stays where it is as long as that works. |
+//! The time is passed in, so tests can script any sequence of events.
+//!
+//! - **Single path.** A packet goes to one address. Nothing is sent twice.
+//! - **Follow the peer.** Packets go where the peer was last heard. After a switch, the member that chooses briefly
+//!   ignores packets still arriving on the old path; otherwise the two would keep switching each other back.
+//! - **Failover.** If the second packet gets no response, the addresses are tried in rotation until one responds. The
+//!   first packet does not count, because it is often an ACK. QUIC's retransmissions drive the rotation, so there is no
+//!   timer.
+//! - **Recently heard.** Only addresses at which the peer was heard recently are tried. A release without path failover
+//!   sends from one address, and so is never contacted at another.
+//! - **Heartbeats.** Idle addresses get an occasional heartbeat ("sign of life"), along with a packet that is sent
+//!   anyway.
+//! - **No failback.** No network is declared up or down, and a link stays on its path for as long as that works.
 
 #[cfg(test)]
 mod tests;

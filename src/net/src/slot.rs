@@ -1,9 +1,9 @@
-//! Slots: the state of each peer, and which of several connections to it is the link.
+//! Per-peer connection state, and the tie-break that makes one of several connections to a peer the link.
 //!
 //! Both ends must choose the same connection, so the member with the smaller fingerprint decides. It prefers the
-//! connection that it dialled itself. As the dialler, it sends its hello only if there is no link yet. As the acceptor,
-//! it answers a hello only if that connection is to be the link. The other member follows: a hello from the deciding
-//! member takes precedence over any link it has.
+//! connection that it dialled itself. When dialling, it sends its hello only if there is no link yet. When accepting,
+//! it replies to a hello only if that connection is to be the link. The other member follows: a hello from the deciding
+//! member replaces any link that it has.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

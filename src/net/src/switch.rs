@@ -1,4 +1,4 @@
-//! A switch for a member's UDP socket, with which the demo disconnects the member.
+//! An on/off switch around a member's UDP socket, with which the demo simulates a network partition.
 //!
 //! The member uses its real socket and sends real packets. While the switch is off, packets in both directions are
 //! dropped, as with an unplugged cable.

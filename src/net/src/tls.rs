@@ -1,8 +1,8 @@
-//! TLS: decides which keys this member accepts, by the fingerprints on the roster alone.
+//! Mutual TLS with key pinning: a peer is authenticated only by the key fingerprints on the roster.
 //!
 //! There is no certificate authority. A member is identified by its Ed25519 key. Certificates only carry the key, so
-//! their names and dates are ignored on purpose. The signature over the handshake is always checked: certificates are
-//! public, and only that signature proves that the peer owns the key.
+//! their names and dates are deliberately ignored. The handshake signature is always verified: certificates are public,
+//! and only that signature proves that the peer has the private key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -1,8 +1,8 @@
-//! Attributes: the values of a node, from its own attributes and those of its groups, and changes by commands.
+//! Node attributes: resolves their values from the node and its groups, and plans the changes that commands make.
 //!
-//! [`lineage`] decides which value applies, [`derived`] evaluates expressions in it for a node, [`nodes`] returns the
-//! nodes of a group, and [`plan()`] turns a command into changes. All of them access the store only through [`Source`].
-//! Values are stored as they were typed, so a computed value is never outdated.
+//! `inheritance` decides which value applies, `derived` evaluates expressions in it for a node, `nodes` returns the
+//! nodes of a group, and `plan` turns a command into changes. All of them read the database only through [`Source`].
+//! Values are stored as they were typed, so a computed value is never stale.
 
 mod cycles;
 pub mod derived;

@@ -1,16 +1,16 @@
-//! Expressions: attributes whose value is computed for each node, such as `10.0.0.{n1+100}`.
+//! Attribute expressions: templates that are evaluated for each node, such as `10.0.0.{n1+100}`.
 //!
 //! | expression | result for the node `b1o2r30u4` |
 //! |---|---|
-//! | `{node}`, `{n1}`, `{n3}`, `{n0}` | its name, the first and the third number in it, the last one |
+//! | `{node}`, `{n1}`, `{n3}`, `{n0}` | its name; the first, third and last number in the name |
 //! | `{location.u}` | another attribute of the node |
-//! | `{(n1-1)/42+1}` | whole numbers with `+ - * / % << >> & ^ \|` and parentheses |
-//! | `{node[0:2]}`, `{node[-1]}` | a part of a text, from 0; a negative number counts from the end |
+//! | `{(n1-1)/42+1}` | integer arithmetic with `+ - * / % << >> & ^ \|` and parentheses |
+//! | `{node[0:2]}`, `{node[-1]}` | a substring, indexed from 0; a negative index counts from the end |
 //! | `{node.upper()}` | also `lower()`, `replace('a','b')`, `block_number(42)`, `block_offset(42)` |
-//! | `{n1:02x}` | a format as in Python |
-//! | `{{`, `}}` | the braces themselves |
+//! | `{n1:02x}` | a format specification as in Python |
+//! | `{{`, `}}` | literal braces |
 //!
-//! Every evaluation ends soon, with a value or an error: there are no loops, and everything has a limit.
+//! Evaluation always terminates quickly with a value or an error: there are no loops, and all sizes are limited.
 
 mod confluent;
 mod evaluate;

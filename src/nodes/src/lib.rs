@@ -1,6 +1,8 @@
-//! The managed machines, called nodes: their names and groups, their attributes, and the formats that describe them.
+//! The data model of nodes (the managed machines): groups, attributes and their schema, noderanges, expressions and
+//! secrets.
 //!
-//! Nothing here knows members, messages or time. What is stored is read through [`attributes::Source`].
+//! This crate must never know the roster, messages, leases or the time. It reads stored data only through
+//! [`attributes::Source`].
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

@@ -1,18 +1,18 @@
-//! Noderanges select names by an expression such as `rack1,-n[3-5]`, which is evaluated strictly from left to right.
+//! Noderanges: expressions such as `rack1,-n[3-5]` that select a set of names, evaluated strictly from left to right.
 //!
 //! The same language selects nodes and members. [`Universe`] provides the existing names.
 //!
 //! | expression | selects |
 //! |---|---|
-//! | `n1`, `rack1`, `@rack1` | a node, else the nodes of a group; with `@` always the group |
-//! | `n[1-20]`, `r[1,3]u[01-10]`, `n[1-9:2]`, `n[1-9,-5]` | names with choices; each may be a node, a group or a range |
-//! | `n1-n20`, `n1:n20`, `n1..n20`, `n1+19` | the names between two names, or after one |
+//! | `n1`, `rack1`, `@rack1` | a node, or else the nodes of a group; with `@` always the group |
+//! | `n[1-20]`, `r[1,3]u[01-10]`, `n[1-9:2]`, `n[1-9,-5]` | bracket expansion; each result is a node, group or range |
+//! | `n1-n20`, `n1:n20`, `n1..n20`, `n1+19` | the names between two names, or following one |
 //! | `~^n1`, `/^n1` | names that match a regular expression |
 //! | `location.rack=2`, `!=`, `=~`, `!~`, `net.*switch=sw1` | nodes by an attribute |
 //! | `A,B` `A,-B` `A@B` `(A,B)@C` | union, difference, intersection, parentheses |
 //! | `A>3<6` | three names after the first six; only at the end |
 //!
-//! Numbers are padded to the width of the left end.
+//! Numbers are zero-padded to the width of the range's first number.
 
 mod condition;
 mod confluent;

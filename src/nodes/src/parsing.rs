@@ -1,4 +1,4 @@
-//! Shared code of the parsers for user input: limits, errors with their position, and excerpts that show it.
+//! Shared parser support for noderanges and expressions: resource limits, error positions, and excerpts with a caret.
 
 use std::fmt;
 

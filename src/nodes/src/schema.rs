@@ -1,8 +1,8 @@
-//! The schema: the available attributes, their meaning and their valid values.
+//! The attribute schema: the available attributes, their meaning and their valid values.
 //!
 //! Names and valid values are those of Confluent, so that its users and scripts can keep using them. A few attributes
-//! of our own in the family `collective` control the election of managers. Users may add any attribute under `custom`.
-//! In the families `net` and `power` a name may contain an instance: `net.eth0.switch` is described by `net.switch`.
+//! of our own under `collective` control the manager election. Users may add any attribute under `custom`. Under `net`
+//! and `power` a name may contain an instance: `net.eth0.switch` is described by `net.switch`.
 
 pub mod address;
 

@@ -1,4 +1,4 @@
-//! What somebody looks for a node by: an address, a serial number or a name, however it is written.
+//! Normalizes a search term for finding a node (an address, serial number or name), so that any notation matches.
 
 use std::net::{IpAddr, SocketAddr};
 

@@ -1,4 +1,6 @@
-//! The small public facts that every member publishes by gossip. They are hints: nothing is decided by them alone.
+//! The metadata that every member publishes about itself by gossip, and the record that it persists about each peer.
+//!
+//! Gossiped metadata is only a hint: no decision rests on it alone.
 
 pub mod keys;
 

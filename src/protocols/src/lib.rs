@@ -1,14 +1,15 @@
-//! The protocols between members. Each module has the frames of one protocol and both of its sides as state machines.
+//! The protocols between members. Each protocol module has its messages, and both sides as state machines without I/O.
 //!
 //! | protocol | purpose |
 //! |---|---|
-//! | [`swim`] | detects which members are alive |
-//! | [`lease`] | decides which members have quorum and which claims on nodes are confirmed |
-//! | [`epoch`] | decides the next roster |
-//! | [`invite`] | admits new members |
-//! | [`sync`] | sends document changes that a member lacks |
+//! | [`swim`] | failure detection |
+//! | [`lease`] | leases for quorum and for the right to manage a node |
+//! | [`epoch`] | consensus on the next roster (member list) |
+//! | [`invite`] | authentication of joining servers |
+//! | [`sync`] | anti-entropy replication of the database |
 //!
-//! No protocol depends on the core or on another protocol. The parts of the core own them and act on their results.
+//! No protocol depends on another. This crate must never know the core, a socket, a disk or a clock: the components of
+//! the core own these state machines and act on their results.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

@@ -1,6 +1,6 @@
-//! Liveness: what one member believes of every other, and which of two claims about a member takes precedence.
+//! One member's local view of which members are alive, and SWIM's precedence rules for conflicting reports.
 //!
-//! A belief is only a hint: it decides whom to ask and what to display. Only a lease gives the right to act.
+//! The view is only a hint: it determines whom to contact and what to display. Only a lease gives the right to act.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

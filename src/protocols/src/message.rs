@@ -1,7 +1,8 @@
-//! The wire format: every frame that one member sends another, versioned. docs/protocol.md describes it byte by byte.
+//! The versioned wire format of all messages between members. docs/protocol.md specifies it byte by byte.
 //!
-//! A frame is one CBOR item: an array of the message's number and its body. A tag byte of the stream or datagram names
-//! the channel. Bodies are maps of numbered fields. Unknown fields are skipped, so that a later version may add some.
+//! A frame is one CBOR item: an array of the message type number and the body. A tag byte on the stream or datagram
+//! identifies the channel. Bodies are maps of numbered fields. Unknown fields are skipped, so later versions may add
+//! some.
 
 use collective_types::identity::{ClusterId, SessionId};
 use collective_types::roster::Version;

@@ -1,4 +1,5 @@
-//! What must survive a crash. The core produces these records, and `store` writes them.
+//! The records that a member persists to survive a crash. The core produces them, and the daemon writes them to the
+//! store.
 
 use collective_db::{ChangeId, NewSnapshot, ShardId};
 use collective_types::identity::{InviteId, MemberId};
@@ -27,7 +28,7 @@ pub enum Record {
     Change {
         /// The change.
         id: ChangeId,
-        /// Its bytes, as Automerge makes them.
+        /// Its bytes, in Automerge's format.
         bytes: Vec<u8>,
     },
     /// A whole document, which replaces the changes it covers. They go into the history.

@@ -1,4 +1,4 @@
-//! Reports of the transport on the addresses at which each peer is reachable.
+//! The transport's reports to the core on when each peer was last heard at each of its addresses.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,10 +1,10 @@
-//! The prober is the failure detector. It decides which members are alive from its own probes, from what other members
-//! publish, and from all traffic that arrives.
+//! The failure detector. It decides which members are alive from its own probes, from suspicions that other members
+//! publish, and from all incoming traffic.
 //!
-//! It implements SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar, Phillips, Currey 2018). Probes are frames of
-//! its own ([`SwimFrame`]), and suspicions are published as gossip keys of the accuser. A member that receives a
-//! suspicion first probes the suspect itself, so every verdict rests on the member's own unanswered probe. It need not
-//! wait until a refutation has spread by gossip, and a bad link between two members affects only these two.
+//! It implements SWIM (Das, Gupta, Motivala 2002) with Lifeguard (Dadgar, Phillips, Currey 2018). Probes have their own
+//! frames ([`SwimFrame`]), and suspicions are published as gossip keys of the accuser. A member that receives a
+//! suspicion first probes the suspect itself, so it declares a member down only after its own probe went unanswered. It
+//! need not wait for a refutation to spread by gossip, and a bad link between two members affects only those two.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! The receipts that this member has kept: lines of JSON in files that are only ever appended to.
+//! This member's audit log on disk: append-only files of JSON lines.
 //!
-//! They are not in the database, which is read as a whole at every start. Nothing of them is kept in memory. When there are
-//! too many, or they are too old, whole files go.
+//! It is separate from the database, which is read in full at every start, and none of it is held in memory. Retention
+//! deletes whole files when the log is too large or too old.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};

@@ -1,4 +1,4 @@
-//! The file of the database, and a wrapper that distinguishes a full disk from a failed one.
+//! The storage backend for redb: the database file, and a wrapper that distinguishes a full disk from a failed one.
 
 use std::fs::File;
 use std::io;

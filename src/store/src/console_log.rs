@@ -1,5 +1,4 @@
-//! What the consoles of nodes have printed: text with the time before each line, in two files for each node. The first one
-//! replaces the second when it is full.
+//! Console logs on disk: each node's console output with a timestamp on every line, rotated between two files.
 
 use std::collections::VecDeque;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! A simulated disk that loses unsynced data, tears writes, fails syncs and fills up.
+//! A simulated disk for fault injection: it loses unsynced data, tears writes, fails syncs and fills up.
 
 use std::io;
 use std::sync::{Arc, Mutex};

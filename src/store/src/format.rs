@@ -1,4 +1,4 @@
-//! The stored format: how a record becomes keys and framed values, and back. docs/storage.md has the tables.
+//! The on-disk record format: encodes records as keys and checksummed values, and back. docs/storage.md has the tables.
 
 use std::collections::BTreeSet;
 

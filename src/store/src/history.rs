@@ -1,7 +1,7 @@
-//! The changes that are no longer in the database: files that are only ever appended to, some for each document.
+//! The change history on disk: append-only files for each document, with the changes compacted out of the database.
 //!
-//! They are read when somebody asks about the past, and nothing of them is kept in memory. When there are too many, or they
-//! are too old, whole files go. docs/storage.md describes the bytes.
+//! They are read only on demand, and none of their content is held in memory. Retention deletes whole files when the
+//! history is too large or too old. docs/storage.md describes the format.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,4 +1,5 @@
-//! The identity on disk: a key and its certificate, which are only valid together.
+//! Loads and crash-safely saves the member's identity: a private key and its certificate, which are only valid
+//! together.
 
 use std::fs::File;
 use std::io::{Read, Write};

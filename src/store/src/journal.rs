@@ -1,8 +1,9 @@
-//! The journal: the groups of records that were stored since the database was last synced.
+//! The write-ahead log (journal): the groups of records committed since the database was last synced.
 //!
-//! To sync a database, the disk writes pages all over its file. A group is therefore appended to the journal, which takes
-//! one sync of adjacent bytes. The database gets many groups at once, in one transaction: when the journal is full, when
-//! nobody waits, and at a stop. After a crash, it gets them when it is opened again. docs/storage.md describes the bytes.
+//! Syncing the database writes pages all over its file. A group is therefore appended to the journal, which takes one
+//! sync of contiguous bytes. A checkpoint moves many groups to the database in one transaction: when the journal is
+//! full, when the store is idle, and at shutdown. After a crash, the journal is replayed when the database is opened.
+//! docs/storage.md describes the format.
 
 use std::io;
 use std::os::unix::fs::FileExt;

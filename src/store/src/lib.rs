@@ -1,9 +1,13 @@
-//! What must survive a crash: the state directory, the identity, and the durable records of one member.
+//! Durable storage for one member: the state directory, the identity key, the records that must survive a crash, and
+//! the audit, console and history logs.
 //!
-//! A [`StoredRecord`] is one durable fact. A [`Store`] commits a group of them in one transaction: all of them survive
-//! or none, and what was acknowledged survives every crash. [`RedbStore`] keeps records on disk, and [`MemoryStore`]
-//! keeps them in memory for tests and the simulator. Both pass the same conformance suite. [`StoreThread`] runs a store
-//! on its own thread, so that nobody waits for a disk. docs/storage.md describes the bytes.
+//! This crate must never know the core, the protocols or the meaning of a document: it stores the bytes that it is
+//! given.
+//!
+//! A [`StoredRecord`] is the unit of storage. A [`Store`] commits a group of records atomically, and an acknowledged
+//! commit survives any crash. [`RedbStore`] keeps records on disk, and [`MemoryStore`] keeps them in memory for tests
+//! and the simulator. Both pass the same conformance suite. [`StoreThread`] runs a store on its own thread, so that
+//! callers never block on the disk. docs/storage.md describes the format.
 
 mod audit_log;
 mod backend;

@@ -1,9 +1,9 @@
-//! A second copy of the small records, beside the database. If the database is lost, the member still knows its
-//! identity, its promises, and which members can restore the documents.
+//! A redundant copy of the small metadata records, in a file next to the database. If the database is lost, the member
+//! still knows its identity, its Paxos promises, and which members can restore the documents.
 //!
 //! The file is one frame, as docs/storage.md describes it, around a list of keys and framed values. It is written in
-//! place, after the database and before the save is reported. It therefore never lacks anything that was reported. An
-//! interrupted write breaks its checksum, and the copy counts as missing.
+//! place, after the database and before the save is acknowledged, so it never lacks an acknowledged record. An
+//! interrupted write breaks its checksum, and the copy then counts as missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;

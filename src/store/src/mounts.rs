@@ -1,4 +1,5 @@
-//! File systems that are mounted late: an empty mount point looks like the directory of a new member, but is not one.
+//! Detects that the state directory's file system is not mounted yet, so that an empty mount point is not mistaken for
+//! a new member's directory.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

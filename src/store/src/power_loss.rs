@@ -1,7 +1,7 @@
-//! For tests: what remains of a directory after a power cut, according to the files and names that were synced.
+//! A test model of power loss: computes what may remain of a directory, given which files and entries were synced.
 //!
-//! A file has the content of its last sync. A name leads where it led when its directory was last synced. Later changes
-//! of names may have reached the disk or not, but a rename is atomic.
+//! A file has the content of its last sync. A directory entry points where it did when its directory was last synced.
+//! Later changes to entries may or may not have reached the disk, but a rename is atomic.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The store on disk: one redb database, which is verified whenever it is opened, and the journal before it.
+//! The on-disk store: one redb database, verified whenever it is opened, with a write-ahead journal in front of it.
 
 use std::fmt;
 use std::io;

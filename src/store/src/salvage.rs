@@ -1,11 +1,10 @@
-//! Reads what is left of a damaged database when there is no backup and nobody else has the data.
+//! Salvages the readable records of a corrupt database, for when there is no backup and no other member has the data.
 //!
-//! redb refuses a file with one bad page, but every record of ours has its own checksum. The file is therefore read
-//! anyway. Each document's records are read from both ends up to the damage, and records with a wrong checksum are
-//! skipped.
+//! redb rejects a file with one bad page, but each of our records has its own checksum, so the file is read anyway.
+//! Each document's records are read from both ends up to the damage, and records with a wrong checksum are skipped.
 //!
-//! After a crash, redb would also repair the file first, which fails because of the same bad page. A reader beside a
-//! writer needs no repair, so the file is opened as if another process wrote to it.
+//! After a crash, redb would also repair the file first, which fails on the same bad page. A reader that runs alongside
+//! a writer needs no repair, so the file is opened as if another process were writing to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

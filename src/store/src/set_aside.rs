@@ -1,5 +1,5 @@
-//! Databases that were set aside, because they were damaged or the member joined another collective, and the history of the
-//! latter. They go by themselves.
+//! Sets a database aside under another name when it is corrupt or the member joins another collective, and deletes it
+//! after a retention period. After a join, the history is set aside with it.
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,4 @@
-//! What every store must do, and what the store on disk must survive.
+//! The conformance suite for all stores, and crash and fault injection tests of the on-disk store.
 
 mod damage;
 mod durable;

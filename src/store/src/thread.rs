@@ -1,4 +1,4 @@
-//! A store on its own thread. Submitting records never blocks, and groups that arrive together share one fsync.
+//! Runs a store on its own thread with group commit: submitting never blocks, and concurrent groups share one fsync.
 
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,4 +1,4 @@
-//! Counts in messages for people.
+//! Formats counts for messages, such as `1 node` and `2 nodes`.
 
 /// Formats a count: `1 node`, `2 nodes`.
 pub fn count(number: usize, thing: &str) -> String {

@@ -1,4 +1,4 @@
-//! Identities: fixed-size ids and their text forms.
+//! Fixed-size identifiers and their hexadecimal text forms, including the actor ID of a database change.
 
 use std::cmp::Ordering;
 use std::fmt;

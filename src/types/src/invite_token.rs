@@ -1,14 +1,14 @@
-//! The token is the text form of an invitation. It can be checked without the network.
+//! The invitation token with which a new server joins. It can be parsed and checked offline.
 //!
-//! It is URL-safe base64 without padding, so that no shell changes it, of these bytes (integers are big-endian):
+//! It is URL-safe base64 without padding, so that it needs no shell quoting, of these bytes (integers are big-endian):
 //!
 //! | bytes | content |
 //! |---|---|
 //! | 1 | version, 1; it makes the text start with a letter and never with a dash |
-//! | 8 | invitation |
+//! | 8 | invitation ID |
 //! | 8 | expiry, milliseconds since 1970 |
-//! | 32 | the inviter's fingerprint |
-//! | 32 | the seed |
+//! | 32 | the fingerprint of the inviter's key |
+//! | 32 | the Ed25519 seed |
 //! | 1 + n | length of the name, name |
 //! | 1 | number of addresses, at most 2 |
 //! | (1 + 4 or 16 + 2) each | 4 or 6, the address, the port |

@@ -1,6 +1,6 @@
-//! The basic types that all other crates share: names, IDs, time, the roster and invitation tokens.
+//! The basic types that all other crates share: names, IDs, time, the roster (member list) and invitation tokens.
 //!
-//! This crate is deterministic: it reads no clock, file, socket or random source.
+//! This crate must never depend on another crate of the workspace, and reads no clock, file, socket or random source.
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 

@@ -1,4 +1,4 @@
-//! Manager records: what the winner of an election writes, and which of several records counts.
+//! Fencing tokens and manager records. A record states which member manages a node; of several, the highest token wins.
 
 use std::fmt;
 use std::str::FromStr;

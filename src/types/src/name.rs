@@ -1,4 +1,4 @@
-//! Names of members, nodes, groups and attributes, validated once, when they are made.
+//! Validated name types for members, nodes, groups and attributes, and their natural sort order (`n2` before `n10`).
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -1,8 +1,8 @@
-//! Planted bugs: the simulator breaks a rule on purpose, to see that its checkers notice.
+//! Deliberate bugs for mutation testing: the simulator breaks a safety rule to verify that its checkers detect it.
 //!
-//! A bug switches off one of the safeguards (`safeguards.rs`) or corrupts the core's inputs and outputs
-//! (`src/core/src/core/planted_bugs.rs`). Only the simulator plants bugs. A release build contains none of them: there [`Planted::has`] is
-//! false at compile time, so the code behind it is left out. See docs/internals/why-tests.md.
+//! A bug disables one of the safeguards (`safeguards.rs`) or corrupts the core's inputs and outputs
+//! (`core/planted_bugs.rs` in `collective-core`). Only the simulator enables bugs. A release build contains none: there
+//! [`Planted::has`] is false at compile time, so the code behind it is removed. See docs/internals/why-tests.md.
 
 use std::cell::Cell;
 

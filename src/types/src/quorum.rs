@@ -1,4 +1,5 @@
-//! Quorum: unexpired grants from a strict majority of the roster's voters.
+//! Quorum arithmetic and failure tolerance. A member has quorum while it holds unexpired leases from a strict majority
+//! of the voters.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! What the release of another member tells about its abilities.
+//! Detects from its version string whether another member runs an older release that lacks newer features.
 
 /// Returns whether a member runs a release before 0.3. Those note no edits of lists, know no reservations, monitors of
 /// single nodes, services or shared hooks, and begin actions without asking again.

@@ -1,7 +1,7 @@
-//! The roster: the stored member list of one decided epoch, and how the next one is made from it.
+//! The roster: the persisted list of members and their votes. Each version of it is numbered by an epoch.
 //!
-//! The roster is the denominator of quorum. Only decided epochs change it (`protocols/epoch/`), one change at a time.
-//! It never shrinks by itself: a member that is away still counts.
+//! The roster is the denominator of quorum. It changes only by consensus (`epoch` in `collective-protocols`), one
+//! change at a time. It never shrinks by itself: a member that is down still counts.
 
 mod change;
 mod member;

@@ -1,8 +1,8 @@
-//! Safeguards: conditions that keep members from doing harm, named where they are checked.
+//! Named safety checks, which mark the places where the code enforces a safety rule.
 //!
-//! A safeguard *requires* a condition, *forbids* one, or *prefers* the right value to an easy mistake. This shows which
-//! rule demands a condition (docs/architecture.md lists the rules R1 to R15). The simulator can switch each safeguard
-//! off to show what it prevents; see [`planted`](crate::planted).
+//! A safeguard *requires* a condition, *forbids* one, or *prefers* the correct value to a plausible mistake. Its name
+//! shows which rule demands the check (docs/architecture.md lists the rules R1 to R15). The simulator can disable each
+//! safeguard to show what it prevents; see [`planted`](crate::planted).
 
 use crate::planted::Bug;
 

@@ -1,4 +1,4 @@
-//! Time in the core: passed in from outside, never read.
+//! Monotonic and wall-clock time as plain values. The core receives them with each event and never reads a clock.
 
 use std::ops::Add;
 use std::time::Duration;

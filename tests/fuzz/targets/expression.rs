@@ -1,4 +1,4 @@
-//! The value of an attribute, which may be an expression. Written as a literal, it must stand for itself.
+//! Fuzzes attribute expressions. Any text that is escaped as a literal must evaluate to itself.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! A file for `collective node import`: in the format that is recognised, and in one that its length chooses.
+//! Fuzzes the inventory importers, with format detection and with a format chosen by the length of the input.
 
 #![no_main]
 

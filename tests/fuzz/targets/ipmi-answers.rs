@@ -1,4 +1,4 @@
-//! All answers of an IPMI controller to `sensors`, `events` or `inventory`.
+//! Fuzzes the handling of an IPMI BMC's responses to `sensors`, `events` and `inventory`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! A packet of IPMI, and the message in it.
+//! Fuzzes the parser for IPMI packets and the messages in them.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! The record of an IPMI sensor, with a reading and an event.
+//! Fuzzes the parser for IPMI sensor data records (SDR), with a reading and an event.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! A noderange. Its names, folded again, must stand for the same names.
+//! Fuzzes noderanges. Folding the selected names must give a noderange that selects the same names.
 
 #![no_main]
 

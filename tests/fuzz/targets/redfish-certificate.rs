@@ -1,4 +1,4 @@
-//! The certificate of a controller, with a signature.
+//! Fuzzes the handling of a BMC's TLS certificate and signature.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! All documents of a Redfish service.
+//! Fuzzes the handling of the JSON documents of a Redfish service.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! An answer of HTTP, with its JSON.
+//! Fuzzes the Redfish client's parser for HTTP responses and their JSON bodies.
 
 #![no_main]
 

@@ -1,10 +1,10 @@
-//! Random walks that run the model and the shipped voters and holders side by side. The model must allow everything
-//! that the shipped code does.
+//! A conformance test for the lease model: random walks run it alongside the production voters and holders. The model
+//! must allow everything that the production code does.
 //!
-//! A tick is one second on a voter's clock and 0.95 s on a holder's, the largest difference that the margin allows. The
-//! shipped code may be more cautious than the model: for example, it waits before it repeats a refused request. The
-//! model then treats the message as lost. The shipped code must never be less cautious, and it must agree with the
-//! model often enough for the test to be meaningful.
+//! A tick is one second on a voter's clock and 0.95 s on a holder's, the largest drift that the margin allows. The
+//! production code may be more conservative than the model: for example, it waits before it repeats a rejected request.
+//! The model then treats the message as lost. The production code must never be less conservative, and it must agree
+//! with the model often enough for the test to be meaningful.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

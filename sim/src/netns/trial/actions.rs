@@ -1,4 +1,5 @@
-//! Checks the notes of actions: two members never work on one node at the same time, and fencing tokens rise.
+//! Checks the records that actions wrote during a trial: no two members act on one node at the same time, and fencing
+//! tokens increase.
 
 use std::collections::{BTreeMap, BTreeSet};
 

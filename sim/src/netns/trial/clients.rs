@@ -1,4 +1,4 @@
-//! The clients of a trial. Each notes what it asked, when, and what it was told.
+//! The concurrent clients of a trial. Each records its requests, their times and the responses for the history checker.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

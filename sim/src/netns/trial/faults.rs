@@ -1,4 +1,4 @@
-//! Random faults for real members: what goes wrong, when, and for how long.
+//! Injects random faults into the real members of a trial.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! The members of a trial: asks them, lets them join, and waits until all of them have everything.
+//! Controls the members of a trial: starts them, sends them requests, joins them, and waits for convergence.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

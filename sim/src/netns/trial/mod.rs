@@ -1,16 +1,16 @@
-//! A trial of real members: clients on all of them, faults of all kinds, and a checker for all that clients were told.
+//! The trial: a Jepsen-style test of real members, with concurrent clients, random faults and a consistency checker.
 //!
-//! Clients write, read and run actions while members are killed, frozen, cut off, filled up, deleted and invited again.
-//! Now and then everything is mended and clients pause. Then all members must show the same, and nothing of what they
-//! acknowledged may be missing: `history.rs` has the rules. docs/trial.md explains how to use it.
+//! Clients write, read and run actions while members are killed, frozen, partitioned, run out of disk space, and are
+//! removed and invited again. Periodically all faults are healed and the clients pause. Then all members must agree,
+//! and no acknowledged write may be missing: `sim/src/history.rs` has the rules. docs/trial.md explains how to run it.
 //!
 //! | file | content |
 //! |---|---|
-//! | `rounds.rs` | the order of work, faults, quiet moments and checks |
-//! | `clients.rs` | clients that note what they asked and what they were told |
-//! | `requests.rs` | what they ask, and which registers each request changes or shows |
+//! | `rounds.rs` | the cycle of load, faults, healing and checks |
+//! | `clients.rs` | clients that record their requests and responses |
+//! | `requests.rs` | the requests, and the registers that each writes or reads |
 //! | `faults.rs` | random faults, drawn from the seed |
-//! | `actions.rs` | the check of what actions noted |
+//! | `actions.rs` | the mutual exclusion check for actions |
 //! | `members.rs` | the running members, and when they count as recovered |
 
 mod actions;

@@ -1,13 +1,13 @@
-//! What the clients of a trial ask, and which registers each request changes or shows.
+//! The workload of a trial: the requests of its clients, and the registers that each request writes or reads.
 //!
-//! | nodes | what clients do to them | register |
+//! | nodes | operations | register |
 //! |---|---|---|
 //! | `v1`... | set, clear and repeat two attributes | `v1 custom.a` |
-//! | `s1`... | change each through one member, and then through another one that has not heard of it | as `v1` and `t1` |
-//! | `t1`... | put each into teams and take it out | `t1 in team3` |
-//! | `w1`... | put all into racks at once and take them out | `w1 in rack2` |
+//! | `s1`... | write through one member, then through another that has not received that write | as `v1` and `t1` |
+//! | `t1`... | add each to team groups and remove it | `t1 in team3` |
+//! | `w1`... | add all to rack groups at once and remove them | `w1 in rack2` |
 //! | `d1`... | define and remove them | `d1 defined` |
-//! | `r1_...` | give them other names | `r1 name` |
+//! | `r1_...` | rename them | `r1 name` |
 //! | `p1`... | run actions on them | |
 
 use std::collections::BTreeMap;

@@ -1,4 +1,5 @@
-//! A trial goes in rounds: clients work and faults happen, then all is mended, compared and checked.
+//! The main loop of a trial. In each round clients run under faults, then the faults are healed and the results
+//! checked.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! The receipts of changes: of what people wrote, and of what happened to members and their votes.
+//! Audit records of changes: data that users wrote, and changes to members and their votes.
 
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Member, Roster};

@@ -1,4 +1,4 @@
-//! The answers of all members about their receipts, and the log that they make together.
+//! Merges the audit records returned by all members into one log.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Which receipts somebody wants to see, and how a member picks them from its own, the latest first.
+//! Audit log filters, and the search with which a member selects matching records from its own log, newest first.
 
 use std::collections::{BTreeMap, BTreeSet};
 

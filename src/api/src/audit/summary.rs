@@ -1,4 +1,5 @@
-//! The log for people: what belongs together is one line, however many nodes, managers and requests it took.
+//! Summarizes the audit log for display: related records become one line, however many nodes, managers and requests
+//! they involve.
 
 mod actions;
 mod changes;

@@ -1,4 +1,4 @@
-//! The JSON formats of how many servers may fail, and of why nodes have no manager.
+//! The JSON formats of failure tolerance (how many members may fail), and of the reasons why nodes have no manager.
 
 use collective_nodes::noderange;
 use collective_types::count::count;

@@ -1,5 +1,5 @@
-//! The output of Confluent's commands, for scripts that parse it: one line for each node that was defined, set or
-//! removed.
+//! Reproduces the output of Confluent's commands for scripts that parse it: one line for each node that was defined,
+//! changed or removed.
 
 use std::collections::BTreeMap;
 

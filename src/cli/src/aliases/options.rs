@@ -1,4 +1,5 @@
-//! Options of Confluent's commands for machines that have another meaning in `collective`, or none.
+//! Translates or rejects the options of Confluent's hardware commands that mean something else in `collective`, or
+//! nothing.
 
 use std::ffi::OsString;
 use std::os::unix::fs::FileTypeExt;

@@ -1,4 +1,4 @@
-//! `action`: the actions that all members share.
+//! `collective action`: manages the action definitions that all members share.
 
 use std::path::{Path, PathBuf};
 

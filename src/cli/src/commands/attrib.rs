@@ -1,4 +1,4 @@
-//! `attrib`: Confluent's nodeattrib and nodegroupattrib in one command.
+//! `collective attrib`: reads, sets and clears attributes. It combines Confluent's `nodeattrib` and `nodegroupattrib`.
 
 pub(crate) mod args;
 mod batch;

@@ -1,11 +1,11 @@
-//! `backup` and `restore`: save the whole database in a tar file, and restore all of it or some nodes.
+//! `collective backup`: saves the whole database in a tar archive. This module also reads such archives for `restore`.
 //!
-//! | entry | what it is |
+//! | entry | content |
 //! |---|---|
 //! | `README.txt` | a description for users |
 //! | `backup.json` | the collective, the time and the members |
 //! | `documents/NN.automerge` | each document, in the format of Automerge 3 |
-//! | `secrets.json` | the keys of the secrets; only if requested |
+//! | `secrets.json` | the encryption keys for secrets; only if requested |
 
 mod restore;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `node export`: exports nodes and groups for other programs, for a backup, and for another collective.
+//! `collective node export`: exports nodes and groups for other programs, as a backup, or for another collective.
 
 mod ansible;
 pub(crate) mod confluent;

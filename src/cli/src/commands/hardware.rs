@@ -1,7 +1,7 @@
-//! Commands for the machines themselves. Each runs a shipped action, through the managers of the nodes.
+//! The hardware commands, such as `power`, `setboot` and `alive`. Each runs a built-in action on the nodes' managers.
 //!
-//! An action of the site may stand in the place of a shipped one, and a manager may be of an older release. So words go to
-//! the action as they were typed, and options work on the lines that it prints.
+//! A site may override a built-in action, and a manager may run an older release. So arguments are passed to the action
+//! as typed, and options operate on the lines that it prints.
 
 mod eventlog;
 mod inventory;

@@ -1,4 +1,4 @@
-//! `hooks`: the hooks of this machine, and those that all members share.
+//! `collective hooks`: lists the hooks on this member, and manages those that all members share.
 
 mod compare;
 

@@ -1,4 +1,5 @@
-//! `monitor`, and the states in `node list`: what monitors last found, without asking the machines.
+//! `collective monitor`: enables and disables monitors, and shows the last monitored states without contacting the
+//! nodes. It also provides the states for `node list`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `rebalance`: spreads nodes evenly over the members that may manage them, a few at a time.
+//! `collective rebalance`: spreads nodes evenly over their candidate managers, a few at a time.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, IsTerminal, Write as _};

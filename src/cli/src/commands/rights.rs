@@ -1,4 +1,4 @@
-//! `rights`: what users may do who are not administrators.
+//! `collective rights`: lists, grants, revokes and checks the rights of users who are not administrators.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;

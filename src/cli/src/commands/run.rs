@@ -1,4 +1,4 @@
-//! `run`: runs an action on nodes, each through its manager.
+//! `collective run`: runs an action on nodes, each through its manager.
 
 mod batches;
 mod confirm;

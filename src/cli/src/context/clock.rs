@@ -1,4 +1,4 @@
-//! Times as people type and read them: in the time zone of this machine, or the one in `TZ`.
+//! Parses and formats the times that users type and read, in the local time zone or the one in `TZ`.
 
 use std::time::{Duration, SystemTime};
 

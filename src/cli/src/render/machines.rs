@@ -1,4 +1,4 @@
-//! The states and reservations of machines as text.
+//! Formats the monitored states and the reservations of nodes as text.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Rights as a table.
+//! Formats the granted rights as a table.
 
 use collective_api::Rights;
 use collective_nodes::attributes::EVERYTHING;

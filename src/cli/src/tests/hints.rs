@@ -1,4 +1,4 @@
-//! Tests of the notes besides the output: what a name means, which members are missing, what comes next.
+//! Tests of the notes and hints that accompany the output: what a name means, which members are missing, the next step.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,4 +1,4 @@
-//! Tests of the exit codes for scripts, and of commands that run for a while.
+//! Tests of the exit codes that scripts rely on, and of long-running commands.
 
 use super::*;
 

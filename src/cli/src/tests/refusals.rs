@@ -1,4 +1,4 @@
-//! Tests of errors: each has its exit code and its line with the next step.
+//! Tests of errors: each has its exit code and a hint with the next step.
 
 use super::*;
 

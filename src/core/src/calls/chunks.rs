@@ -1,7 +1,8 @@
-//! Long requests and results of actions between members, in parts that fit into a frame.
+//! Splits large remote requests and action results into chunks that fit into one frame.
 //!
-//! The manager of thousands of nodes sends the first part of its results and says how many are left. The other member
-//! asks for the next part once it has this one, so the output of all nodes never waits on the link at once.
+//! The manager of thousands of nodes sends the first chunk of results and the number that remain. The caller requests
+//! the next chunk once it has received this one. This flow control keeps the output of all nodes from queuing on the
+//! link.
 
 use std::collections::VecDeque;
 

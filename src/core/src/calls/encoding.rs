@@ -1,8 +1,8 @@
-//! What a member can ask of another, and its form between members.
+//! The remote calls that one member can make to another, and their wire encoding.
 //!
-//! Nearly all of it travels as [`RemoteCommand::Run`], an order to run an action. What is not an action has a word in place of
-//! an action's name, and the member in place of a node. Names of actions begin with a letter or digit, so a member of an
-//! older release that does not know a word answers that there is no such action.
+//! Nearly all are encoded as `RemoteCommand::Run`, the command to run an action. A call that is not an action has a
+//! reserved word in place of the action name, and the member in place of a node. Action names begin with a letter or
+//! digit, so a member of an older release that does not know a reserved word replies that there is no such action.
 
 use std::time::Duration;
 

@@ -1,12 +1,12 @@
-//! Calls: what one member asks of another. Each has a number, and an answer of any length.
+//! Remote procedure calls (RPC) between members. Each call has a number, and its response may have any length.
 //!
 //! ```text
-//!   Calls::begin ── RemoteRequest ──────────────> the other member does it
-//!   Calls::on_response <── the first part ─────── Unsent::answer
-//!                 ── Continue, while more is left ─> Unsent::send_part
+//!   Calls::begin ── RemoteRequest ───────────────────> the other member executes it
+//!   Calls::on_response <── the first chunk ─────────── Unsent::answer
+//!                 ── Continue, while chunks remain ──> Unsent::send_part
 //! ```
-//! `words` has what can be asked. `questions` asks members about themselves; what is done for nodes is in
-//! `ownership/actions.rs`.
+//! `encoding` defines the calls. `questions` queries members about themselves. Calls that run actions on nodes are made
+//! in `ownership/actions.rs`.
 
 pub(crate) mod chunks;
 pub(crate) mod encoding;

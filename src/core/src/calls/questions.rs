@@ -1,4 +1,6 @@
-//! Questions that members answer for themselves: whether they are there, their view, their receipts, their actions under way.
+//! Scatter-gather queries about the members themselves: ping, view of the cluster, audit records and running actions.
+//!
+//! This module has both sides: it answers queries from other members, and collects their answers for an administrator.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

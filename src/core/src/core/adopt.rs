@@ -1,4 +1,4 @@
-//! The consequences of a new roster, in order, including one that removes this member.
+//! Applies a newly decided roster (member list) to each component in order, and handles this member's removal (R8).
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,11 @@
-//! The receipts of changes. Every request that writes gets one, whatever it is about.
+//! Writes an audit record for every request that changes data or membership. Actions have their own audit records.
 //!
 //! ```text
-//!   request ──> a draft ── its write begins ──> line, here and on the voters ── reply ──> the line again, with its outcome
+//!   request ──> draft ── write begins ──> record, here and on the voters ── reply ──> record again, with the outcome
 //! ```
-//! Nobody waits for these lines. A request that is refused before anything is written leaves none. Attributes that are set in
-//! quick succession share a line, so a client that writes thousands of them a second costs four lines in that time.
+//! These records are written asynchronously. A request that is rejected before it writes anything leaves none.
+//! Attribute writes in quick succession share a record, so a client that makes thousands per second costs four records
+//! per second.
 
 mod describe;
 

@@ -1,4 +1,4 @@
-//! A turn: the core takes in one event, or several that only concern values, and then derives what follows from them.
+//! Event batching: the core applies one event, or several that only concern values, then recomputes derived state once.
 
 use collective_types::time::Now;
 

@@ -1,4 +1,4 @@
-//! Orders of administrators: they become writes, roster changes and actions. Questions go on to `api`, which only reads.
+//! Dispatches administrator requests. Commands become writes, roster changes and actions; reads go on to `queries`.
 
 pub(crate) mod imports;
 pub(crate) mod name_lock;

@@ -1,6 +1,6 @@
-//! Planted bugs at the interface of the core: in its events, and in the saves, messages and replies among its effects.
+//! Deliberate bugs at the boundary of the core, which corrupt its events and its saves, messages and replies.
 //!
-//! Only the simulator plants bugs; see [`planted`](collective_types::planted).
+//! Only the simulator enables them, to test its invariant checkers; see `collective_types::planted`.
 
 use collective_api::{ErrorCode, Refusal, Response};
 use collective_protocols::message::{Hello, Message, WIRE_MAX};

@@ -1,4 +1,4 @@
-//! Passes events from other members and from the disk to the parts that they concern.
+//! Routes network and storage events (messages, link changes, gossip, completed saves) to the components of the core.
 
 use std::net::SocketAddr;
 

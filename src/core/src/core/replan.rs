@@ -1,6 +1,6 @@
-//! Looks at a request again if other members knew more than this one when it was planned (R14).
+//! Retries a write request when voters report concurrent changes that were unknown when it was planned (R14).
 //!
-//! What is not as requested is written above what this member knows now. Usually that is little or nothing.
+//! Any value that differs from the request is written again, superseding those changes. Usually few or none do.
 
 use std::collections::BTreeSet;
 

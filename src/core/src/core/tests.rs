@@ -1,4 +1,4 @@
-//! Tests of a single member whose disk is as slow as the test wants: how writes are made in turns.
+//! Test harness for a single member with a manually driven disk, and tests of chunked writes, imports and reads.
 
 mod advice;
 mod audit;

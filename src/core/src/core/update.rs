@@ -1,5 +1,6 @@
-//! The derived state: standing, leader, managers, housekeeping and the next wake-up. It is computed here and nowhere
-//! else.
+//! Recomputes the derived state after an event: standing (R12), leader, managers, housekeeping and the next wake-up.
+//!
+//! This is the only place where derived state is computed.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! When the core wakes next, and which wake-ups need no recomputation.
+//! Schedules the core's next timer wake-up, and determines which wake-ups can skip recomputing the derived state.
 
 use std::time::Duration;
 

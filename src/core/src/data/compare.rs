@@ -1,4 +1,5 @@
-//! Comparing documents with other members: on every new link, when quorum is regained, and when roots stay different.
+//! Schedules anti-entropy syncs with other members: on every new link, when quorum is regained, and when root digests
+//! keep differing.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

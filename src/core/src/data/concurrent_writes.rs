@@ -1,20 +1,20 @@
-//! What other members know and a write does not (R14).
+//! Detects concurrent writes, so that a later write always supersedes an earlier acknowledged one (R14).
 //!
-//! A member that missed the network for a moment may write without knowing what was acknowledged elsewhere before. Its value
-//! could then be hidden by an older one for good. But any two majorities share a voter, so one of the voters that confirm the
-//! write has the other value, and says so:
+//! A member that was briefly partitioned may write without knowing what was acknowledged elsewhere. An older value
+//! could then hide its value permanently. But any two majorities share a voter, so one of the voters that acknowledge
+//! the write has the other value and reports it:
 //!
 //! ```text
-//!   voter    finds a change on its disk beside others that the author did not know: its report names its latest changes
+//!   voter    finds that a change is concurrent with others on its disk, and lists its latest changes in its report
 //!   author   counts that voter once it has those changes, too
-//!            looks at the request again, writes what is not as requested, above all it knows, and waits for a majority anew
+//!            replans the request, rewrites what differs from it, and waits for a majority again
 //! ```
-//! So whatever was acknowledged before a request came is known when the request is looked at again. Writes that really
-//! happen at the same moment may end in either order.
+//! So every write that was acknowledged before a request arrived is known when that request is replanned. Writes that
+//! overlap in real time may take effect in either order.
 //!
-//! What a request finds as it should be is not written, and no voter would tell anything. In this case the author first
-//! compares its documents with a majority of the voters. So does an order whose meaning depends on what is stored
-//! (`src/core/src/core/commands/read_barrier.rs`).
+//! A value that already matches the request is not written, so no voter would report anything. In that case the author
+//! first syncs with a majority of the voters. So does a command that depends on stored data
+//! (`core/commands/read_barrier.rs`).
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,15 +1,16 @@
-//! The data keys of secrets. The first one is made when an administrator first sets a secret. The leader gives the keys
-//! to members that lack them, and replaces the current key when a member that has it was removed.
+//! Creates, distributes and rotates the data encryption keys for secrets (envelope encryption).
 //!
-//! The keys are stored in the settings, so they are wherever the documents are:
+//! The first key is created when an administrator first sets a secret. The leader gives the keys to members that lack
+//! them, and rotates the current key when a member that holds it is removed. The keys are stored in the settings, so
+//! they are replicated with the database:
 //!
-//! | setting | what it is |
+//! | setting | value |
 //! |---|---|
-//! | `!secrets` | the id of the current key |
-//! | `!secrets/KEY/MEMBER` | the key, sealed for one member, after the mark of the member's own key |
-//! | `!secrets-renewal` | the key with which older values are being sealed again |
+//! | `!secrets` | the ID of the current key |
+//! | `!secrets/KEY/MEMBER` | an identifier of the member's own key, then the data key encrypted for that member |
+//! | `!secrets-renewal` | the key with which older values are being re-encrypted |
 //!
-//! Replaced keys are kept, because the history is sealed with them.
+//! Retired keys are kept, because the history is encrypted with them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

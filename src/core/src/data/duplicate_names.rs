@@ -1,9 +1,11 @@
-//! Leaves one name to a node or group that renamings left with two, and one node to a name that two of them got.
+//! Repairs conflicting renames: a node or group that has two names, or two of them that share one name.
 //!
-//! Members take turns to rename (`src/core/src/core/commands/name_lock.rs`), so that needs a failure, or a member of an earlier release.
+//! Renames take a lock (`core/commands/name_lock.rs`), so such conflicts need a failure or a member of an older
+//! release.
 //!
-//! The member that gave a name takes it away again as soon as it sees that another one counts (`repeats.rs`). If that member
-//! stopped, the leader does it a few leases later. It also ends an old name whose author stopped when only the new one was out.
+//! The member that wrote the losing name removes it as soon as it sees the winning one (`replays.rs`). If that member
+//! has stopped, the leader does so a few lease periods later. The leader also removes an old name whose author stopped
+//! after replicating only the new one.
 
 use std::collections::BTreeMap;
 

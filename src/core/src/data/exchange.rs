@@ -1,8 +1,8 @@
-//! Exchanging everything that was there at one moment, although the members go on writing.
+//! A sync barrier: waits until this member and every live one have exchanged all changes that existed at one moment.
 //!
-//! Equal documents would be a simple sign, but while there are writes no two members may ever have them. Instead this
-//! member compares its documents with each live one, which fetches all that the other had when asked, and asks until
-//! the other has reported every change that was durable here when the request came.
+//! Comparing for equality would not do, because under continuous writes two members may never have equal documents.
+//! Instead this member syncs with each live member, which fetches everything that member had at the time, and polls
+//! until that member has reported every change that was durable here when the request arrived.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

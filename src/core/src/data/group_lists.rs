@@ -1,10 +1,12 @@
-//! Edits lists of groups, and merges those that several members changed at the same moment (`src/db/src/group_lists.rs`).
+//! Edits the group lists of nodes, and schedules the merge of lists that several members edited concurrently.
 //!
-//! One merge is enough. So the author of the lowest version merges at once, and the other authors a moment later if it is
-//! still needed. If all of them died, any other member does it after a lease.
+//! `collective-db` has the merge algorithm (`group_lists.rs`). One merge is enough, so the author of the lowest version
+//! merges immediately, and the other authors shortly afterwards if it is still needed. If all of them have failed, any
+//! other member merges after one lease period.
 //!
-//! Members of earlier releases note no edits, so nobody can tell what they removed. Beside one of them, this member does as they
-//! do: whose list is hidden makes its edit again on the visible one. The others wait, or both would answer each other for ever.
+//! Members of older releases record no edit metadata, so their removals cannot be identified. In a conflict with one of
+//! them this member follows their rule: the author of the hidden list reapplies its edit to the visible list. The
+//! others wait, or the members would keep reacting to each other forever.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

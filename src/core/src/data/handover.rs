@@ -1,14 +1,13 @@
-//! R13: acknowledged writes move before votes do.
+//! Replicates acknowledged writes to the next voter set before a vote changes (R13).
 //!
-//! An acknowledged write is on a majority of the voters that were in force (I3). That majority shares a voter with any
-//! majority of the next voters, since only one vote may differ (R2). Two epochs later that need not be so. Before a
-//! vote moves, the proposer therefore reads what a majority of the present voters holds, and waits until a majority of
-//! the next voters holds it too:
+//! An acknowledged write is on a majority of the voters of its epoch (I3). That majority shares a voter with any
+//! majority of the next voters, since only one vote may differ (R2). Two epochs later this need not hold. Before a vote
+//! changes, the proposer therefore reads what a majority of the current voters holds, and waits until a majority of the
+//! next voters holds it too:
 //!
-//! - It reads after the wait of R2, when no write can still be acknowledged under the voters before the present ones.
-//!   All writes that were acknowledged under them are on a voter of every majority of the present voters, so the
-//!   proposer has them now.
-//! - Writes acknowledged from then on are on a majority of the present voters. The proposer of the next epoch reads
+//! - It reads after the wait of R2, when no write can still be acknowledged under the previous voter set. Every write
+//!   acknowledged under that set is on a voter of every majority of the current voters, so the proposer now has it.
+//! - Writes acknowledged from then on are on a majority of the current voters. The proposer of the next epoch reads
 //!   them.
 //!
 //! Raft requires less, an entry of the leader's own term, because its new voters copy the whole log from one leader.

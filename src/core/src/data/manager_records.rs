@@ -1,4 +1,4 @@
-//! The last manager of each node, as the documents record it.
+//! Reads and writes manager records, which store the last manager of each node and its fencing token.
 
 use collective_db::{Documents, Entity, Put, Values};
 use collective_protocols::lease::Recorded;

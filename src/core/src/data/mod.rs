@@ -1,4 +1,5 @@
-//! The documents: writes, their confirmation, and the exchange of changes between members.
+//! The replication component of the core: it holds the database, tracks writes until they are acknowledged, and syncs
+//! changes with other members.
 
 mod compare;
 mod concurrent_writes;

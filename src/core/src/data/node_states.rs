@@ -1,6 +1,6 @@
-//! What the documents record of a machine beside its attributes: its reservations, and its last states.
+//! Reads and writes the last monitored states of a node, and converts its reservations for the API.
 //!
-//! Both are JSON in internal attributes of the node. So they follow a renaming, and go with the node.
+//! Both are stored as JSON in internal attributes of the node, so they follow a rename and are removed with the node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,9 +1,9 @@
-//! Refilling: a voter whose disk lost documents grants nothing until it cannot lack any acknowledged write.
+//! Catch-up after data loss: a voter whose disk lost documents grants no leases until it has every acknowledged write.
 //!
 //! A write is acknowledged when a majority of the voters has it, possibly including this one. If this voter voted
-//! without its copy, it could be part of a majority in which no member has the write. It therefore first compares its
-//! documents with enough other voters to include one of every majority to which it belonged. Until then it confirms no write
-//! either, not even its own (R14). The same holds for a voter with an old copy of its disk.
+//! without its copy, it could be part of a majority in which no member has the write. It therefore first syncs with
+//! enough other voters to include one from every majority to which it belonged. Until then it acknowledges no write
+//! either, not even its own (R14). The same applies to a voter whose disk was rolled back.
 
 use std::collections::BTreeSet;
 

@@ -1,12 +1,13 @@
-//! Shows a node under one name while its renaming arrives. docs/internals/why-safety.md has the limits.
+//! Shows a node under exactly one name while its rename is only partly replicated.
 //!
-//! The old name and the new one are in two documents, and a member that lags may have only one of them:
+//! The old and new names are in two documents, and a lagging member may have received only one of them.
+//! docs/internals/why-safety.md describes the limits.
 //!
-//! | what has arrived | what answers show |
+//! | received | what queries show |
 //! |---|---|
-//! | the new name | only that. It notes which definitions it ends ([`FORMERLY`]); a node that gets an old name later has another one |
-//! | two new names, which two members gave at the same moment | the one that will stay, as far as that is known here |
-//! | the end of the old name | the node as it was, until the new name is here, or a majority lacks it, too |
+//! | the new name | only that name; `FORMERLY` lists the definitions that it ends, so an old name can be reused |
+//! | two new names, from concurrent renames | the name that will win, as far as this member knows |
+//! | the removal of the old name | the node as it was, until the new name arrives or a majority lacks it, too |
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -219,7 +220,7 @@ pub(super) fn not_ended(values: &Values, new: &Entity) -> Vec<Entity> {
     former(values, new).filter_map(not_ended).collect()
 }
 
-/// Returns those new names of which another one stands for the same node, each with the one that stays (`second_names.rs`).
+/// Returns those new names of which another one stands for the same node, each with the one that stays (`duplicate_names.rs`).
 fn rivals<'a>(values: &Values, mut names: Vec<&'a Entity>) -> Vec<(&'a Entity, &'a Entity)> {
     let has_won = |new: &Entity| {
         let old = values.get(new, RENAMED_FROM).and_then(|old| new.namesake(old));

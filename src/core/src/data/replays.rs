@@ -1,10 +1,10 @@
-//! Repeats own edits that another member's renaming or removal at the same moment left behind.
+//! Replays this member's edits that another member's concurrent rename or removal left stranded.
 //!
-//! What is written to a node or group while another member renames it is written again under the new name, and a node that
-//! joins a group while that is renamed or removed follows it.
+//! Values written to a node or group while another member renames it are written again under the new name. A node that
+//! joins a group while the group is renamed or removed follows the rename or removal.
 //!
-//! If two members rename one node at the same moment, only one of the new names stays. If they give two nodes the same new
-//! name, one of these gets its old name back (`second_names.rs`).
+//! If two members rename one node concurrently, only one new name is kept. If they give two nodes the same new name,
+//! one node gets its old name back (`duplicate_names.rs`).
 
 use std::collections::{BTreeMap, BTreeSet};
 

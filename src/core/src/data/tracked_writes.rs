@@ -1,4 +1,4 @@
-//! What a request asked for, kept until it is answered. It is looked at again if other members knew more than this one.
+//! The intent of a write request, kept until the reply so that the request can be replanned after a conflict (R14).
 
 use std::collections::BTreeMap;
 

@@ -1,16 +1,17 @@
-//! Writes and their confirmation.
+//! The write path: applies a write, replicates it, and acknowledges it once a majority of the voters has stored it.
 //!
 //! ```text
 //!   request ─> Documents::cut ─> write_batch ─┬─> Save ─> visible here ──────────────────┬─ durable here and on
-//!      ^                             ^         └─> sent ─> peers: vet, Save, Durable ─────┘  a majority of voters ─> "ok"
-//!      │                             └── the next turn, while few are under way           │
-//!      └── the request is looked at again if a voter knew more (`news.rs`) ───────────────┘
+//!      ^                             ^        └─> sent ─> peers: check, Save, Durable ───┘  a majority ─> "ok"
+//!      │                             └── the next chunk, while few are in flight         │
+//!      └── replanned if a voter reports a concurrent write (concurrent_writes.rs) ───────┘
 //! ```
-//! The writes of one turn of the core share the Save, and peers report them together (`src/core/src/core/batch.rs`).
-//! All disks sync side by side. So other members may show a value before its author does, and keep it if the author dies
-//! before its disk has it.
+//! The writes of one event batch share a `Save`, and peers report them together (`core/batch.rs`). All disks sync in
+//! parallel. So other members may show a value before its author does, and keep it if the author crashes before its own
+//! disk has it.
 //!
-//! A large write is made in turns, so that nothing else, above all no lease message, waits longer than one turn.
+//! A large write is split into chunks, so that other work, above all lease messages, never waits for more than one
+//! chunk.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests of the election, one decision each.
+//! Tests of the manager election: its rules, rankings and failback.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Tests of which hooks start, when, and what is told of the others.
+//! Tests of which hooks start and when, and of how missed hooks are reported.
 
 use super::*;
 

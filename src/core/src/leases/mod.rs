@@ -1,4 +1,5 @@
-//! Leases: whether this member has quorum, and what it grants to others.
+//! The lease component of the core: it drives both sides of the lease protocol, holding this member's leases (and so
+//! its quorum) and granting leases to other members.
 
 pub(crate) mod quorum;
 

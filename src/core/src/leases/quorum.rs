@@ -1,4 +1,4 @@
-//! Whether this member has quorum, and which members are live.
+//! Evaluates from the current leases whether this member has quorum, which members are live, and which votes count.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! The only way in which the roster changes: changes are queued, proposed when the rules allow it, and decided by the
-//! voters.
+//! The only path by which the roster (member list) changes: changes are queued, proposed when the safety rules allow,
+//! and decided by the voters with Paxos.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
-//! Invitations are made, listed and revoked on any member, and work on all.
+//! Creates, lists and revokes invitations to join. An invitation made on any member is valid on all.
 //!
-//! Each is a setting of the collective, with the public half of its token. A member brings its own book up to date from the
-//! settings before it uses it. The book adds the wrong proofs that came here, and invitations that an older release made.
+//! Each invitation is a replicated setting that holds the public key of its token. A member refreshes its local
+//! invitation table from the settings before using it. That table also has the failed proofs that this member received,
+//! and invitations that an older release made.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,6 @@
-//! Joiners: who may join. The epoch that adds a member also counts the use of its invitation.
+//! The admitting side of the join handshake: verifies a joining server's invitation and proposes it as a member.
+//!
+//! The roster change that adds the member also counts the use of its invitation.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -1,4 +1,6 @@
-//! Membership: the next roster. It decides which members are admitted, which ones vote, and which keys they have.
+//! The membership component of the core: which members are admitted, which of them vote, and which keys they have.
+//!
+//! It also selects the leader, which only does housekeeping; safety does not depend on it.
 
 pub(crate) mod changes;
 pub(crate) mod invitations;

@@ -1,4 +1,4 @@
-//! Replacing this member's key, while it stays a member.
+//! Rotates this member's identity key without leaving the collective.
 
 use collective_protocols::record::Record;
 use collective_types::roster::Change;

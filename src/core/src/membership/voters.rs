@@ -1,7 +1,7 @@
-//! The elastic voter set in operation: the wanted number of voters, the volunteers, and the leader's next step.
+//! Automatic voter management: the leader promotes and demotes members to reach the desired number of voters.
 //!
-//! The wanted number is in the settings document, where all members can read it. The leader takes one step at a time,
-//! each as an epoch, so R1 to R3 apply as to any other change of the roster.
+//! `elastic.rs` chooses each step. The desired number is in the settings document, where all members can read it. The
+//! leader takes one step per epoch, so R1 to R3 apply as to any other roster change.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
-//! Actions on nodes: routed to the member that acts for each node, and started only while its lease holds (R5).
+//! Schedules actions on nodes: each is routed to the node's manager, and starts only while its lease holds (R5).
 //!
 //! ```text
-//!   request ─> routing ─┬─> the queue here ─> receipts ─> starting ─> job ─> result
-//!                 ^     └─> a call to the manager, where the same happens ─> result
-//!                 └───────── what was not begun, while the user waits ──────────┘
+//!   request ─> routing ─┬─> local queue ─> audit record ─> starting ─> job ─> result
+//!                 ^     └─> a call to the manager, which does the same ─> result
+//!                 └───────── nodes not yet started, while the client waits ───┘
 //! ```
 
 mod audit;

@@ -1,9 +1,9 @@
-//! The plan that spreads nodes evenly over the members that may manage them, with the fewest moves.
+//! The rebalancing algorithm: spreads nodes evenly over their candidate managers with the fewest moves.
 //!
-//! An even spread has the smallest sum of squares of the members' loads. Nodes move along chains: if only mgt1 and mgt2
-//! may manage some nodes, and only mgt2 and mgt3 others, mgt1 relieves mgt2 of the former, which then takes some of the
-//! latter. Each step sends nodes along the cheapest chain between two members, as the successive shortest path method
-//! does for flows. It ends when no chain between two members helps; a test compares the plan with all others.
+//! An even spread minimizes the sum of the squares of the members' loads. Nodes move along chains: if only mgt1 and
+//! mgt2 may manage some nodes, and only mgt2 and mgt3 others, mgt1 takes the former from mgt2, which then takes some of
+//! the latter. Each step sends nodes along the cheapest chain between two members, as in the successive shortest path
+//! algorithm for minimum-cost flow. It ends when no chain improves the spread; a test checks the plan by brute force.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

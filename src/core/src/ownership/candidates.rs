@@ -1,4 +1,4 @@
-//! Which members can manage a node, and which one should.
+//! Tracks which members are available to manage nodes, and runs the manager election (`election.rs`) with that input.
 
 use std::time::Duration;
 

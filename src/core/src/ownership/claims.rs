@@ -1,9 +1,11 @@
-//! Claims on nodes: made, confirmed by the voters, recorded and given up.
+//! The life cycle of this member's claims. A claim is the exclusive right to manage a node: it is requested, confirmed
+//! by a majority of the voters, recorded in the database and eventually released.
 //!
 //! ```text
 //!   desired ─> Waiting ─(holder gone, k x T/8)─> Claiming ─(majority)─> Recording ─(durable)─> Acting
 //!      └──────── no longer desired, refused, no majority within T/2 ────────┴─> released, Waiting or gone
 //! ```
+//! T is the lease duration, and k is this member's rank in the election.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

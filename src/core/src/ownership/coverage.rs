@@ -1,4 +1,5 @@
-//! Which members may manage how many nodes. It follows the elections, so that a status needs no look at each node.
+//! Counts nodes by the set of members that may manage them. Elections keep the counts current, so that `status` can
+//! report failure tolerance without scanning all nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

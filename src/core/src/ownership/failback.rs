@@ -1,9 +1,9 @@
-//! Nodes that move to another member for good: back to their preferred manager, or to spread the nodes evenly. They do
-//! so by themselves, a few at a time, once the members have been available for a while, or when an administrator asks.
+//! Failback and rebalancing: moves nodes back to their preferred manager, or to another member to even out the load.
 //!
-//! The manager writes into the node's record to which member it hands the node. Every member that reads the record
-//! elects that one, so the manager releases the node and the other claims it: break before make, as with an
-//! administrator's order.
+//! Nodes move automatically, a few at a time, once the members have been available for a while, or on an
+//! administrator's request. The manager writes the target member into the node's manager record. Every member that
+//! reads the record elects that target, so the manager releases the node before the target claims it (break before
+//! make).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

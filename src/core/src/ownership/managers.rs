@@ -1,4 +1,4 @@
-//! Who manages each node, as far as this member knows: the one answer for `managers`, `run` and `status`.
+//! Looks up the current manager of each node, as far as this member knows. `managers`, `run` and `status` all use it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

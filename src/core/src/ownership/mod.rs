@@ -1,5 +1,5 @@
-//! Which nodes this member manages. The election names the manager, the voters confirm its claim, and a record
-//! publishes it.
+//! The ownership component of the core: which nodes this member manages. The election chooses a manager, the voters
+//! confirm its claim, and a manager record in the database publishes the result.
 
 pub(crate) mod actions;
 pub(crate) mod balance;

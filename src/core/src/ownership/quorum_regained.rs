@@ -1,10 +1,11 @@
-//! What a member does first when it has quorum again.
+//! Staged recovery after quorum returns, which avoids a storm of failovers.
 //!
-//! A majority that fails for a moment ends the quorum of all members, and they regain it together. So each one takes back
-//! what it managed, and elects managers for the other nodes a moment later: by then they are with theirs. Otherwise every member would elect managers for all nodes again with each one that returns, and
-//! thousands of nodes would change hands and back. That delays leases, and may end quorum once more.
+//! When a majority fails briefly, all members lose quorum and then regain it together. Each first reclaims the nodes
+//! that it managed, and runs elections for the other nodes a little later, when their own managers have reclaimed them.
+//! Otherwise all elections would be repeated for each returning member, and thousands of nodes would move back and
+//! forth. That delays lease renewals and may cost quorum again.
 //!
-//! Each time quorum did not last, all of this waits for longer.
+//! While quorum keeps flapping, the delay grows with exponential backoff.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

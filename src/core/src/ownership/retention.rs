@@ -1,4 +1,4 @@
-//! Keeping nodes: how long a confirmed claim counts, and what happens to a lapsed one.
+//! Computes how long a confirmed claim lets this member act for a node (R5), and gives up claims that have expired.
 
 use std::collections::BTreeSet;
 

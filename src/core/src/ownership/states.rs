@@ -1,9 +1,9 @@
-//! The states of machines: what monitors find is stored when it changes, and then it is an event.
+//! Stores the node states that monitors report, and raises an event when a state changes.
 //!
 //! ```text
-//!   found ─(another state than the stored one)─> written ─(a majority has it)─> machine-changed, and its hooks
+//!   polled ─(differs from the stored state)─> written ─(a majority has it)─> machine-changed, and its hooks
 //! ```
-//! In this order the next manager knows the state, and does not tell of it again.
+//! The state is stored first, so that after a failover the next manager knows it and does not raise the event again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Stored knowledge of other members: their addresses and their highest counters.
+//! Persists what this member has learned about the others: their addresses, and their highest counters (R9).
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,4 +1,5 @@
-//! Which members are up, where they are, and what is known of them.
+//! The peers component of the core: it tracks the liveness, addresses and published state of other members, using the
+//! SWIM failure detector and gossip.
 
 mod known;
 pub(crate) mod networks;

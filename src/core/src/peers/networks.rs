@@ -1,7 +1,9 @@
-//! Which networks are down, as far as this member can hear. It is only told to people: links find their way by themselves.
+//! Detects outages of individual networks between multihomed members. This is only for reporting: links fail over to
+//! another address on their own.
 //!
-//! A member is expected on each network in which both publish an address, and wherever its signs of life came from before.
-//! Its silence there counts only for as long as it was heard elsewhere, so a member that is down is no dead network.
+//! A member is expected on each network on which both members publish an address, and wherever its heartbeats came from
+//! before. Its silence on one network counts only while it is heard on another, so a member that is down is not
+//! mistaken for a network outage.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};

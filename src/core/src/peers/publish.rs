@@ -1,4 +1,4 @@
-//! What this member publishes about itself by gossip, and how often.
+//! Decides what this member publishes about itself by gossip, and rate-limits the updates.
 
 use std::time::Duration;
 

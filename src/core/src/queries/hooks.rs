@@ -1,4 +1,5 @@
-//! The hooks that all members share, and which member runs a hook for an event that all of them see.
+//! Reads and plans writes of the shared (replicated) hooks, and picks the one member that runs a hook for an event that
+//! all members observe.
 
 use std::collections::BTreeMap;
 use std::path::Path;

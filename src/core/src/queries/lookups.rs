@@ -1,4 +1,5 @@
-//! Read requests. Those about members are answered directly, those about nodes and groups from a [`ReadSnapshot`].
+//! Dispatches read requests. Those about members are answered directly, those about nodes and groups from a
+//! `ReadSnapshot`.
 
 mod balance;
 mod forecast;

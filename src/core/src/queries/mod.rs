@@ -1,5 +1,6 @@
-//! The API for administrators: answers, refusals and plans of writes. All of it only reads the parts; `src/core/src/core/commands.rs`
-//! acts.
+//! The read-only half of the administrative API: query responses, errors and write plans.
+//!
+//! Nothing here changes state; `core/commands.rs` executes the plans.
 
 mod hooks;
 pub(crate) mod lookups;

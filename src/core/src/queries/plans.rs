@@ -1,4 +1,4 @@
-//! Write requests: their changes are computed and checked as a whole before anything is stored.
+//! Plans write requests: all changes are computed and validated before anything is stored.
 
 mod advice;
 mod group_membership;

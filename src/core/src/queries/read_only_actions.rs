@@ -1,8 +1,8 @@
-//! What a member without quorum may ask of machines.
+//! Provides the nodes and attributes for read-only actions on a member without quorum.
 //!
-//! Leases keep two members from changing one machine. To read from it needs none, so a member that has no quorum looks by
-//! itself, with its own copy of the attributes. It does so only for nodes that it may manage: from another site the same
-//! address may be another machine.
+//! Leases keep two members from changing the same node. Reading needs no lease, so a member without quorum queries the
+//! node itself, using its local copy of the attributes. It does so only for nodes that it may manage: at another site,
+//! the same address may belong to different hardware.
 
 use std::collections::BTreeMap;
 

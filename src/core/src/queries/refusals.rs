@@ -1,4 +1,5 @@
-//! Refusals: why a request is not served, and errors of lower modules, as messages with the next command to type.
+//! Checks whether this member can serve a request in its current state, and converts errors of lower layers into API
+//! errors with a suggested next command.
 
 use collective_api::{ErrorCode, Needs, Refusal, Request, Standing};
 use collective_nodes::attributes::{AttributeError, Owner, Problem};

@@ -1,5 +1,4 @@
-//! Compatibility between neighbouring releases: what an older member cannot read is not written while it is on the
-//! roster.
+//! Feature gates for rolling upgrades: data that an older member cannot read is not written while it is on the roster.
 
 use collective_api::{ErrorCode, Refusal};
 use collective_db::{Entity, PRESENT, Put};

@@ -1,7 +1,8 @@
-//! Rights of users who are not administrators: how they are stored, which nodes they mean, and why they refuse.
+//! Access control for users who are not administrators: how rights are stored, which nodes they cover, and the errors
+//! when one is missing.
 //!
-//! Each right of a group or user is a setting, `!right/group:ops/switch`, with a noderange on each line of its value.
-//! [`needs`] says what a request needs, [`writes`] what its changes need, and [`grants`] changes the rights.
+//! Each right of a group or user is a setting, such as `!right/group:ops/switch`, with one noderange per line of its
+//! value. `needs` authorizes requests, `writes` authorizes their changes, and `grants` modifies the rights.
 
 mod grants;
 mod needs;

@@ -1,4 +1,4 @@
-//! Definitions of actions that all members share. They are settings of the collective.
+//! Reads and plans writes of the shared action definitions, which are replicated to all members as settings.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Answers from this member's own view. They need no quorum, and state the age of every fact.
+//! Builds the status, member, quorum and event reports from this member's local view. They need no quorum, and give the
+//! age of the information.
 
 mod even_votes;
 mod health;

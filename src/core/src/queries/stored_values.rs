@@ -1,5 +1,6 @@
-//! What is stored when a request arrives whose values are compared with it. An import takes long, so that happens outside
-//! the core.
+//! A snapshot of the stored nodes, groups and secret keys, against which the values of a request are compared.
+//!
+//! An import takes long, so the comparison runs outside the core.
 
 use collective_api::Target;
 use collective_db::Values;

@@ -1,4 +1,4 @@
-//! The wanted number of voters: how it is set and reported.
+//! Plans changes to the desired number of voters, and reports which members vote.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! Who waits for whom at a management controller.
+//! Assigns jobs to per-BMC queues, which limit the number of concurrent sessions on each BMC.
 //!
-//! A controller has few sessions, so it gets one call at a time in each of three queues. With a console, that makes four.
+//! A BMC supports only a few sessions, so it gets one call at a time from each of three queues. A console makes four.
 
 use collective_nodes::schema::address::without_url;
 

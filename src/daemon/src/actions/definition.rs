@@ -1,4 +1,5 @@
-//! Node actions: commands that an administrator defines for nodes, in one TOML file each.
+//! Loads action definitions, and prepares the job that runs one on a node. An action is a command that an administrator
+//! defines for nodes, in one TOML file each.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

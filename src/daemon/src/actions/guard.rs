@@ -1,14 +1,14 @@
-//! The guard: a second process that kills jobs when the daemon cannot.
+//! The guard: a watchdog process that kills jobs and stops services when the daemon cannot.
 //!
-//! A daemon that is killed, or stopped in the middle of a job, cannot enforce the job's deadline, and another member
-//! takes the node over when the lease ends. So a second process watches the jobs too. The daemon writes the running
-//! jobs and their deadlines to the guard's standard input. The guard kills a job at its deadline, and all jobs when
-//! that pipe closes. It stops services at the same moments.
+//! A daemon that is killed or suspended in the middle of a job cannot enforce the job's deadline, but the node fails
+//! over to another member when the lease expires. So a second process watches the jobs too. The daemon writes the
+//! running jobs and their deadlines to the guard's standard input. The guard kills a job at its deadline, and all jobs
+//! when that pipe closes. It stops services under the same conditions.
 //!
 //! ```text
-//! until ID DEADLINE GROUP      ID may run until DEADLINE (CLOCK_BOOTTIME, nanoseconds); GROUP is 0 until ID has started
-//! done ID                      no process of ID is left
-//! stop DEADLINE FILE           the service of FILE (`stops.rs`) is stopped after DEADLINE, if the file is still there
+//! until ID DEADLINE GROUP    ID may run until DEADLINE (CLOCK_BOOTTIME, nanoseconds); GROUP is 0 until ID has started
+//! done ID                    no process of ID is left
+//! stop DEADLINE FILE         stop the service of FILE (`stops.rs`) after DEADLINE, if the file still exists
 //! ```
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Runs hooks: performs what [`HookQueue`] decides.
+//! Runs hooks as processes, in the order that the core's `HookQueue` decides.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

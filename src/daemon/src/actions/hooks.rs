@@ -1,4 +1,5 @@
-//! Hooks: executables in a directory, run for events.
+//! Discovers hooks and builds their jobs. A hook is an executable in the hook directory, or a script shared by all
+//! members, that runs in response to an event.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -1,8 +1,8 @@
-//! Commands that run for a node or an event. Each has a fencing token, and none runs past its deadline.
+//! Runs external commands for a node or an event. Each job has a fencing token, and none runs past its deadline.
 //!
-//! [`Hooks`] are executables that run for events, and [`Actions`] are commands that an administrator runs. Both create
-//! a [`Job`], and the [`Runner`] runs it. No shell is involved: a command is a list of arguments, and attribute values
-//! are never split or interpreted.
+//! [`Hooks`] are executables that run on events, and [`Actions`] are commands that an administrator runs on nodes. Both
+//! create a [`Job`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and attribute
+//! values are never split or interpreted.
 
 mod bmc_queue;
 mod clock;

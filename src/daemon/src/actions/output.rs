@@ -1,4 +1,4 @@
-//! The output of a job, split into lines and limited in size.
+//! Captures the output of a job, splits it into lines, and truncates it to a size limit.
 
 use std::collections::VecDeque;
 

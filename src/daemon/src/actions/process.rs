@@ -1,4 +1,4 @@
-//! Runs one process from start to end: its process group, its input and output, and its deadline.
+//! Supervises the process of one job from start to exit: its process group, its input and output, and its deadline.
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;

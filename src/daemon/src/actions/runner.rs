@@ -1,4 +1,4 @@
-//! Runs a limited number of jobs at a time, and extends their deadlines when the right to act is renewed.
+//! The job runner: limits how many jobs run concurrently, and extends their deadlines when the lease is renewed.
 
 use std::collections::BTreeMap;
 use std::future::pending;

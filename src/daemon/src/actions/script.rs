@@ -1,4 +1,5 @@
-//! Scripts in definitions of actions, and shared hooks. The interpreter gets the text as an argument, so they need no file.
+//! Builds the interpreter command for an inline script in an action definition or a shared hook. The script is passed
+//! as an argument, so it needs no file.
 
 /// Returns the program for a script, and the arguments before those of the action. `name` is what the script is called.
 ///

@@ -1,4 +1,4 @@
-//! The actions that every member has: those for the management controllers of nodes, through the program `bmc`.
+//! The built-in action definitions, such as `power` and `sensors`. Most reach a node's BMC through the program `bmc`.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,5 @@
-//! What the hooks and actions of this member come from, for people who ask from anywhere.
+//! Lists this member's local hook and action files and its built-in actions, so that they can be inspected from any
+//! member.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
-//! The stops of services that are still to come, each in a file of the runtime directory.
+//! Persists the stop command of each running service in a file in the runtime directory.
 //!
-//! The file is there from before a service starts until its hook has stopped it. So whoever is left can stop it: the daemon,
-//! the guard if the daemon hangs or dies, and the service manager or the next daemon if both are gone.
+//! The file exists from before the service starts until its hook has stopped it. So any surviving process can stop the
+//! service: the daemon, the guard if the daemon hangs or crashes, and the service manager or the next daemon if both
+//! are gone.
 
 use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File, OpenOptions};

@@ -1,4 +1,4 @@
-//! Finds and kills the processes of a job that left its process group.
+//! Finds and kills processes that escaped their job's process group, by a marker in their environment.
 
 use std::cell::Cell;
 use std::fs::File;

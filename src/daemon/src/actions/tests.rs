@@ -1,4 +1,4 @@
-//! Tests with real processes: their input, their output, and that none outlives its deadline.
+//! Tests of the job runner with real processes: their input, their output, and that none outlives its deadline.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

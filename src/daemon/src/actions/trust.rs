@@ -1,5 +1,5 @@
-//! Checks whether a file may determine what the daemon runs: only root or the daemon's own user may be able to change
-//! it.
+//! Checks the permissions of files that determine what the daemon executes: only root or the daemon's own user may be
+//! able to modify them.
 
 use std::fs::{File, Metadata};
 use std::io::Read;

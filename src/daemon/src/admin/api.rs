@@ -1,4 +1,4 @@
-//! What every request passes, on whichever way it came: the check of its socket's access, the log, and its time limit.
+//! The steps common to every API request, whichever way it arrived: the socket's access check, logging and the timeout.
 
 use std::sync::Arc;
 use std::time::Duration;

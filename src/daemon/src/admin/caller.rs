@@ -1,4 +1,4 @@
-//! The sender of a request: what the system knows of the client process, and what that process says about itself.
+//! Identifies the client of an API request, from the socket's peer credentials and the request headers, and logs it.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

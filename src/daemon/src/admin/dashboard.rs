@@ -1,7 +1,8 @@
-//! `GET /`: one page that says whether anything is wrong, and what to type.
+//! The web dashboard (`GET /`): a single page that shows whether anything is wrong, and which command to run.
 //!
-//! It shows the answers that the command line gets, changes nothing, and works without JavaScript. Whoever reaches the
-//! address may read it, so it contains no names of users, and of the attributes only the place and note of found nodes.
+//! It shows the same responses as the command line, is read-only, and works without JavaScript. Anyone who can reach
+//! the address may read it, so it contains no user names, and no attributes except the location and note of nodes found
+//! by a search.
 
 mod html;
 pub(super) mod log;

@@ -1,8 +1,8 @@
-//! Plain requests, which set attributes or read those of one node, are served without the web server and on the thread that
-//! answers them. Its routes, tasks and a hand-over between threads would cost more than the write itself.
+//! A fast path that bypasses the web server for requests that set attributes or read those of one node.
 //!
-//! Whatever is not quite usual goes to the web server as it came, and the connection stays there. So all limits and all
-//! errors of HTTP are in one place.
+//! They are served on the thread that answers them, because routing, tasks and a thread handoff would cost more than
+//! the write itself. Any other or unusual request is passed unchanged to the web server, which then keeps the
+//! connection. So all HTTP limits and errors stay in one place.
 
 use std::io::{Cursor, Write as _};
 use std::sync::Arc;

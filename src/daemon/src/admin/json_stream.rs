@@ -1,4 +1,4 @@
-//! Writes a long answer as JSON in pieces. Together, they have exactly the bytes of the whole document.
+//! Serializes a large response as a stream of JSON chunks, which together are byte for byte the whole document.
 
 use bytes::Bytes;
 use collective_api::Response;

@@ -1,7 +1,7 @@
-//! `GET /metrics`: what this member knows, for Prometheus.
+//! The Prometheus endpoint (`GET /metrics`).
 //!
-//! The states come from the same answers as `collective status`, so a scrape costs no more than that. No label has the name of
-//! a node, however many there are.
+//! The gauges come from the same responses as `collective status`, so a scrape costs no more than that command. No
+//! label contains a node name, so cardinality does not grow with the number of nodes.
 
 mod counts;
 

@@ -1,8 +1,8 @@
-//! The local API: HTTP/1 and JSON over three unix sockets.
+//! The server of the local administrative API: HTTP/1 and JSON over three Unix sockets.
 //!
-//! `admin.sock` (0660) accepts every request, `users.sock` (0666) what the rights of the client's user allow, and
+//! `admin.sock` (0660) accepts every request, `users.sock` (0666) those that the rights of the client's user allow, and
 //! `status.sock` (0666) only read-only requests, so that it can be forwarded to a browser. `POST /v1/requests` takes a
-//! [`Request`](collective_api::Request) and returns a [`Response`]. A few GET routes offer the same to curl.
+//! [`Request`](collective_api::Request) and returns a `Response`. A few GET routes offer the same data to curl.
 
 mod api;
 mod caller;

@@ -1,4 +1,4 @@
-//! The web server of the local API: its routes, and the limits for clients.
+//! The HTTP server of the local API: its routes, and the size, time and connection limits for clients.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Tests of the server with all kinds of clients, over real sockets.
+//! Tests of the API server over real sockets, with well-behaved, slow and malformed clients.
 
 use std::io::{Read, Write};
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! The server on a thread of its own: reading and writing large JSON takes time, and leases must not wait for it.
+//! Runs the API server on its own thread, so that parsing and writing large JSON does not delay lease renewals.
 
 use std::io;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use super::{AdminSockets, Handler, serve};
 
-/// A thread that serves both sockets. Dropping it closes all connections and waits for the thread.
+/// A thread that serves all sockets. Dropping it closes all connections and waits for the thread.
 #[derive(Debug)]
 pub struct ServerThread {
     stop: Option<oneshot::Sender<()>>,

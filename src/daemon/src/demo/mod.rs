@@ -1,8 +1,8 @@
-//! The demo: three real members on loopback invite one another, import an inventory, lose one of them, fail over, heal
-//! and resync. Every step is timed and checked.
+//! `collective demo`: three real members on loopback form a collective, import an inventory, lose a member, fail over,
+//! recover and resync. Every step is timed and checked.
 //!
-//! Each member is a complete daemon with its own key, disk and sockets, and they talk QUIC over UDP. They share one
-//! process, so that a [`Switch`] can disconnect one of them without root privileges.
+//! Each member is a complete daemon with its own key, disk and sockets, and they communicate by QUIC over UDP. They
+//! share one process, so that a `Switch` can disconnect one of them without root privileges.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -1,7 +1,7 @@
-//! Turns: what waits together is done together.
+//! Group commit: batches queued events before the core processes them.
 //!
-//! Events that only concern values share a turn of the core, and with it one update, one save and one report to each author.
-//! A turn takes only what waits already, so a single write waits for nothing.
+//! Events that only concern values share one batch, and with it one state update, one save and one report to each
+//! author. A batch takes only events that are already queued, so a single write is never delayed.
 
 use std::collections::VecDeque;
 use std::time::Duration;

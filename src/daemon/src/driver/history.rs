@@ -1,5 +1,5 @@
-//! The history that other members have: what this one lacks, because it joined later, was away or had a full disk, it copies
-//! from them.
+//! Copies missing change history from other members in the background. A member may lack history because it joined
+//! late, was offline or had a full disk.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -1,4 +1,5 @@
-//! What hooks and actions need from the core: the shared ones, and whether this member runs the hooks for an event.
+//! Passes shared hook and action definitions from the core to the runners, and runs the hooks for an event about
+//! another member if the core selects this member for that.
 
 use collective_api::LoggedEvent;
 use collective_core::hooks::Source;

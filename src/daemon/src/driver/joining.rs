@@ -1,4 +1,4 @@
-//! Joins another collective, and replaces this member's key.
+//! Handles the requests that restart the member in place: joining another collective, and rotating its key.
 
 use collective_api::{Done, ErrorCode, Refusal, Request, Response, Standing};
 use collective_core::core::Answer;

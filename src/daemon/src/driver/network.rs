@@ -1,4 +1,4 @@
-//! The network side of the loop: turns links, frames and gossip into events.
+//! The network side of the event loop: converts link changes, frames and gossip into events for the core.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

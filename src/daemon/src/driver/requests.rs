@@ -1,4 +1,5 @@
-//! Requests: the daemon handles some itself and passes the others to the core.
+//! Dispatches API requests in the event loop: the daemon handles some itself, runs expensive queries off the loop, and
+//! passes the rest to the core.
 
 use std::sync::Arc;
 use std::time::Duration;

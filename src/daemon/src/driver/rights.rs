@@ -1,4 +1,4 @@
-//! Keeps requests of users who are not administrators within their rights, before anything is done for them.
+//! Authorizes requests of users who are not administrators before they are processed, and redacts scripts in responses.
 
 use collective_api::{Request, Response, Right};
 use collective_core::core::Answer;

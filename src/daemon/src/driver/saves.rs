@@ -1,4 +1,4 @@
-//! Saving: sends records to the store in order, and retries what a full disk refused.
+//! Submits the core's records to the store in order, and retries saves that failed because the disk was full.
 
 use collective_core::event::{Event, Ticket};
 use collective_store::{Report, StoredRecord};

@@ -1,4 +1,4 @@
-//! The addresses of this machine's network interfaces.
+//! Lists the IP addresses of this host's network interfaces.
 
 use std::net::IpAddr;
 

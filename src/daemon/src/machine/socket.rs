@@ -1,4 +1,4 @@
-//! The UDP socket of QUIC, on addresses that this machine has or will have.
+//! Binds the UDP socket for QUIC, including on an address that the host does not have yet.
 
 use std::io::Write;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};

@@ -1,4 +1,4 @@
-//! Emergency repair of a single member: its disk is damaged, nobody else has its data, and there is no backup.
+//! Last-resort repair of a single-member collective whose disk is damaged and that has no backup.
 
 use collective_api::{Done, ErrorCode, Refusal};
 use collective_core::core::members_of;

@@ -1,4 +1,5 @@
-//! Lost records: whether other members can restore them, and what an administrator can do if they cannot.
+//! Handles data loss found at startup: continues if other members can restore the data, and otherwise fails with the
+//! administrator's recovery options.
 
 use std::path::Path;
 

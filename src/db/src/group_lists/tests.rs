@@ -1,4 +1,4 @@
-//! Members that edit and merge one list.
+//! Tests of members that concurrently edit and merge one group list.
 
 use collective_types::name::NodeName;
 use collective_types::time::WallTime;

@@ -1,4 +1,4 @@
-//! Compares a document with what Automerge itself writes.
+//! Differential tests of a shard against the Automerge library.
 
 use automerge::transaction::{CommitOptions, Transactable};
 use automerge::{ActorId, Change, ScalarValue};

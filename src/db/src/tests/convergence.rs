@@ -1,4 +1,5 @@
-//! Members that write, save, forget, crash and exchange documents in any order end with the same database.
+//! Property test of convergence: members that write, save, compact, crash and sync in any order end with the same
+//! database, which also matches the Automerge library's result.
 
 use super::*;
 

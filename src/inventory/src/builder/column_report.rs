@@ -1,4 +1,4 @@
-//! The reading that users see and correct: where each column, key or variable goes.
+//! The column mapping that users review and correct: which attribute each column, key or variable is imported into.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -1,4 +1,4 @@
-//! Values that may contain lists and maps, as in YAML and JSON: each is stored as text, its secrets apart.
+//! Imports nested YAML and JSON values: lists and maps are stored as text, and secrets in them are stored separately.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;

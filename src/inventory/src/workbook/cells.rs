@@ -1,4 +1,4 @@
-//! Cells: their text, as a spreadsheet displays it.
+//! Formats a spreadsheet cell as the text that the spreadsheet would display.
 
 use calamine::{Data, ExcelDateTime};
 

@@ -1,4 +1,4 @@
-//! Merged cells, such as a rack that is written once beside all its nodes.
+//! Resolves vertically merged spreadsheet cells, such as a rack name that spans the rows of all its nodes.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;

@@ -1,5 +1,8 @@
-//! Formulas: values that xCAT makes of a node's name, such as `|\D+(\d+)|10.0.0.($1+100)|`. Without the first part, `$1`
-//! is the first number in the name. Most of them have the same meaning as an expression: `10.0.0.{n1+100}`.
+//! Converts xCAT's regular expression values, such as `|\D+(\d+)|10.0.0.($1+100)|`, to attribute expressions, such as
+//! `10.0.0.{n1+100}`.
+//!
+//! xCAT computes them from a node's name. Without the first part, `$1` is the first number in the name. Most have an
+//! equivalent expression.
 
 use collective_nodes::expression::Expression;
 

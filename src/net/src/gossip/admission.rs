@@ -1,4 +1,4 @@
-//! Admission: decides whose records are accepted, according to the fingerprints on the roster.
+//! The gossip allowlist: accepts records only from members whose key fingerprints are on the roster.
 
 use std::collections::BTreeMap;
 use std::net::{Ipv6Addr, SocketAddr};

@@ -1,4 +1,4 @@
-//! Gossip between members in one process, with queues in place of links.
+//! Tests of gossip between members in one process, with queues in place of links.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! The gossip transport: sends and receives messages through queues that are keyed by fingerprint.
+//! The transport adapter for chitchat: sends and receives its messages through queues keyed by key fingerprint.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

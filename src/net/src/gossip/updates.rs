@@ -1,4 +1,4 @@
-//! Counts updates: how many changes the records here had, and how many of them each member has after its exchanges.
+//! Tracks which members may lack the latest gossip updates, so that updates are forwarded only to them.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,8 +1,8 @@
-//! The bytes of a gossip message, and the checks before chitchat reads them.
+//! Encodes and compresses gossip messages, and validates incoming ones before chitchat parses them.
 //!
-//! chitchat trusts its peers: it keeps a record for every ID it reads, believes every heartbeat, and inflates without a
-//! limit. Messages are therefore parsed here first, without allocating by the lengths they state. Records of unknown
-//! members are cut from the digest, the only place where new records appear.
+//! chitchat trusts its peers: it keeps a record for every ID it reads, accepts every heartbeat, and decompresses
+//! without a limit. Messages are therefore parsed here first, without allocating by the lengths that they declare.
+//! Records of unknown members are removed from the digest, the only place where new records appear.
 //!
 //! ```text
 //! message  = 0 chitchat | 1 deflate(chitchat)

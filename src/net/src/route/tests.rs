@@ -1,4 +1,4 @@
-//! Stories of one route: what is heard and sent when, and where each packet must go.
+//! Tests of path selection: scripted sequences of sent and received packets, and the address that each must use.
 
 use super::*;
 

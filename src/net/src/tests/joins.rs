@@ -1,4 +1,4 @@
-//! Joins: callers with a token, and callers that only claim to have one.
+//! Tests of the join transport, with clients that have a valid token and clients that do not.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Which callers are accepted: only pinned keys, whatever a thief or an unknown peer presents.
+//! Tests of key pinning: unknown keys, copied certificates and other protocols are rejected.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Links between members: one per pair, with frames in order, and closed when they should be.
+//! Tests of links between members: one per pair, ordered delivery, and when they are closed.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! Tests of real endpoints that talk over UDP on this machine.
+//! Shared fixtures for tests of real QUIC endpoints over local UDP.
 
 mod joins;
 mod keys;

@@ -1,8 +1,8 @@
-//! Inheritance decides which value of an attribute applies to a node: its own, or that of one of its groups.
+//! Attribute inheritance: decides whether a node's own value applies, or that of one of its groups.
 //!
-//! The node's own value takes precedence. Then follow its groups in order; the group `everything` is the last one for
-//! every node. A blank value counts as a value and hides those after it. Inherited values are never stored, so they are
-//! never outdated. [`Nodes`](super::Nodes) is the reverse: it returns the nodes of a group.
+//! The node's own value takes precedence, followed by its groups in order; the group `everything` is last for every
+//! node. A blank value counts as a value and hides those after it. Inherited values are never stored, so they are never
+//! stale. `Nodes` does the reverse lookup, from a group to its nodes.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! The nodes and groups that a noderange can select, and the attributes that it can compare.
+//! Exposes the stored nodes, groups and attributes to noderange evaluation, and resolves the nodes of each group.
 //!
 //! A group contains the nodes that list it. A group with the attribute `noderange` is dynamic: its nodes are computed
-//! from it at every request.
+//! from that expression on every request.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! A store as it would be after some changes, without making them.
+//! A read-only view of the stored attributes with proposed changes laid over them.
 
 use std::collections::BTreeMap;
 

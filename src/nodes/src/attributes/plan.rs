@@ -1,4 +1,5 @@
-//! Plans: the changes that a command makes to nodes and groups. All are checked before anything is stored.
+//! Parses attribute assignments, and plans the changes that a command makes to nodes and groups. All changes are
+//! validated before anything is stored.
 
 mod derived;
 mod members;

@@ -1,4 +1,4 @@
-//! Repeated values: what is said of a node and holds for it already need not be written.
+//! Drops redundant values for a node: those that it already inherits from its groups or gets from an expression.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Decides which expressions have the same meaning in Confluent.
+//! Translates attribute expressions for export to Confluent, and detects those that it cannot parse.
 //!
 //! Confluent splits the text with Python's formatter, which ends a field at the first brace or colon, even within
 //! quotes. Then it parses the field as a Python expression.

@@ -1,4 +1,4 @@
-//! Formats after a colon, such as `{n1:02x}`. They work as in Python, for whole numbers and texts.
+//! Python-style format specifications for integers and strings in expressions, such as `{n1:02x}`.
 
 use winnow::ascii::digit1;
 use winnow::combinator::{alt, opt};

@@ -1,4 +1,4 @@
-//! Conditions: patterns for names, and comparisons of attributes.
+//! The predicates of a noderange: regular expressions on names, and attribute comparisons such as `location.rack=2`.
 
 use regex::{Regex, RegexBuilder};
 

@@ -1,4 +1,4 @@
-//! Writes a noderange so that it has the same meaning in Confluent.
+//! Translates a noderange into Confluent's syntax, with the same meaning.
 //!
 //! | here | in Confluent |
 //! |---|---|
@@ -7,7 +7,7 @@
 //! | `rack=7` | `location.rack==7` |
 //! | `n1.site-n3.site`, `n1+2` | `n[1:3].site`, `n[1:3]` |
 //!
-//! Some expressions are impossible there: patterns with parentheses, several pages, and names that do not exist yet.
+//! Some cannot be translated: patterns with parentheses, several pagination operators, and names that do not exist yet.
 
 use super::evaluate::{ALL, EVERYTHING};
 use super::name_ranges::{Piece, count, each, range};

@@ -1,4 +1,4 @@
-//! Expands a noderange from left to right. Each name is represented by a number.
+//! Expands a noderange into names, from left to right. Internally each name is represented by its index.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! Folding returns the short noderange for a set of names, in Confluent's form.
+//! Folds a set of names into a compact noderange in Confluent's syntax, such as `n[1:3,5]`: the inverse of expansion.
 
 use collective_types::name::natural_cmp;
 

@@ -1,4 +1,4 @@
-//! Error messages for users of other tools, with the syntax to use here.
+//! Recognizes the host selection syntax of other tools, so that a parse error can suggest the equivalent noderange.
 //!
 //! | typed | tool | here |
 //! |---|---|---|

@@ -1,4 +1,4 @@
-//! Names with brackets, ranges between two names, and names with a count of those that follow.
+//! Parses and expands name ranges: brackets (`n[1-20]`), two endpoints (`n1-n20`), and a name with a count (`n1+19`).
 
 use std::fmt;
 

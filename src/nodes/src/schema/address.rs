@@ -1,4 +1,6 @@
-//! Addresses as attributes hold them: what looks like an IP address has to be one; host names may stand there, too.
+//! Validates and normalizes IP addresses, host names and MAC addresses in attribute values.
+//!
+//! A value that looks like an IP address must be a valid one; host names are accepted, too.
 
 use std::borrow::Cow;
 use std::net::{IpAddr, Ipv4Addr};

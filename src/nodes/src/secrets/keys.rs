@@ -1,4 +1,4 @@
-//! The two kinds of keys: each member's own key, and the data keys that all members share.
+//! The two kinds of encryption keys for secrets: each member's own key pair, and the data keys that all members share.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,12 +1,13 @@
-//! Secrets: values that are sealed before they enter a document, because a document keeps its history for ever.
+//! Envelope encryption of secret attributes. They are encrypted ("sealed") before they enter a document, because the
+//! document's history retains old values.
 //!
 //! ```text
-//! value                ── sealed with a data key ─────> the documents, on every member
-//! data key             ── sealed for each member ─────> the settings, on every member
+//! value                ── encrypted with a data key ──> the documents, on every member
+//! data key             ── encrypted for each member ──> the settings, on every member
 //! a member's own key   ───────────────────────────────> its state directory, and nowhere else
 //! ```
-//! The documents alone, or a backup of them, reveal no secret. The same value of the same node is always sealed to the
-//! same text, so setting it again changes nothing.
+//! The documents alone, or a backup of them, reveal no secret. Encryption is deterministic: the same value of the same
+//! node always gives the same ciphertext, so setting it again changes nothing.
 
 mod keys;
 pub mod passwords;

@@ -1,4 +1,4 @@
-//! Passwords that are never read back: the attributes `crypted.*` store a hash, in the formats of /etc/shadow and GRUB.
+//! Password hashing for the write-only attributes `crypted.*`, in the formats of /etc/shadow and GRUB.
 
 use std::num::NonZeroU32;
 

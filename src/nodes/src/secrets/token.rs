@@ -1,4 +1,4 @@
-//! Texts that are never printed.
+//! A string wrapper for tokens that keeps their value out of logs and debug output.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The acceptor records what a voter promised and accepted for the next epoch, and answers proposers.
+//! The Paxos acceptor: records what a voter has promised and accepted for the next roster, and answers proposers.
 
 use collective_types::identity::MemberId;
 use collective_types::roster::{Roster, Version};

@@ -1,10 +1,12 @@
-//! Decides the next epoch by single-decree Paxos among the voters of the roster in force. R1, R2.
+//! Consensus on membership changes: the current voters decide the next roster by single-decree Paxos (R1, R2).
+//!
+//! An epoch is the sequence number of a roster.
 //!
 //! ```text
 //!   proposer                     voters of epoch e
 //!      | ---- Prepare(ballot) ---->  |   each promises, durably, to accept no lower ballot
 //!      | <--- Promise(accepted) ---  |
-//!      | ---- Accept(roster) ----->  |   each accepts, durably, unless it promised a higher ballot since
+//!      | ---- Accept(roster) ----->  |   each accepts, durably, unless it has since promised a higher ballot
 //!      | <--- Accepted ------------  |
 //!      |  a majority accepted: this is the roster of epoch e+1
 //!      | ---- Decided(roster) ---->  |
@@ -12,14 +14,14 @@
 //!
 //! Lamport's rule makes two decisions for one epoch impossible: when its promises contain an accepted roster, a
 //! proposer must continue with that roster (the one of the highest ballot) instead of its own. Every epoch has its own
-//! acceptors and starts without state, as in Vertical Paxos. The majorities of neighbouring epochs overlap because one
-//! epoch moves at most one vote ([`Roster::follows`]).
+//! acceptors and starts without state, as in Vertical Paxos. The majorities of consecutive epochs overlap because one
+//! epoch changes at most one vote (`Roster::follows`).
 //!
-//! | message | receiver | answer |
+//! | message | receiver | reply |
 //! |---|---|---|
 //! | `Prepare`, `Accept`, `Want` | [`Acceptor`] | `Promise`, `Accepted`, `Reject`, `Decided`, `Want` or nothing |
 //! | `Promise`, `Accepted`, `Reject` | [`Proposer`] | `Accept`, or a later `Prepare` |
-//! | `Decided` | [`adopts`], then both by `on_roster` | nothing |
+//! | `Decided` | [`adopts`], then `on_roster` of both | nothing |
 
 mod acceptor;
 mod proposer;

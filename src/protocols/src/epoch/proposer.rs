@@ -1,4 +1,4 @@
-//! The proposer drives one change of the roster until the epoch is decided, with its own roster or with another one.
+//! The Paxos proposer: drives one roster change until the epoch is decided, with its own roster or a competing one.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

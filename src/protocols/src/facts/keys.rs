@@ -1,4 +1,4 @@
-//! Facts: the small public state of a member, and the keys that carry it.
+//! Converts a member's published metadata (`Facts`) to and from gossip key-value pairs.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

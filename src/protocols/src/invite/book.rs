@@ -1,4 +1,4 @@
-//! The invitations that a member knows. They check the proofs of joiners.
+//! A member's table of invitations: creates, revokes and expires them, and verifies the proofs of joining servers.
 
 #[cfg(test)]
 mod tests;

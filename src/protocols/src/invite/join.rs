@@ -1,6 +1,6 @@
-//! The join stream: the transcript that the joiner signs, the messages of both sides, and the refusals.
+//! The messages of the join handshake, its errors, and the transcript that the joining server signs.
 //!
-//! A wrong secret and an invitation that does not exist look the same on the wire.
+//! A wrong secret and an unknown invitation are indistinguishable on the wire.
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;

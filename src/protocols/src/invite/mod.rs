@@ -1,19 +1,21 @@
-//! Invitations decide who may join. A joiner proves its invitation by a token that is shown once and not stored.
+//! The join protocol: a challenge-response handshake in which a new server proves that it holds an invitation token.
+//!
+//! The token is shown once and never stored.
 //!
 //! ```text
 //!   joiner                                   any member
-//!     |  TLS: each side shows its key            |
+//!     |  TLS: each side presents its key         |
 //!     | ---- JoinHello(id, name) ------------->  |
-//!     | <--- Challenge(cluster, role, voucher)   |  also for unknown ids
-//!     | ---- JoinProof(signature) ------------>  |  checks the proof, then decides the epoch with the new member
+//!     | <--- Challenge(cluster, role, voucher)   |  also for unknown IDs
+//!     | ---- JoinProof(signature) ------------>  |  verifies the proof, then proposes a roster with the new member
 //!     | <--- Welcome(roster) | Refused --------  |
 //! ```
 //!
-//! The token contains an Ed25519 seed; the members' [`Invites`] have only its public half. The joiner goes on only if
-//! the server has the key in the token, or its voucher shows that it knows that half. Then the joiner signs a
-//! [`Transcript`] that names both ends of this connection, so a proof is worthless on any other. The epoch that adds
-//! the member ([`Change::Add`](collective_types::roster::Change::Add)) also uses up the invitation, so of two racing joins
-//! only one succeeds. I6.
+//! The token contains an Ed25519 seed; the members' [`Invites`] hold only the public key. The joiner continues only if
+//! the member has the key pinned in the token, or if its voucher proves that it knows that public key. The joiner then
+//! signs a [`Transcript`] that identifies both ends of this connection, so a proof cannot be replayed on another. The
+//! roster change that adds the member (`Change::Add`) also consumes the invitation, so only one of two racing joins
+//! succeeds (I6).
 
 mod book;
 mod join;

@@ -1,5 +1,5 @@
-//! The holder decides whether this member has quorum and may act for a node, based on the voters' answers and its
-//! clock.
+//! The holder side of the lease protocol: decides from the voters' replies and the local clock whether this member has
+//! quorum and may act for a node.
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,4 @@
-//! The ledger of one session's claims. Every claim and release has a number, so a voter can be sent what it missed.
+//! A versioned log of one session's claims and releases, from which a voter can be sent the changes that it missed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,20 +1,22 @@
-//! Leases decide who has quorum and who may manage a node, based on grants from a majority of the voters.
+//! The lease protocol: time-limited grants from a majority of the voters give a member quorum and the exclusive right
+//! to manage a node (a *claim*).
 //!
-//! A *voter* grants one session of each member until an expiry on the voter's own clock, and confirms the session's
-//! claims on nodes for the same time ([`Voter`]). A *holder* acts only while grants from a majority cannot have
-//! expired, counted from the moment it sent its requests ([`Holder`]). Safety rules R4 to R7, R9 and R10. The idea is
-//! PaxosLease (Trencseni, Gazso, Reinhardt 2012): leases that need no disk and are separate from the data.
+//! A *session* is one run of a member's daemon. A *voter* grants a lease to one session of each member until an expiry
+//! on the voter's own clock, and confirms the session's claims for the same time ([`Voter`]). A *holder* acts only
+//! while grants from a majority cannot have expired, counted from when it sent its requests ([`Holder`]). This
+//! implements safety rules R4 to R7, R9 and R10. The design follows PaxosLease (Trencseni, Gazso, Reinhardt 2012):
+//! leases need no disk and are separate from the data.
 //!
-//! # How both sides stay in step
+//! # Synchronizing the claim set
 //!
 //! A holder numbers its claims and releases: each one is a new *version* of its claim set. A request contains the whole
 //! set ([`ClaimSet::Full`]) or the changes since a version that the voter has acknowledged ([`ClaimSet::Delta`]). A
-//! delta names the full set it builds on by the `seq` of that request. A voter that lost the set (it restarted, or the
-//! session expired there) or that has another full set answers `applied: None` and is sent the full set again.
+//! delta identifies its base set by the `seq` of that request. A voter that lost the set (it restarted, or the session
+//! expired there) or has a different base set replies `applied: None`, and is sent the full set again.
 //!
 //! - A voter processes the requests of a session in the order of `seq` and ignores older ones.
 //! - A holder processes acknowledgements in the order of `seq`. After a lost one, the next request repeats everything
-//!   since the last version that *was* acknowledged, so no refusal is missed.
+//!   since the last acknowledged version, so no rejection is missed.
 //! - A voter drops a confirmed claim only when the session releases it or expires. In particular, a full set that
 //!   arrives in parts drops nothing before its last part.
 

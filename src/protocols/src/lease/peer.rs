@@ -1,4 +1,5 @@
-//! The holder's record of one voter: what was sent, what the voter has acknowledged, and what its last grant covers.
+//! The lease holder's state for one voter: what was sent, what the voter has acknowledged, and what its last grant
+//! covers.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

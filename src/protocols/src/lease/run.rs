@@ -1,5 +1,5 @@
-//! What a holder knows of a voter's present run. A voter that has just started grants nothing yet (R6), so a majority
-//! must not depend on it.
+//! Tracks whether a voter has restarted recently. A voter grants nothing just after it starts (R6), so the lease holder
+//! must not rely on it for a majority.
 
 use collective_types::identity::SessionId;
 use collective_types::roster::Timing;

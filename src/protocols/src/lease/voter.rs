@@ -1,4 +1,5 @@
-//! The voter decides which sessions it grants and which claims it confirms, from the requests and its own clock.
+//! The voter side of the lease protocol: decides from the requests and the local clock which sessions get a lease and
+//! which claims on nodes are confirmed.
 
 use std::collections::{BTreeMap, BTreeSet};
 

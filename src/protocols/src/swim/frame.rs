@@ -1,13 +1,13 @@
-//! The frames that the prober sends and receives.
+//! The wire messages of the SWIM failure detector: direct and indirect probes.
 //!
 //! ```text
-//!  prober              accused             helper
+//!  prober              target              helper
 //!    | Ping ------------->|                   |      a datagram
 //!    |<-------------- Ack |                   |      or, when none came within the probe timeout:
 //!    | PingReq ---------------------------- ->|      to k helpers, datagrams
 //!    | Ping ------------->|<------------ Ping |      on a stream; the helper's is a datagram
 //!    |<-------------- Ack | Ack ------------->|
-//!    |<-------------------------- IndirectAck |      or Nack, when the helper got no answer either
+//!    |<-------------------------- IndirectAck |      or Nack, when the helper got no reply either
 //! ```
 
 use collective_types::identity::MemberId;

@@ -1,4 +1,4 @@
-//! The prober's outputs, and the reasons why a belief changed.
+//! The outputs of the failure detector, and the reasons that it gives for a change in a member's liveness.
 
 use std::time::Duration;
 

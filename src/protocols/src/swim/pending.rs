@@ -1,5 +1,6 @@
-//! The prober's probes, relays and suspicions, indexed by what every event needs. With a thousand members all of them
-//! may be under way at once, and a frame must not cost a scan.
+//! The failure detector's outstanding probes, relayed probes and suspicions.
+//!
+//! They are indexed because with a thousand members all may be outstanding at once, and a frame must not cost a scan.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;

@@ -1,4 +1,4 @@
-//! The prober's reactions to what it receives: answers, requests, leave frames and accusations.
+//! The failure detector's handlers for incoming messages: acks, indirect probe requests, leave notices and suspicions.
 
 use collective_types::identity::MemberId;
 use collective_types::safeguards::RISING_COUNTERS;

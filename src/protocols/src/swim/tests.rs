@@ -1,4 +1,4 @@
-//! Tests of single decisions of the prober.
+//! Unit tests of the SWIM failure detector.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! The prober's timed actions: asking helpers, ending probes, probing again, and verdicts.
+//! The failure detector's timers: starting probes, escalating to indirect probes, and declaring suspects down.
 
 use collective_types::identity::MemberId;
 use collective_types::time::Instant;

@@ -1,4 +1,4 @@
-//! Acknowledgements record on which members a change is durable, from their reports and from equal digests.
+//! Tracks on which members each change is durable, from their acknowledgements and from matching digests.
 
 use std::collections::{BTreeMap, BTreeSet};
 

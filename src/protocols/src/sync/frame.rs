@@ -1,4 +1,4 @@
-//! The messages of a sync stream, and how changes are packed into frames of limited size.
+//! The messages of the sync protocol, and the packing and compression of changes into size-limited frames.
 
 use std::io::{Read, Write};
 

@@ -1,7 +1,7 @@
-//! Resync finds the changes that a member lacks by comparing digests and then version vectors with a peer.
+//! The anti-entropy protocol: finds the changes that a member lacks by comparing digests, then version vectors.
 //!
-//! The member that lacks changes pulls them. The other one answers each pull from its documents and keeps no state. The
-//! next pull is sent only after the last frame was applied, so a slow member is never flooded. All state belongs to one
+//! The member that lacks changes pulls them. The peer answers each pull from its documents and keeps no state. The next
+//! pull is sent only after the last frame was applied, so a slow member is never flooded. All state belongs to one
 //! connection: after a reconnect everything is compared again.
 //!
 //! ```text
@@ -13,21 +13,22 @@
 //! A -> B  Pull { round, shard, vector }         after those changes were applied
 //! B -> A  Changes { round, shard, more: false }
 //! ```
-//! Members forget old changes. One that lacks such a change gets the whole document without its history, and merges it:
+//! Members compact old changes. A member that lacks a compacted change receives a snapshot of the document and merges
+//! it:
 //!
 //! ```text
 //! A -> B  Pull { round, shard, vector }
 //! B -> A  Snapshot { round, shard, part, more: true }
 //! B -> A  Snapshot { round, shard, part, more: false }
 //! ```
-//! To find out what is durable at a peer (R13), a member asks for it:
+//! A member can also query which changes are durable at a peer (R13):
 //!
 //! ```text
 //! A -> B  Ask { entries }
 //! B -> A  Durable { entries }                   what B holds of them
 //! ```
-//! New changes are pushed in frames of round 0 while their author saves them. If there is a gap, the receiver pulls. An
-//! answer to a pull has changes that are being saved, too; vectors and digests cover durable changes only.
+//! New changes are pushed in frames of round 0 while their author saves them. If there is a gap, the receiver pulls.
+//! The reply to a pull includes changes that are being saved; version vectors and digests cover durable changes only.
 
 mod acks;
 mod frame;

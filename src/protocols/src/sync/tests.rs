@@ -1,4 +1,4 @@
-//! Tests with members that are connected by queues in memory. Every message is a real frame.
+//! Tests of the sync protocol, with members connected by in-memory queues. Every message is encoded as a real frame.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,4 @@
-//! Watches the root digests that members gossip, and returns the members to compare documents with.
+//! Detects diverged replicas from the root digests that members gossip, and selects the members to sync with.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Damaged, missing and foreign files in a state directory. They are refused and left alone, or replaced on purpose
-//! from the second copy.
+//! Tests of corrupt, missing and foreign files in a state directory. They are either rejected and left untouched, or
+//! explicitly replaced from the metadata copy.
 
 use std::collections::BTreeSet;
 

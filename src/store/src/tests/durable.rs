@@ -1,5 +1,5 @@
-//! Acknowledged records survive a power cut, and so do the names of their files. A full disk still accepts what a
-//! member must promise.
+//! Tests that acknowledged records and their directory entries survive power loss, and that a full disk still accepts a
+//! member's Paxos promises.
 
 use test_support::runs_apart;
 

@@ -1,4 +1,4 @@
-//! The journal before the database: what it keeps through crashes, and what counts as damage.
+//! Tests of the write-ahead journal: what it preserves across crashes, and what counts as corruption.
 
 use std::io;
 

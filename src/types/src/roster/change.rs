@@ -1,4 +1,5 @@
-//! How the next roster is made from a decided one: by a single change that moves at most one vote.
+//! Roster changes, such as adding or removing a member: validates one and derives the next roster. A change adds or
+//! removes at most one vote.
 
 use minicbor::{Decode, Encode};
 

@@ -1,5 +1,5 @@
-//! Emergency recovery, for when most voters are gone for good: a roster made by an administrator instead of a majority.
-//! R11.
+//! Disaster recovery after the permanent loss of most voters: an administrator, not a majority, sets the new roster
+//! (R11).
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Tests of the roster, one change or error each.
+//! Tests of each kind of roster change and its errors.
 
 use super::testing::{add, member, name, voters};
 use super::*;

@@ -1,4 +1,5 @@
-//! The durations of a collective, as profiles or as configured.
+//! The timing parameters that all members share, such as the lease duration T, and the profiles `local`, `lan` and
+//! `wan`.
 
 use std::time::Duration;
 

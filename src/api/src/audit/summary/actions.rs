@@ -1,4 +1,4 @@
-//! One line for each action that somebody asked for: its managers wrote a receipt each, and an end for each node.
+//! Summarizes each requested action as one log line, from the start record of each manager and the result of each node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

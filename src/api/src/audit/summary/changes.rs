@@ -1,4 +1,4 @@
-//! One line for each change, or for all that a script repeats.
+//! Summarizes each change as one log line, and collapses the repeated changes of a script into a single line.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What happened to nodes without anybody asking: they got other managers, and monitors found them in other states.
+//! Summarizes node events that no user requested as log lines: failovers, and state changes that monitors detected.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Tests of what is folded into a line, and of what is not.
+//! Tests of which audit records are combined into one summary line.
 
 use serde_json::{Value, json};
 

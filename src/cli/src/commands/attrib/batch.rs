@@ -1,7 +1,7 @@
-//! Parses the lines of a file of assignments, for `attrib --set`.
+//! Parses the lines of an assignment file for `attrib --set`.
 //!
-//! Confluent parses such a line as a shell does: `location.rack=r1 custom.note="two words"` are two pairs. Here a value
-//! may also contain blanks without quotes. It then ends before the next word that begins a pair.
+//! Confluent parses such a line as a shell does: `location.rack=r1 custom.note="two words"` is two pairs. Here a value
+//! may also contain unquoted spaces. It then ends before the next word that begins a pair.
 
 use collective_nodes::schema;
 

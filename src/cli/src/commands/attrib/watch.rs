@@ -1,4 +1,4 @@
-//! `attrib -w`: prints attributes, and then their changes.
+//! `collective attrib -w`: prints attributes, then polls for changes and prints those.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! `restore`: sets nodes, groups and settings back to their state in a backup.
+//! `collective restore`: resets nodes, groups and settings to their state in a backup.
 //!
-//! Nodes and groups are one import that replaces what was set since the backup, so it is made as a whole or not at all.
-//! Settings, such as shared actions and hooks, follow as a change of their own.
+//! Nodes and groups are sent as one import, which replaces what was set since the backup and is accepted or rejected as
+//! a whole. Settings, such as shared actions and hooks, follow as a separate change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

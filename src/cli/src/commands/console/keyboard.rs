@@ -1,4 +1,5 @@
-//! The keyboard of a console: every key goes to the machine, except a few that begin with Ctrl-E c.
+//! Keyboard input for `console`: puts the terminal in raw mode, and forwards every key to the node except the escape
+//! sequences that begin with Ctrl-E c.
 
 use collective_api::whole_characters;
 use rustix::termios::{self, InputModes, LocalModes, OptionalActions, Termios};

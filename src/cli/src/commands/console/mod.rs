@@ -1,4 +1,4 @@
-//! `console`: connects this terminal with the serial console of a node, through whichever member manages it.
+//! `collective console`: attaches this terminal to the serial console of a node, through the member that manages it.
 
 mod keyboard;
 

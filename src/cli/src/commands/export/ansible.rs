@@ -1,8 +1,8 @@
-//! The export for Ansible: an inventory as `ansible-inventory --list --export` prints it.
+//! Exports an Ansible inventory, in the form that `ansible-inventory --list --export` prints.
 //!
-//! Ansible does not evaluate expressions, and orders groups by their names. So a group has the variables that are the
-//! same for all of its hosts, and a host has those that Ansible would determine wrongly. What is lost in this way stands
-//! in a section of `_meta`, which Ansible ignores and an import into Collective reads:
+//! Ansible does not evaluate expressions, and orders groups by name. So a group gets the variables that are the same
+//! for all of its hosts, and a host gets those that Ansible would otherwise resolve wrongly. The information that this
+//! loses goes into a section of `_meta`, which Ansible ignores and an import into Collective reads:
 //!
 //! ```text
 //! {"groups": {"rack1": {"hardwaremanagement.manager": "10.0.1.{n1+100}"}},       values as they were typed

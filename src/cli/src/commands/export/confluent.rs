@@ -1,8 +1,9 @@
-//! The folder for `confluentdbutil restore`: nodes and groups, the key of their secrets, and the next free index.
+//! Exports a directory for `confluentdbutil restore`: nodes and groups, the key for their secrets, and the next free
+//! index.
 //!
-//! `restore` refuses the whole folder if it contains one unknown attribute, one expression that it cannot parse, or one
-//! boolean that is a text. So data that Confluent would not understand is in a separate section. Confluent ignores this
-//! section, and an import into Collective reads it last.
+//! `restore` rejects the whole directory if it contains one unknown attribute, one expression that it cannot parse, or
+//! one boolean given as a string. So data that Confluent would not understand goes into a separate section. Confluent
+//! ignores that section, and an import into Collective reads it last.
 
 use std::collections::{BTreeMap, BTreeSet};
 

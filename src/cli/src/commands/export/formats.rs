@@ -1,4 +1,4 @@
-//! The export formats, all created from the same nodes and groups.
+//! The data model that all export formats share, and the simple formats, such as CSV and Prometheus targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 

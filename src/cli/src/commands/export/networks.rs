@@ -1,4 +1,5 @@
-//! The networks of nodes, for templates. Each value is checked, so that it can stand anywhere in a server's file.
+//! Builds the network interfaces of nodes (`net.*`) for export templates. Each value is validated, so that it cannot
+//! inject anything into a generated configuration file.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

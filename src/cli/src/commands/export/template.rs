@@ -1,4 +1,5 @@
-//! `node export --template`: makes the files of other programs from attributes.
+//! `collective node export --template`: generates configuration files for other programs from attributes, with Jinja
+//! templates.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! Man pages that do not describe a command: `bmc`, the configuration, section 5, and noderanges, section 7.
+//! Generates the man pages that do not come from the command tree: `bmc`, the configuration (section 5) and noderanges
+//! (section 7).
 
 use std::fmt::Write;
 

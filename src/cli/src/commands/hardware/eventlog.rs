@@ -1,4 +1,4 @@
-//! `eventlog`: the event logs of machines, or their latest entries.
+//! `collective eventlog`: prints or clears the BMC event logs of nodes.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! `inventory`: what machines are, as lines or in the JSON of Confluent.
+//! `collective inventory`: prints the hardware inventory of nodes, as lines or in Confluent's JSON format.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! `sensors`: the readings of machines, as lines or as one table for a spreadsheet.
+//! `collective sensors`: prints the sensor readings of nodes, as lines or as one CSV table.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! `shell`: runs a command on machines, with the attributes of each in it.
+//! `collective shell`: runs a shell command on nodes, with each node's attributes substituted into it.
 
 mod command;
 

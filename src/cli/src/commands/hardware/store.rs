@@ -1,6 +1,6 @@
-//! `inventory --store`: writes what machines have said of themselves into their attributes.
+//! `collective inventory --store`: saves the hardware inventory that nodes report in their attributes.
 //!
-//! It is one import, so it is made as a whole or not at all, and one `undo` takes it back.
+//! It is sent as one import, so it is accepted or rejected as a whole, and one `undo` reverts it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

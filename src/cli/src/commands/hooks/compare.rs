@@ -1,4 +1,4 @@
-//! `hooks compare`: the hooks and action files that are not the same on all members.
+//! `collective hooks compare`: lists the hook and action files that differ between members.
 
 use std::collections::{BTreeMap, BTreeSet};
 

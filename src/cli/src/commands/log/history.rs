@@ -1,4 +1,5 @@
-//! Changes of a few nodes that have no receipt: a member of an earlier release made them, or their receipts are gone.
+//! Fills gaps in the audit log of a few nodes from their change history. A change has no audit record if a member of an
+//! older release made it, or if the record has expired.
 
 use collective_api::{History, LineKind, LogFilter, LogLine, PastValue, Target, call};
 use collective_types::name::{MemberName, NodeName};

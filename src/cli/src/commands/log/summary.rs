@@ -1,4 +1,5 @@
-//! `log --summary`: the hand-over for the next shift. What was done, what failed, what is off or reserved, and what is wrong.
+//! `collective log --summary`: a shift handover report of what was done, what failed, which nodes are powered off or
+//! reserved, and current problems.
 
 use collective_api::{
     ErrorCode, LineKind, Log, LogCut, LogLine, NodesInState, Outcome, ReservedNodes, STATE_UNKNOWN, call,

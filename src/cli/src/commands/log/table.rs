@@ -1,4 +1,4 @@
-//! The lines of the log as a table that fits on a screen.
+//! Formats audit log entries as a table that fits on a screen.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! `node import`: shows how an inventory is read, and sends it to the daemon.
+//! `collective node import`: previews how an inventory file is interpreted, and sends it to the daemon.
 
 mod corrections;
 mod preview;

@@ -1,5 +1,5 @@
-//! Runs an action with other arguments for each node, or on few nodes at a time. That takes several requests, so nothing more
-//! begins once the command has ended.
+//! Runs an action with different arguments for each node, or on a few nodes at a time. The client sends several
+//! requests for this, so no further nodes start once it exits.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

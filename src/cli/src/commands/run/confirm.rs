@@ -1,4 +1,4 @@
-//! The question before an action changes several machines.
+//! The confirmation prompt before an action changes several nodes.
 
 use collective_api::{ErrorCode, NODES_UNASKED_MAX};
 use collective_types::count::count;

@@ -1,4 +1,4 @@
-//! Lets an action wait a moment for nodes that are about to get a manager.
+//! Waits briefly for nodes that are in the middle of a failover, and retries the action once they have a manager.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;

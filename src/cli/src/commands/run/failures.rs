@@ -1,4 +1,4 @@
-//! What went wrong on many nodes: each cause once, and the command that repeats exactly those nodes.
+//! Summarizes the failures of an action on many nodes: each cause once, and a command that retries exactly those nodes.
 
 use std::collections::BTreeMap;
 use std::path::Path;

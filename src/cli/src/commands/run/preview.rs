@@ -1,4 +1,4 @@
-//! What an action would hit, in the words of the site: for the question before it, and for `--dry-run`.
+//! Describes the nodes that an action would affect, for the confirmation prompt and for `--dry-run`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

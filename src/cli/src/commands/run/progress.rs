@@ -1,4 +1,5 @@
-//! Shows on a terminal what a long run has found so far. The loss of a manager is told at once without one, too.
+//! Shows the results of a long-running action on the terminal as they arrive. The loss of a manager is reported
+//! immediately, even without a terminal.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};

@@ -1,4 +1,5 @@
-//! `--help` and `--dry-run` among the words for machines. Who types them asks a question, and no machine must get the command.
+//! Intercepts `--help` and `--dry-run` among an action's trailing arguments, so that a user who only wanted help or a
+//! preview does not run the action.
 
 use collective_api::ErrorCode;
 

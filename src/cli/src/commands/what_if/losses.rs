@@ -1,4 +1,4 @@
-//! What users lose in a simulation and for how long, from the simulator's probes of each second.
+//! Derives the user-visible outages in a simulation, and their durations, from the simulator's per-second probes.
 
 use std::collections::BTreeMap;
 

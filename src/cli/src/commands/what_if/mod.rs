@@ -1,4 +1,4 @@
-//! `what-if`: what happens if servers fail, on the live collective.
+//! `collective what-if`: predicts the effect of member failures on the live collective.
 
 mod losses;
 mod model;

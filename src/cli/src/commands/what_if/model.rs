@@ -1,4 +1,4 @@
-//! The members and nodes of the live collective, as the simulator gets them.
+//! Converts the members and nodes of the live collective into input for the simulator.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

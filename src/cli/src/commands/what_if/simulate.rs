@@ -1,4 +1,4 @@
-//! Plays faults of the user's on the members and nodes as they are now, with the simulator.
+//! Runs a user's fault scenario in the simulator against the current members and nodes, and reports the outages.
 
 use std::fmt::Write as _;
 use std::io::Write as _;

@@ -1,4 +1,6 @@
-//! The words in which the log repeats a request. One that is not named here is told by its command and its answer.
+//! Extracts the target and arguments of a request for its audit record, without secrets.
+//!
+//! A request that is not listed here is recorded by its command name and its response.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Imports: an inventory is processed in several turns, checked as a whole, and only then written.
+//! Executes an inventory import: processes it incrementally, validates it as a whole, and only then writes it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

@@ -1,18 +1,20 @@
-//! Members take turns to rename and remove nodes and groups.
+//! A cluster-wide lock that serializes renames and removals of nodes and groups.
 //!
-//! Values can be merged, but names cannot: of two groups that get one name, one must give it back, and its nodes with it. So
-//! a member raises a flag in the settings first, and goes on once it has looked and seen no other one:
+//! Concurrent values can be merged, but concurrent names cannot: if two groups get the same name, one must revert,
+//! along with its nodes. So a member first sets a flag in the settings, and proceeds once a quorum read shows no other
+//! flag:
 //!
 //! ```text
 //!   Free ─> Raising ───────> Looking ─────────> Waiting ───────> Held ──────────> Unsure ─> Ending ────────> Free
-//!           until a majority until it has what  until no other   until the order            until a majority
-//!           has the flag     a majority has     flag is up       is answered                has all it wrote
+//!           until a majority until it has read  until no other   until the command          until a majority
+//!           has the flag     from a majority    flag is set      is answered                has all its writes
 //! ```
-//! Any two majorities share a voter, so of two members at least one sees the other's flag. The one with the later order
-//! lowers its own until the other is done. Clocks only decide who goes first.
+//! Any two majorities share a voter, so of two contending members at least one sees the other's flag. The member with
+//! the later command clears its flag until the other is done. Clocks only determine who goes first.
 //!
-//! Nobody waits for the flag of a member that is down. But its disk may have a renaming that no other one has, so the two names
-//! in the flag stay as they are until it is back. Earlier releases raise no flag; `src/core/src/data/duplicate_names.rs` mends what happens then.
+//! The flag of a member that is down does not block the lock. But that member's disk may hold a rename that no other
+//! member has, so the two names in its flag stay reserved until it returns. Older releases do not take the lock;
+//! `data/duplicate_names.rs` repairs the resulting conflicts.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -1,8 +1,8 @@
-//! Orders whose meaning depends on what is stored: they wait until this member has all that was acknowledged before they came
-//! (R14).
+//! The read barrier: a command that depends on stored data waits until this member has every write that was
+//! acknowledged before the command arrived (R14).
 //!
-//! Voters tell the author of a value what it did not know about that value. Nobody would tell it that `rack1` has other nodes
-//! by now, that a name is taken, or which change was the last. So it compares its documents with a majority first.
+//! Voters tell the author of a value about concurrent writes to that value. Nothing would tell it that `rack1` now has
+//! other nodes, that a name is taken, or which change was the last. So it first syncs with a majority of the voters.
 
 use collective_api::{ErrorCode, Needs, ReadBarrier, Refusal, Request, ServedBy, Wait};
 use collective_types::time::Instant;

@@ -1,4 +1,4 @@
-//! Requests that other members must answer.
+//! Starts the requests that other members must answer: ping, running actions, forwarded queries and the audit log.
 
 use std::time::Duration;
 

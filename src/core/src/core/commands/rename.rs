@@ -1,12 +1,12 @@
-//! Renaming a member: a new epoch gives it another name, and then everything that names it is updated.
+//! Renames a member: a roster change gives it the new name, then stored references to the old name are updated.
 //!
-//! | what names the member | what happens to it |
+//! | reference to the member | result |
 //! |---|---|
 //! | `collective.manager` | updated |
-//! | `collective.managercandidates`, the name as a word of its list | updated |
-//! | the same as part of a range such as `mgt[1-3]` | kept; the answer has a note for the administrator |
-//! | records of who manages a node | updated |
-//! | drains, votes, invitations | kept: they use the member's id, or do not matter to it |
+//! | `collective.managercandidates`, as a list item | updated |
+//! | the same, within a range such as `mgt[1-3]` | unchanged; the response has a note for the administrator |
+//! | manager records of nodes | updated |
+//! | drains, votes, invitations | unchanged: they use the member's ID, or do not depend on its name |
 
 use collective_api::{Done, ErrorCode, Refusal, Response, Wait};
 use collective_nodes::schema::{CANDIDATES, MANAGER};

@@ -1,4 +1,4 @@
-//! Requests about secrets. Reading them is logged, and the first one that sets any creates a key before anything is sealed.
+//! Handles requests that involve secrets: logs every read, and holds the first write until an encryption key exists.
 
 use collective_api::{EventKind, Refusal, Request, Target, Wait};
 use collective_nodes::attributes::sets_secret;

@@ -1,4 +1,4 @@
-//! Orders that write: their plan is carried out, or described if it is a dry run.
+//! Executes the plan of a write command, or only describes it for a dry run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tests of what a member tells administrators about actions, addresses and missing quorum.
+//! Tests of the errors and hints about actions, addresses and lost quorum, and of yielding to waiting events.
 
 use collective_api::EventKind;
 use collective_types::roster::testing::voters;

@@ -1,4 +1,4 @@
-//! Tests of receipts: what changes a machine is written down before it begins, and when it has ended.
+//! Tests that an action which changes a node gets an audit record before it starts and after it ends.
 
 use collective_api::{ReceiptLine, ReceiptQuery};
 

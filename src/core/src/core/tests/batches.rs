@@ -1,4 +1,4 @@
-//! Several writes in one turn.
+//! Tests of group commit: which writes in one event batch share a save.
 
 use collective_api::EventKind;
 

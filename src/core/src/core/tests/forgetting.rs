@@ -1,4 +1,4 @@
-//! When a member stores documents without their history, and forgets old changes.
+//! Tests of compaction: when a member snapshots its documents and drops old changes.
 
 use collective_protocols::facts::Facts;
 use collective_types::roster::testing::{add, member};

@@ -1,4 +1,4 @@
-//! Tests of orders to hand over nodes on which an action runs, or is about to.
+//! Tests of handing over nodes to another member while an action runs on them or is about to start.
 
 use collective_api::{Balance, MemberLoad, Ran};
 

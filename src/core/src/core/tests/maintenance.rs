@@ -1,4 +1,4 @@
-//! Tests of what a member does before an administrator stops it.
+//! Tests of draining a member before an administrator stops it.
 
 use collective_api::ActionResult;
 

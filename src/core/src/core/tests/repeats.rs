@@ -1,4 +1,4 @@
-//! Edits of one node that two members make at the same moment.
+//! Tests of conflict resolution when two members concurrently rename a node or edit its groups.
 
 mod broken_off;
 mod earlier;

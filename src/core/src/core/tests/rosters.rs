@@ -1,4 +1,4 @@
-//! What a member knows right after a change of the roster.
+//! Tests that the candidate managers of all nodes stay known while elections are repeated after a roster change.
 
 use super::*;
 use crate::ownership::coverage::Allowed;

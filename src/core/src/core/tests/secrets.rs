@@ -1,4 +1,4 @@
-//! Secrets are sealed before they are stored, whichever way they are set, and who may read them can.
+//! Tests that secrets are encrypted before they are stored, however they are set, and that members can decrypt them.
 
 use collective_db::ShardId;
 use collective_inventory::Replace;

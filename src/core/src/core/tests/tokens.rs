@@ -1,5 +1,5 @@
-//! Fencing tokens rise for every name and for every machine, whatever administrators do. A device that remembers the
-//! highest one would refuse the right manager otherwise.
+//! Tests that fencing tokens increase for every node and every node name, whatever administrators do. Otherwise a
+//! device that remembers the highest token would reject the legitimate manager.
 
 use collective_db::Requester;
 use collective_inventory::Replace;

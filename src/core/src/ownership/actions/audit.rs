@@ -1,8 +1,8 @@
-//! Receipts: before an action that may change machines begins, a majority of the voters has written down what is about to
-//! happen. So nothing happens without a trace, and nothing begins on a member that has lost the majority and does not know
-//! it yet.
+//! Write-ahead audit records for actions: before an action that may change nodes starts, a majority of the voters has
+//! recorded it.
 //!
-//! The daemon knows what an action does, and keeps the lines on disk. Both are jobs, like the actions themselves.
+//! So every such action leaves a trace, and none starts on a member that has lost the majority without knowing it yet.
+//! The daemon classifies actions and writes the records to disk. Both are jobs, like the actions themselves.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Orders to hand nodes over to another member. They take the way of actions, because only the manager of a node knows
-//! whether an action is under way on it.
+//! Executes requests to hand nodes over to another member. They are routed like actions, because only a node's manager
+//! knows whether an action is running on it.
 
 use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_types::name::NodeName;

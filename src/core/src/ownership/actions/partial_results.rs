@@ -1,7 +1,7 @@
-//! The results of long requests before all of them are there.
+//! Streams the results of a long-running action before all nodes have finished.
 //!
-//! A manager whose nodes take long sends what it has, and counts the other nodes as left. The member that asked asks for the
-//! next part at once, and gets it when there is more.
+//! The manager sends the results that it has, and the number of nodes that remain. The caller immediately requests the
+//! next chunk, and receives it when there are more results (long polling).
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -1,6 +1,7 @@
-//! What keeps an action from changing a machine: another one that is under way, or somebody's reservation.
+//! Blocks an action that would change a node while another such action runs on it, or while the node is reserved.
 //!
-//! Only the manager knows the first, and that is enough: no action outlives the claim on its node (R5).
+//! Only the manager knows the running actions. That is sufficient, because no action outlives the claim on its node
+//! (R5).
 
 use std::collections::BTreeMap;
 

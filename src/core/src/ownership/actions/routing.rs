@@ -1,7 +1,9 @@
-//! Takes the nodes of a request to their managers. What one of them has not begun goes to the next, while the user waits.
+//! Routes an action to the managers of its nodes. After a failover, nodes on which it had not started are retried on
+//! their next manager while the client waits.
 //!
-//! A manager asks before it begins with more nodes (`starting.rs`). So the member that waits knows on which nodes nothing can
-//! have begun, even if the manager dies, and nothing begins there once it has given the call up.
+//! A manager asks the caller for permission before it starts on more nodes (`starting.rs`). So the caller knows on
+//! which nodes the action cannot have started, even if the manager crashes, and nothing starts there once it has
+//! abandoned the call.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

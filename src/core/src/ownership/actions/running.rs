@@ -1,4 +1,4 @@
-//! The actions under way on a member, for administrators who are about to stop it.
+//! Lists the actions in progress on a member, for administrators who are about to stop it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

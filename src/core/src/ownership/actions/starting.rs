@@ -1,5 +1,5 @@
-//! Starts the actions that wait on this member: a few in each turn, while there is room, the lease is renewed on time, and
-//! the user still waits.
+//! Admission control for queued actions: starts a few per event batch, as long as there are free slots, the lease is
+//! being renewed on time, and the client is still waiting.
 
 use std::collections::{BTreeMap, BTreeSet};
 

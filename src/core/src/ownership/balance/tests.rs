@@ -1,3 +1,4 @@
+//! Tests of the rebalancing algorithm, including a comparison with an exhaustive search.
 use collective_types::identity::MemberId;
 use collective_types::roster::Role;
 use rand_chacha::ChaCha8Rng;

@@ -1,4 +1,4 @@
-//! The plan that spreads nodes evenly, computed from a snapshot of a member's state.
+//! Answers a request for a rebalancing plan, from a snapshot of the member's state.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! What happens to nodes if members are lost: the election as it is, on a copy without them.
+//! What-if analysis: predicts where nodes would fail over if given members were lost, by running the real election on a
+//! copy of the state without them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

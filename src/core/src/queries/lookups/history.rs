@@ -1,7 +1,7 @@
-//! The history of one node or group: everything that was ever written to it.
+//! Builds the change history of one node or group, and the labels by which users refer to changes.
 //!
-//! Each node stores the list of its groups. Which nodes were added to a group or removed from it is therefore collected
-//! from all documents and merged into the group's own history.
+//! Group membership is stored in each node's group list. The nodes added to or removed from a group are therefore
+//! collected from all documents and merged into the group's own history.
 
 use std::collections::{BTreeMap, BTreeSet};
 

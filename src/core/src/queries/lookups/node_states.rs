@@ -1,4 +1,4 @@
-//! The last known states and the reservations of machines.
+//! Answers queries for the last monitored states and the reservations of nodes.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

@@ -1,6 +1,6 @@
-//! Answers about nodes, groups and managers, computed from a snapshot of a member's state.
+//! Answers queries about nodes, groups and managers from an immutable snapshot of the member's state.
 //!
-//! Taking the snapshot costs the core microseconds. The answer may take seconds if there are a hundred thousand nodes.
+//! Taking the snapshot costs the core microseconds, while an answer about a hundred thousand nodes may take seconds.
 //! The daemon can compute it on any thread, and later writes do not affect it.
 
 use std::borrow::Cow;

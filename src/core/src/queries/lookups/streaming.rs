@@ -1,5 +1,5 @@
-//! Long answers in parts. Each part is created when the caller takes it, so that an answer about a hundred thousand
-//! nodes is never in memory as a whole.
+//! Streams large responses in chunks. Each chunk is built on demand, so a response about a hundred thousand nodes is
+//! never in memory as a whole.
 
 use collective_api::{Refusal, Response, SavedDocument, SavedDocuments};
 use collective_db::ChangeHistory;

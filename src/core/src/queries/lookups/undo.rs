@@ -1,4 +1,4 @@
-//! Undoing a change of a node or group restores what was in force before it. Values that were written since are kept.
+//! Plans the undo of a change to one node or group. It restores the previous values, but keeps values written since.
 
 mod summary;
 mod whole_command;

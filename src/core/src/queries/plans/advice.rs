@@ -1,4 +1,4 @@
-//! Notes on changes that do something else than they may seem to.
+//! Warns about attribute changes that may not do what the user intended, such as clearing a value that is not set.
 
 use collective_api::Target;
 use collective_nodes::attributes::{Assignment, Origin, Owner, Source, effective};

@@ -1,5 +1,5 @@
-//! Groups that nodes join or leave. Each node stores the list of its groups, and a change of such a list also concerns the
-//! groups.
+//! Adds the writes to groups that are needed when nodes join or leave them. Membership itself is stored in each node's
+//! group list.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What must be written when a member has got another name.
+//! Plans the writes that replace references to a member's old name after it is renamed.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Names of new nodes and groups. No node and group may share a name.
+//! Validates the names of new nodes and groups. A node and a group may not share a name.
 
 use collective_api::{ErrorCode, Refusal};
 use collective_nodes::attributes::{Owner, Source, group_exists};

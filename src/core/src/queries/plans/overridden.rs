@@ -1,4 +1,5 @@
-//! Notes on values of a group that do not reach all its nodes: a node's own value wins, and so does that of an earlier group.
+//! Warns when a value set on a group does not apply to all its nodes, because a node's own value or an earlier group
+//! overrides it.
 
 use std::collections::BTreeMap;
 

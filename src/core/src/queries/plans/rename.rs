@@ -1,4 +1,4 @@
-//! Renaming a node or group, with everything that is stored about it.
+//! Plans the rename of a node or group, which moves everything stored under the old name.
 
 use std::collections::BTreeSet;
 

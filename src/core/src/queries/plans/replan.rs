@@ -1,4 +1,4 @@
-//! Plans a request again: what is not as requested, now that this member knows what others wrote (R14).
+//! Plans a write request again after concurrent writes have arrived, to find what still differs from the request (R14).
 
 use collective_api::{ErrorCode, Refusal, Response};
 use collective_db::{Put, RENAMED_FROM, RENAMED_TO, are_same_groups};

@@ -1,4 +1,4 @@
-//! Reservations that people make and end.
+//! Plans the writes that reserve nodes for a user, and that release reservations.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What a restore does beside nodes and groups: the settings that come back, and what does not.
+//! Plans the writes that restore settings, such as shared actions, from a backup.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Which nodes a change affects, and whether the user must confirm it.
+//! Resolves the nodes that a write request affects, and decides whether the user must confirm it.
 
 use std::collections::BTreeSet;
 

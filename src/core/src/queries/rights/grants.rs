@@ -1,4 +1,4 @@
-//! Granting and revoking rights, by a command or from the roles in a dump of Confluent.
+//! Plans the writes that grant and revoke rights, from a command or from the roles in a Confluent dump.
 
 use std::collections::BTreeSet;
 

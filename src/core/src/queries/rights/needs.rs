@@ -1,4 +1,4 @@
-//! Which right each request needs. What its changes need besides is in `writes.rs`.
+//! Authorizes requests: maps each request to the right that it requires. `writes.rs` also checks the resulting changes.
 
 use collective_api::{CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, Target};
 use collective_db::Values;

@@ -1,5 +1,5 @@
-//! Which rights the changes of a request need. They are judged by what is stored before and after them, so it does not
-//! matter whether they come from a command, a file or an undo.
+//! Authorizes the changes that a request would write. The check compares the stored state before and after, so it is
+//! the same whether the changes come from a command, a file or an undo.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! The finding that the number of votes is even: half of them are no majority, so a cut in the middle stops both sides.
+//! The health check for an even number of voters: a partition into equal halves leaves both sides without quorum.
 
 use std::collections::BTreeSet;
 

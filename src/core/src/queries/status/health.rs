@@ -1,4 +1,4 @@
-//! Health findings: problems that need attention, each with its cause and the next command to type.
+//! The health checks of `status`: problems that need attention, each with its cause and a suggested command.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

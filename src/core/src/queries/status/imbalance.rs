@@ -1,5 +1,5 @@
-//! The finding that some members manage far more nodes than others, although the candidates of the nodes would allow an
-//! even spread.
+//! The health check for uneven load: some members manage far more nodes than others, although the nodes' candidate
+//! lists would allow an even spread.
 
 use collective_api::{Health, Standing};
 use collective_types::count::count;

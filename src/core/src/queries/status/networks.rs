@@ -1,4 +1,4 @@
-//! Answers about networks: the addresses of members, dead networks, and one that members should not use.
+//! Network status and health checks: member addresses, network outages, and member traffic on the BMC network.
 
 use std::net::{IpAddr, SocketAddr};
 

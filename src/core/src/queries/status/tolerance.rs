@@ -1,5 +1,5 @@
-//! How many servers may fail, and which nodes have no manager. The work grows with the number of different choices of
-//! candidates, not with that of the nodes.
+//! Computes how many members may fail, and why nodes have no manager. The cost grows with the number of distinct
+//! candidate sets, not with the number of nodes.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

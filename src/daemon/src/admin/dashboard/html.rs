@@ -1,4 +1,4 @@
-//! The page as HTML. Whatever users or other members wrote is text, never markup: `html!` escapes it.
+//! Renders the dashboard as HTML. `html!` escapes all text from users and other members.
 
 use std::collections::BTreeMap;
 

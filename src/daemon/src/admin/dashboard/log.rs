@@ -1,7 +1,8 @@
-//! The latest lines of `collective log` on the page.
+//! The dashboard's section with the latest entries of the audit log (`collective log`), redacted.
 //!
-//! Everybody may read the page, but not the log. So it shows when which command changed which nodes, and how that ended. It
-//! leaves out users, attributes, errors, who asked for secrets, and all arguments but the words for switching.
+//! Everyone may read the dashboard, but not the audit log. So it shows only when which command changed which nodes, and
+//! the outcome. It omits users, attributes, errors, requests for secrets, and all arguments except those for power
+//! control.
 
 use std::time::{Duration, SystemTime};
 

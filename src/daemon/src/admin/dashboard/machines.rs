@@ -1,4 +1,4 @@
-//! The states and reservations of machines on the page. Who made a reservation is left out, as all names of users are.
+//! The dashboard's section with node states and reservations. It omits who made a reservation, like all user names.
 
 use collective_api::{MachineStatus, NodesInState, Reservation, SERVICE_STATE, severity_of_state};
 use collective_types::count::count;

@@ -1,4 +1,4 @@
-//! What is wrong, of servers and machines together, the worst first; and the headline that names it.
+//! The dashboard's headline and its list of member and node problems, most severe first.
 
 use collective_api::{Health, NodesInState, Status, Tolerance};
 use collective_types::count::count;

@@ -1,7 +1,7 @@
-//! "Find a node": by what a pager or a label says. Letter case does not matter.
+//! The dashboard's node search ("Find a node"): a case-insensitive lookup by an identifier from an alert or a label.
 //!
-//! Values must match whole, and only those that identify a machine are searched. A noderange could select nodes by any
-//! attribute, and so tell its value.
+//! Values must match in full, and only attributes that identify a node are searched. Noderanges are not accepted,
+//! because they can select nodes by any attribute and would leak its value.
 
 use std::collections::BTreeSet;
 

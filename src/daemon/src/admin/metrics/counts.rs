@@ -1,4 +1,4 @@
-//! What a member counts and measures while it runs: everything that is not a state.
+//! The Prometheus counters and histograms that the daemon updates while it runs.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! Checks values that depend on others: expressions, and the noderanges of dynamic groups.
+//! Validates values that depend on other values (expressions, and the noderanges of dynamic groups), and rejects
+//! cycles.
 
 use std::rc::Rc;
 use std::sync::Arc;

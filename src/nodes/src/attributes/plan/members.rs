@@ -1,4 +1,4 @@
-//! Sets the nodes of a group. This changes the list of groups of each node.
+//! Plans changes to the nodes of a group, which are stored as changes to each node's group list.
 
 use std::collections::BTreeSet;
 

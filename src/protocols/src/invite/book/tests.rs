@@ -1,4 +1,4 @@
-//! Tests of invitations: who gets in with which token, and what the others learn.
+//! Tests of invitations: which tokens admit a server, and what a failed attempt reveals.
 
 use collective_types::roster::testing::voters;
 

@@ -1,4 +1,4 @@
-//! Tests of a holder with its voters: what it may do, and until when, depending on their answers.
+//! Tests of the lease holder: whether and for how long it may act, depending on the voters' replies.
 
 use collective_types::roster::Change;
 

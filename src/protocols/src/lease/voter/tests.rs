@@ -1,4 +1,4 @@
-//! Tests of a voter: what it grants, confirms and refuses.
+//! Tests of the lease voter: what it grants, confirms and rejects.
 
 use collective_types::roster::Change;
 

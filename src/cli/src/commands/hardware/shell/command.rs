@@ -1,7 +1,7 @@
-//! A command for a shell, with expressions such as `{location.rack}` in it.
+//! Substitutes attribute expressions such as `{location.rack}` into a shell command, without allowing shell injection.
 //!
-//! Braces belong to the shell and to its programs, unless they hold an expression about the node. A value is data: it is
-//! quoted as its place requires. Where that place is not certain, only values that need no quotes are accepted.
+//! Braces are left to the shell and its programs unless they contain an expression about the node. Each value is quoted
+//! for its context. Where the context is uncertain, only values that need no quoting are accepted.
 
 use std::borrow::Cow;
 

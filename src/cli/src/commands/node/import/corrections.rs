@@ -1,4 +1,4 @@
-//! Corrections: what the user says about how to read a file, on the command line or in a file that is used again.
+//! The user's overrides of how an inventory is interpreted, from the command line or from a reusable file.
 
 use std::collections::BTreeMap;
 use std::path::Path;

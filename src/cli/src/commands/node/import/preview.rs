@@ -1,4 +1,4 @@
-//! The reading of an inventory as text, on half a screen.
+//! Formats the preview of an import, mainly its column mapping, to fit on half a screen.
 
 use collective_inventory::{ColumnReading, Inventory, NODE};
 use collective_nodes::schema::is_sealed;

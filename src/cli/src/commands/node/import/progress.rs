@@ -1,4 +1,4 @@
-//! The progress of a long import. A second connection to the daemon is used to count the nodes that are already stored.
+//! Shows the progress of a long import. A second connection to the daemon counts the nodes that are already stored.
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};

@@ -1,4 +1,4 @@
-//! `--prune`: removes the nodes that an inventory no longer has.
+//! `collective node import --prune`: removes the nodes that the inventory no longer lists.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! What a dry run would change, in a few lines: thousands would push the warnings off the terminal.
+//! Condenses the changes of a dry run into a few lines, so that thousands of them do not push the warnings off the
+//! screen.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Renamings whose member died before it had finished.
+//! Tests of renames that a member's crash interrupted.
 
 use collective_db::NAME_FLAG;
 

@@ -1,4 +1,4 @@
-//! Edits of a list beside a member that notes none.
+//! Tests of concurrent group list edits when the other member runs an older release, which records no edit metadata.
 
 use collective_protocols::facts::Facts;
 

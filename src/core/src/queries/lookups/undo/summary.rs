@@ -1,4 +1,4 @@
-//! Says what an undo takes back, and whose change that was.
+//! Summarizes for the user what an undo reverts, and who made that change.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Undoing a change as a whole: everything that one command wrote, to whichever nodes and groups.
+//! Plans the undo of everything that one command wrote, across all nodes and groups that it changed.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
