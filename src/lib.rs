@@ -8,7 +8,7 @@
 #[doc(inline)]
 pub use {
     collective_bmc as bmc, collective_cli as cli, collective_config as config, collective_daemon::actions,
-    collective_net as net, collective_net::gossip, collective_store as store,
+    collective_net as net, collective_net::gossip,
 };
 
 /// Declares deprecated aliases for renamed types.
@@ -67,7 +67,6 @@ pub mod nodes {
 
 /// The deterministic state machine of a member, with its protocols, its database and its API types.
 pub mod proto {
-    pub use collective_api as request;
     pub use collective_core::*;
     pub use collective_protocols::{self as protocols, facts, liveness, message, record};
     pub use collective_types::{identity, planted, quorum, roster, subnet, time};
@@ -93,10 +92,22 @@ pub mod proto {
         renamed!(ToldEvent => HookEvent);
     }
 
+    /// The requests and responses of the local API.
+    pub mod request {
+        pub use collective_api::*;
+        renamed!(ReceiptLine => AuditRecord, ReceiptQuery => AuditQuery, ReceiptSearch<'a> => AuditSearch<'a>);
+    }
+
     #[doc(hidden)]
     pub mod parts {
         renamed!(Parts<'a> => collective_core::view::CoreView<'a>);
     }
+}
+
+/// The persistent state of a member.
+pub mod store {
+    pub use collective_store::*;
+    renamed!(ReceiptLimits => AuditRetention, Receipts => AuditLog);
 }
 
 #[doc(hidden)]

@@ -3,11 +3,11 @@
 
 use std::time::Duration;
 
+use crate::cpu_time::Spent;
 use crate::fault::SECOND;
-use crate::payload;
+use crate::gossip_traffic;
 use crate::runner::{Options, Platform as _, Runner};
 use crate::scenario::Scenario;
-use crate::spent::Spent;
 use crate::world::Cores;
 
 /// The number of voters in a collective that is too large for all members to vote.
@@ -97,7 +97,7 @@ fn gossip_bytes(cores: Cores) -> anyhow::Result<f64> {
     let interval = timing.map_or(500, |timing| u64::from(timing.gossip_interval_ms));
     drop(world);
     drop(cores);
-    payload::idle_bytes(&published, Duration::from_millis(interval), GOSSIPS_FOR)
+    gossip_traffic::idle_bytes(&published, Duration::from_millis(interval), GOSSIPS_FOR)
 }
 
 /// Returns the peak memory use of this process, or 0 where Linux does not report it.

@@ -17,7 +17,7 @@ use crate::scenario::{self, Scenario, Which};
 use crate::shrink::shrink;
 use crate::sweep::{Sweep, run_all, sweep};
 use crate::world::words;
-use crate::{bench, fault, figures, html, model, netns, planted, quic, report, schema, selftest, trace};
+use crate::{bench, failover_times, fault, html, model, netns, planted, quic, report, schema, selftest, trace};
 
 /// The exit code when a command did not see what it requires.
 const NOT_SEEN: u8 = 4;
@@ -330,7 +330,7 @@ fn carry_out(command: Command) -> anyhow::Result<u8> {
         Command::Shrink { case, seed, budget, out } => shrink_one(&case, seed, budget, out.as_deref()),
         Command::Check { trace } => check(&trace),
         Command::Coverage { which, seeds, jobs } => coverage(&which.find()?, seeds, jobs.max(1)),
-        Command::Figures { seeds, jobs, only } => Ok(figures::measure(seeds, jobs.max(1), only.as_deref())),
+        Command::Figures { seeds, jobs, only } => Ok(failover_times::measure(seeds, jobs.max(1), only.as_deref())),
         Command::Bench { members, window, gossip } => {
             let sizes: Vec<_> = members.into_iter().map(usize::from).collect();
             bench::bench(&sizes, window, gossip).map_err(|violation| anyhow!(violation))?;

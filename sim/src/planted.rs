@@ -8,10 +8,10 @@ use anyhow::{Context, ensure};
 use collective_types::planted::{Bug, Planted};
 
 use crate::check::Rule;
+use crate::cpu_time::Spent;
 use crate::quic;
 use crate::run::{Report, run};
 use crate::scenario::{Scenario, find, scenarios};
-use crate::spent::Spent;
 
 /// How to find a bug.
 #[derive(Clone, Debug)]

@@ -7,12 +7,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::check::{Rule, Violation};
+use crate::cpu_time::Spent;
 use crate::fault::MS;
 use crate::runner::probes::Probe;
 use crate::runner::run::Run;
 use crate::runner::{Options, Platform as _, Runner};
 use crate::scenario::{Members, Scenario};
-use crate::spent::Spent;
 use crate::trace::{Head, Line};
 use crate::world::Cores;
 

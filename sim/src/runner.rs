@@ -8,18 +8,18 @@ mod admin;
 mod backup;
 mod clients;
 mod faults;
-#[cfg(test)]
-mod foresight;
 mod joins;
 mod load;
+mod manager_agreement;
 pub(crate) mod probes;
-mod quiet;
 pub(crate) mod run;
 pub(crate) mod services;
 mod shared;
 mod steps;
 pub(crate) mod view;
 mod watch;
+#[cfg(test)]
+mod what_if;
 
 use std::collections::BTreeMap;
 use std::ops::Deref;

@@ -6,11 +6,11 @@ mod gossip;
 mod jobs;
 mod joins;
 mod links;
-mod moved;
 mod notes;
 mod platform;
 mod process;
 mod processors;
+mod renumbering;
 mod restored;
 mod traffic;
 mod watch;
@@ -37,8 +37,8 @@ use answers::PendingRequest;
 use gossip::Received;
 use joins::Join;
 use links::LOOK_EVERY;
-use moved::Addresses;
 pub(crate) use platform::Cores;
+use renumbering::Addresses;
 
 /// An event in the queue. Frequent kinds have their own variants.
 enum Due {

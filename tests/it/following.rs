@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::actions::{manager, script};
 use crate::lab::Lab;
+use crate::power::{lines_of, managed};
 use crate::site::{PATIENCE, Plan, Site, assemble, clean, run, settle, wait_until};
-use crate::switching::{lines_of, managed};
 
 const ADDRESS: &str = "192.0.2.50";
 

@@ -8,8 +8,8 @@ use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
 
 use crate::actions::{action, script};
+use crate::power::at_terminal;
 use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, clean, run, wait_until};
-use crate::switching::at_terminal;
 
 /// Notes each call, waits while its gate is closed, and prints the file `NODE.COMMAND`, or else its last word.
 const BMC: &str = r#"cd "$(dirname "$0")/.."

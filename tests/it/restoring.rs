@@ -2,8 +2,8 @@
 //! commands.
 
 use crate::actions::script;
+use crate::power::at_terminal;
 use crate::site::Site;
-use crate::switching::at_terminal;
 
 fn share_fans(site: &Site, word: &str) {
     let file = site.home().join("fans.toml");

@@ -2,8 +2,8 @@
 
 use std::fs;
 
+use crate::secret_leaks::{expect_no_secret, files_with};
 use crate::site::{PATIENCE, Site, collective, three, wait_until};
-use crate::traces::{expect_no_secret, files_with};
 
 fn revealed(site: &Site, node: &str) -> Option<String> {
     let found = site.run(&["attrib", node, "bmcpass", "--reveal", "-o", "json"]);

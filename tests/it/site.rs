@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::traces::expect_no_secret;
+use crate::secret_leaks::expect_no_secret;
 
 /// The client, as built for these tests.
 pub(crate) const COLLECTIVE: &str = env!("CARGO_BIN_EXE_collective");

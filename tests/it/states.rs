@@ -2,8 +2,8 @@
 
 use crate::actions::{manager, script};
 use crate::metrics::get;
+use crate::power::{lines_of, managed};
 use crate::site::{PATIENCE, Plan, Site, three, wait_until};
-use crate::switching::{lines_of, managed};
 
 /// Shares a hook that appends a line to a file for one kind of event.
 fn tell(site: &Site, kind: &str, line: &str) -> std::path::PathBuf {

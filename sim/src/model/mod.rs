@@ -5,18 +5,18 @@
 //! must find the shortest path to a violation. Otherwise the rule would have no effect, or the model would not cover
 //! it.
 
-mod above;
 mod epochs;
 mod explore;
 mod joiners;
 mod leases;
+mod write_order;
 mod writes;
 
-use above::Above;
 use epochs::Epochs;
 use explore::{Explored, explore};
 use joiners::Joiners;
 use leases::{Bounds, Leases, Ticks, Watch};
+use write_order::Above;
 use writes::Writes;
 
 /// A safety rule, or a part of one, that can be disabled.
@@ -108,7 +108,7 @@ enum Subject {
     Epochs(epochs::Bounds),
     /// The voters of each epoch, one bit each.
     Writes(&'static [u8]),
-    Above(above::Bounds),
+    Above(write_order::Bounds),
     Joiners,
 }
 
@@ -147,7 +147,12 @@ const fn writes(name: &'static str, about: &'static str, rosters: &'static [u8],
     Check { name, about, subject: Subject::Writes(rosters), without }
 }
 
-const fn above(name: &'static str, about: &'static str, bounds: above::Bounds, without: &'static [Rule]) -> Check {
+const fn above(
+    name: &'static str,
+    about: &'static str,
+    bounds: write_order::Bounds,
+    without: &'static [Rule],
+) -> Check {
     Check { name, about, subject: Subject::Above(bounds), without }
 }
 
@@ -187,13 +192,13 @@ const THREE: epochs::Bounds = epochs::Bounds { proposers: 3, rounds: 1, ..RIVALS
 const FOUR: epochs::Bounds = epochs::Bounds { acceptors: 4, ..RIVALS };
 const CRASHES: epochs::Bounds = epochs::Bounds { rounds: 1, saving: 2, crashes: 2, ..RIVALS };
 
-const IN_A_ROW: above::Bounds = above::Bounds { rosters: &[0b111], is_there: false };
-const FOUR_VOTERS: above::Bounds = above::Bounds { rosters: &[0b1111], ..IN_A_ROW };
-const FIVE_VOTERS: above::Bounds = above::Bounds { rosters: &[0b11111], ..IN_A_ROW };
-const THERE: above::Bounds = above::Bounds { is_there: true, ..IN_A_ROW };
+const IN_A_ROW: write_order::Bounds = write_order::Bounds { rosters: &[0b111], is_there: false };
+const FOUR_VOTERS: write_order::Bounds = write_order::Bounds { rosters: &[0b1111], ..IN_A_ROW };
+const FIVE_VOTERS: write_order::Bounds = write_order::Bounds { rosters: &[0b11111], ..IN_A_ROW };
+const THERE: write_order::Bounds = write_order::Bounds { is_there: true, ..IN_A_ROW };
 /// A member that learns is added to three voters, then one of these is removed.
-const LEARNER: above::Bounds = above::Bounds { rosters: &[0b0111, 0b1111, 0b1101], ..IN_A_ROW };
-const THERE_ALREADY: above::Bounds = above::Bounds { is_there: true, ..LEARNER };
+const LEARNER: write_order::Bounds = write_order::Bounds { rosters: &[0b0111, 0b1111, 0b1101], ..IN_A_ROW };
+const THERE_ALREADY: write_order::Bounds = write_order::Bounds { is_there: true, ..LEARNER };
 
 /// The searches with all rules on.
 const CHECKS: &[Check] = &[

@@ -13,9 +13,9 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use super::disk::{Disk, DiskSnapshot};
-use super::home::Writer;
 use super::ledger::Durable;
 use super::process::Process;
+use super::storage::Writer;
 use super::wire::Wire;
 use crate::clock::Clock;
 use crate::fault::Kind;

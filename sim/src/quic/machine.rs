@@ -14,9 +14,9 @@ use quinn::TimeSource;
 
 use super::cluster::Cluster;
 use super::crypto;
-use super::home::SimHome;
 use super::jobs::SimJobs;
 use super::process::Process;
+use super::storage::SimStorage;
 use super::wire::{self, Socket};
 use crate::fault::Network;
 use crate::member::name;
@@ -123,7 +123,7 @@ impl Machine for SimMachine {
     fn home(&self, _: &Config) -> anyhow::Result<Box<dyn Storage>> {
         let disk = self.cluster.lock().sites[self.member].disk.clone();
         let (cluster, process) = (self.cluster.clone(), self.process.clone());
-        Ok(Box::new(SimHome { cluster, member: self.member, process, disk }))
+        Ok(Box::new(SimStorage { cluster, member: self.member, process, disk }))
     }
 
     fn jobs(&self, _: &Config) -> Box<dyn Jobs> {

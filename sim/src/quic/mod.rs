@@ -9,12 +9,12 @@ mod crypto;
 mod disk;
 mod entropy;
 pub(crate) mod handshakes;
-mod home;
 mod jobs;
 mod ledger;
 mod machine;
 mod platform;
 mod process;
+mod storage;
 mod watch;
 mod wire;
 

@@ -19,7 +19,7 @@ use super::process::Process;
 
 /// The storage of one member, opened by one process.
 #[derive(Debug)]
-pub(super) struct SimHome {
+pub(super) struct SimStorage {
     pub(super) cluster: Arc<Cluster>,
     pub(super) member: usize,
     pub(super) process: Process,
@@ -33,7 +33,7 @@ const fn slot(key: Key) -> usize {
     }
 }
 
-impl Storage for SimHome {
+impl Storage for SimStorage {
     fn load_identity(&self, key: Key) -> anyhow::Result<Option<Identity>> {
         Ok(self.disk.identity(slot(key)))
     }

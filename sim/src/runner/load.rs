@@ -5,7 +5,7 @@ use std::time::Duration;
 use collective_api::Request;
 use tokio::task::JoinHandle;
 
-use super::quiet::moves_nothing;
+use super::manager_agreement::moves_nothing;
 use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::check::Rule;
 use crate::fault::{MS, standstill};

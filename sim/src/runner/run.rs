@@ -10,8 +10,8 @@ use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
 use super::joins::PendingCrash;
+use super::manager_agreement::Quiet;
 use super::probes::Probe;
-use super::quiet::Quiet;
 use super::shared::Shared;
 use super::watch::Watched;
 use crate::check::{Checker, Rule, Violation};

@@ -14,13 +14,13 @@ use serde::{Deserialize, Serialize};
 use super::responses::LogSchema;
 pub use changes::{ChangeLine, Outcome};
 pub use merge::Gathered;
-pub use search::{LogFilter, ReceiptQuery, ReceiptSearch};
+pub use search::{AuditQuery, AuditSearch, LogFilter};
 pub use summary::{LineKind, LogLine};
 
 /// One line of a receipt, as members keep it: JSON. Lines with the same `id` belong together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "receipt", rename_all = "kebab-case")]
-pub enum ReceiptLine {
+pub enum AuditRecord {
     /// Written down at a majority before the action begins.
     Begun {
         /// The receipt.
@@ -88,7 +88,7 @@ pub enum ReceiptLine {
     /// Only in answers: a line that holds for several nodes.
     Alike {
         /// The line of one of them.
-        line: Box<ReceiptLine>,
+        line: Box<AuditRecord>,
         /// All of them.
         nodes: Vec<NodeName>,
     },
@@ -104,7 +104,7 @@ pub enum ReceiptLine {
     },
 }
 
-impl ReceiptLine {
+impl AuditRecord {
     /// How the text of a [`Self::Values`] begins.
     pub const VALUES: &str = r#"{"receipt":"values""#;
 
@@ -245,11 +245,11 @@ pub struct LoggedEnd {
 }
 
 /// Joins the lines that members have kept. Most lines are there several times, one from each member.
-fn entries(lines: impl IntoIterator<Item = ReceiptLine>) -> Vec<LogEntry> {
+fn entries(lines: impl IntoIterator<Item = AuditRecord>) -> Vec<LogEntry> {
     let (mut begun, mut ended) = (BTreeMap::new(), BTreeMap::new());
     for line in lines {
         match line {
-            ReceiptLine::Begun { id, at_ms, user, member, manager, action, arguments, nodes } => {
+            AuditRecord::Begun { id, at_ms, user, member, manager, action, arguments, nodes } => {
                 for (token, nodes) in nodes {
                     for node in nodes {
                         let entry = LogEntry {
@@ -267,7 +267,7 @@ fn entries(lines: impl IntoIterator<Item = ReceiptLine>) -> Vec<LogEntry> {
                     }
                 }
             }
-            ReceiptLine::Ended { id, at_ms, node, status, error } => {
+            AuditRecord::Ended { id, at_ms, node, status, error } => {
                 ended.insert((id, node), (at_ms, status, error));
             }
             _ => {}
@@ -286,9 +286,9 @@ fn entries(lines: impl IntoIterator<Item = ReceiptLine>) -> Vec<LogEntry> {
 }
 
 /// Returns the managers of nodes, in the order of time.
-fn managers<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> Vec<LoggedManager> {
+fn managers<'a>(lines: impl IntoIterator<Item = &'a AuditRecord>) -> Vec<LoggedManager> {
     let managers = lines.into_iter().filter_map(|line| match line {
-        ReceiptLine::Manager { at_ms, node, manager, token } => {
+        AuditRecord::Manager { at_ms, node, manager, token } => {
             let (node, manager, token) = (node.clone(), manager.clone(), token.clone());
             Some((*at_ms, LoggedManager { time: time_text(WallTime(*at_ms)), node, manager, token }))
         }
@@ -301,9 +301,9 @@ fn managers<'a>(lines: impl IntoIterator<Item = &'a ReceiptLine>) -> Vec<LoggedM
 
 /// Returns the states of nodes, in the order of time. A new manager notes the first state that it finds, which is listed
 /// only if it is another one.
-fn new_states(lines: &[ReceiptLine]) -> Vec<(u64, &NodeName, &String, &MemberName, &String)> {
+fn new_states(lines: &[AuditRecord]) -> Vec<(u64, &NodeName, &String, &MemberName, &String)> {
     let states = lines.iter().filter_map(|line| match line {
-        ReceiptLine::State { at_ms, node, manager, action, state } => Some((*at_ms, node, action, manager, state)),
+        AuditRecord::State { at_ms, node, manager, action, state } => Some((*at_ms, node, action, manager, state)),
         _ => None,
     });
     let mut states: Vec<_> = states.collect();
@@ -314,7 +314,7 @@ fn new_states(lines: &[ReceiptLine]) -> Vec<(u64, &NodeName, &String, &MemberNam
 }
 
 /// Returns the same for users.
-fn states(lines: &[ReceiptLine]) -> Vec<LoggedState> {
+fn states(lines: &[AuditRecord]) -> Vec<LoggedState> {
     let logged = |(at_ms, node, action, manager, state): (u64, &NodeName, &String, &MemberName, &String)| LoggedState {
         time: time_text(WallTime(at_ms)),
         node: node.clone(),
@@ -333,9 +333,9 @@ mod tests {
         NodeName::new(name).expect("a name")
     }
 
-    fn begun(id: &str, at_ms: u64) -> ReceiptLine {
+    fn begun(id: &str, at_ms: u64) -> AuditRecord {
         let member = || MemberName::new("mgt1").expect("a name");
-        ReceiptLine::Begun {
+        AuditRecord::Begun {
             id: id.to_owned(),
             at_ms,
             user: Some("anna".to_owned()),
@@ -349,7 +349,7 @@ mod tests {
 
     #[test]
     fn a_state_is_listed_when_it_changes_whoever_finds_it() {
-        let found = |at_ms, manager: &str, state: &str| ReceiptLine::State {
+        let found = |at_ms, manager: &str, state: &str| AuditRecord::State {
             at_ms,
             node: node("n1"),
             manager: MemberName::new(manager).expect("a name"),
@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn copies_of_members_become_one_entry_a_node() {
-        let ended = ReceiptLine::Ended {
+        let ended = AuditRecord::Ended {
             id: "a".to_owned(),
             at_ms: 5_000,
             node: node("n1"),
@@ -380,7 +380,7 @@ mod tests {
             expected.map(|(second, node, ended)| (format!("1970-01-01T00:00:{second}Z"), node.to_owned(), ended));
         assert_eq!(all.iter().map(short).collect::<Vec<_>>(), expected);
         assert_eq!(all[0].end.as_ref().map(|end| (end.after_ms, end.status)), Some((4_000, Some(1))));
-        let query = ReceiptQuery { names: Some(["n2".to_owned()].into()), ..ReceiptQuery::default() };
+        let query = AuditQuery { names: Some(["n2".to_owned()].into()), ..AuditQuery::default() };
         assert_eq!(entries(lines.into_iter().filter_map(|line| query.pick(line))).len(), 2);
         assert_eq!(query.pick(ended), None);
     }

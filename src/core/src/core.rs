@@ -50,7 +50,7 @@ use collective_types::time::{Instant, Now};
 use rand_chacha::{ChaCha8Rng, ChaCha20Rng};
 use rand_core::{Rng, SeedableRng};
 
-use crate::calls::questions::Questions;
+use crate::calls::member_queries::MemberQueries;
 use crate::context::{Changed, Context, Outbox};
 use crate::core::audit::ChangeLog;
 use crate::core::batch::{Dirty, EventBatch};
@@ -79,7 +79,7 @@ use crate::view::CoreView;
 pub struct Core {
     pub(super) cx: Context,
     pub(super) peers: Peers,
-    pub(super) questions: Questions,
+    pub(super) questions: MemberQueries,
     pub(super) leases: Leases,
     pub(super) data: Data,
     pub(super) membership: Membership,
@@ -133,7 +133,7 @@ impl Core {
             ownership: Ownership::new(rng),
             actions: Actions::default(),
             states: States::default(),
-            questions: Questions::default(),
+            questions: MemberQueries::default(),
             deferred: Vec::new(),
             blocked_commands: Vec::new(),
             name_lock: NameLock::new(me),
@@ -207,7 +207,7 @@ impl Core {
                 // A frame may still arrive from a key that is no longer on the roster. It is ignored.
                 if let Some(from) = self.cx.roster.by_fingerprint(peer).map(|member| member.id) {
                     if self.peers.on_frame(&mut self.cx, from, &message) {
-                        self.turn.stir_all();
+                        self.turn.mark_all_dirty();
                     }
                     return self.on_message(from, message);
                 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use collective_api::{ActionResult, LoggedEvent, ReceiptQuery, Request, Response};
+use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
 use collective_db::{Actor, Documents, PastChange, Requester, ShardId};
 use collective_nodes::secrets::{self, MemberKey};
 use collective_protocols::epoch::AcceptorState;
@@ -409,7 +409,7 @@ pub enum Work {
         question: Box<Request>,
     },
     /// Print the receipts that this member has kept.
-    ReadReceipts(ReceiptQuery),
+    ReadReceipts(AuditQuery),
 }
 
 impl Work {

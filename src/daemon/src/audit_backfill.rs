@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use collective_api::{LogFilter, Request, Response};
-use collective_store::{ReceiptLimits, Receipts};
+use collective_store::{AuditLog, AuditRetention};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -33,7 +33,7 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) 
             }
             let Some(Response::Status(status)) = ask(&requests, Request::Status, WITHIN).await else { continue };
             pause = LOOK_EVERY.1;
-            let mut receipts = Receipts::in_state_dir(&state_dir, ReceiptLimits::default());
+            let mut receipts = AuditLog::in_state_dir(&state_dir, AuditRetention::default());
             if receipts.has_copied(&status.collective) {
                 continue;
             }

@@ -5,8 +5,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use collective_api::{ChangeLine, ReceiptLine};
-use collective_store::Receipts;
+use collective_api::{AuditRecord, ChangeLine};
+use collective_store::AuditLog;
 use collective_types::roster::Roster;
 
 /// How soon a note is written down.
@@ -14,15 +14,15 @@ const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 
 /// The receipts of a member, with what is still to be written to them.
 #[derive(Debug)]
-pub(super) struct Notes {
-    receipts: Mutex<Receipts>,
+pub(super) struct AuditBuffer {
+    receipts: Mutex<AuditLog>,
     waiting: Mutex<Vec<String>>,
     /// The roster that was in force last.
     roster: Mutex<Option<Roster>>,
 }
 
-impl Notes {
-    pub(super) fn new(receipts: Receipts) -> Arc<Self> {
+impl AuditBuffer {
+    pub(super) fn new(receipts: AuditLog) -> Arc<Self> {
         Arc::new(Self { receipts: Mutex::new(receipts), waiting: Mutex::default(), roster: Mutex::default() })
     }
 
@@ -33,12 +33,12 @@ impl Notes {
             return;
         }
         for line in last.replace(roster.clone()).iter().flat_map(|before| ChangeLine::of_roster(before, roster)) {
-            self.add(|at_ms| ReceiptLine::Change(Box::new(ChangeLine { at_ms, ..line })));
+            self.add(|at_ms| AuditRecord::Change(Box::new(ChangeLine { at_ms, ..line })));
         }
     }
 
     /// Notes something that happened now.
-    pub(super) fn add(self: &Arc<Self>, line: impl FnOnce(u64) -> ReceiptLine) {
+    pub(super) fn add(self: &Arc<Self>, line: impl FnOnce(u64) -> AuditRecord) {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let line = serde_json::to_string(&line(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
@@ -60,7 +60,7 @@ impl Notes {
     }
 
     /// Returns the receipts, with all notes in them. If the disk fails, other findings say so.
-    pub(super) fn receipts(&self) -> MutexGuard<'_, Receipts> {
+    pub(super) fn receipts(&self) -> MutexGuard<'_, AuditLog> {
         let mut receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
         let lines = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
         if !lines.is_empty() {

@@ -43,10 +43,10 @@ use self::batching::Batching;
 use self::history::HistoryWatch;
 use self::hooks::Undecided;
 use self::network::RouteWatch;
-use super::enrol::Enrolled;
+use super::auto_join::Joining;
 use super::handler::PendingRequest;
+use super::join_handshake::Enrolled;
 use super::machine::{Jobs, Machine, Storage, random};
-use super::seeds::Joining;
 use super::state::{self, PendingJoin, State};
 
 /// How many network events may wait for the loop, and how many frames for gossip.
@@ -344,7 +344,7 @@ impl Driver {
                 // Last, so that no lease waits for documents, however many there are.
                 () = tokio::task::yield_now(), if !self.bulk.is_empty() || self.may_write() => self.on_bulk(),
             }
-            self.complete_turn(requests, was_asked);
+            self.complete_batch(requests, was_asked);
             if self.worked >= YIELD_AFTER {
                 // The network runs on this thread. Answers to lease requests would wait for the last event of the queue.
                 self.worked = Duration::ZERO;

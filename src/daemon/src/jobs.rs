@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use collective_api::{ActionResult, ActionSummary, ErrorCode, EventKind, LoggedEvent, ReceiptLine, Refusal};
+use collective_api::{ActionResult, ActionSummary, AuditRecord, ErrorCode, EventKind, LoggedEvent, Refusal};
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::Config;
 use collective_core::event::{Job, JobId, Service, Work};
 use collective_core::hooks::Source;
-use collective_store::{ReceiptLimits, Receipts};
+use collective_store::{AuditLog, AuditRetention};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, millis};
@@ -20,12 +20,12 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::Notify;
 
-use super::audit_events::Notes;
+use super::audit_events::AuditBuffer;
 use super::consoles::Consoles;
 use super::logins::{Login, Logins, Purpose};
 use super::machine::{Done, Jobs, TellService};
 use super::monitoring::Monitors;
-use super::read_only_actions::Look;
+use super::read_only_actions::ReadOnlyAction;
 use crate::actions::{
     self, ActionError, Actions, Authority, Definitions, HookRunner, Hooks, Outcome, Runner, ServiceRunner, Status,
     Stops, Stream,
@@ -51,7 +51,7 @@ pub(super) struct Commands {
     monitors: Arc<Monitors>,
     logins: Logins,
     running: BTreeMap<JobId, Running>,
-    notes: Arc<Notes>,
+    notes: Arc<AuditBuffer>,
     consoles: Arc<Consoles>,
     counts: Arc<Counts>,
     /// The definitions that all members share.
@@ -88,7 +88,7 @@ impl Commands {
             monitors,
             logins: Logins::default(),
             running: BTreeMap::new(),
-            notes: Notes::new(Receipts::in_state_dir(&config.state_dir, ReceiptLimits::default())),
+            notes: AuditBuffer::new(AuditLog::in_state_dir(&config.state_dir, AuditRetention::default())),
             consoles: Consoles::new(&config.state_dir),
             counts,
             shared: Definitions::new(),
@@ -101,11 +101,11 @@ impl Commands {
         let Some(node) = event.node.clone() else { return };
         if let Some(change) = &event.change {
             let (action, state) = (change.monitor.clone(), change.words());
-            self.notes.add(|at_ms| ReceiptLine::State { at_ms, node, manager, action, state });
+            self.notes.add(|at_ms| AuditRecord::State { at_ms, node, manager, action, state });
         } else if event.kind == EventKind::ManagerChanged {
             self.counts.manager_changed(acts);
             let token = if acts { event.token.clone() } else { None };
-            self.notes.add(|at_ms| ReceiptLine::Manager { at_ms, node, manager, token });
+            self.notes.add(|at_ms| AuditRecord::Manager { at_ms, node, manager, token });
         }
     }
 
@@ -303,9 +303,9 @@ impl Jobs for Commands {
         Some(self.consoles.clone())
     }
 
-    fn look(&self, action: &str, arguments: &[String]) -> Option<Look> {
+    fn look(&self, action: &str, arguments: &[String]) -> Option<ReadOnlyAction> {
         let action = Actions::find(&self.actions_dir, &self.shared, action).ok()?;
-        Look::new(action, arguments, &self.runner, &self.counts, self.socket.to_string_lossy().into_owned())
+        ReadOnlyAction::new(action, arguments, &self.runner, &self.counts, self.socket.to_string_lossy().into_owned())
     }
 
     fn forget(&mut self, id: JobId) {

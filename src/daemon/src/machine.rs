@@ -32,7 +32,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 pub use self::interfaces::Interface;
 use super::clock;
 use super::consoles::Consoles;
-use super::files::{self, Found};
+use super::file_scan::{self, Found};
 use super::jobs::Commands;
 use super::monitoring::Monitors;
 use super::persist;
@@ -205,7 +205,7 @@ pub trait Jobs: fmt::Debug + Send + Sync {
     }
 
     /// Returns an action as a member without quorum runs it; none unless it only reads with these arguments.
-    fn look(&self, _action: &str, _arguments: &[String]) -> Option<super::read_only_actions::Look> {
+    fn look(&self, _action: &str, _arguments: &[String]) -> Option<super::read_only_actions::ReadOnlyAction> {
         None
     }
 
@@ -377,7 +377,7 @@ impl Machine for Host {
     }
 
     fn jobs(&self, config: &Config) -> Box<dyn Jobs> {
-        self.found.get_or_init(|| files::watch(config));
+        self.found.get_or_init(|| file_scan::watch(config));
         Box::new(Commands::new(config, self.guard.as_deref(), self.counts.clone(), self.monitors.clone()))
     }
 

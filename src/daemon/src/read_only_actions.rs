@@ -21,7 +21,7 @@ const AT_ONCE: usize = 64;
 
 /// An action that only reads, with its arguments.
 #[derive(Debug)]
-pub struct Look {
+pub struct ReadOnlyAction {
     action: Action,
     arguments: Vec<String>,
     runner: Runner,
@@ -30,7 +30,7 @@ pub struct Look {
     socket: String,
 }
 
-impl Look {
+impl ReadOnlyAction {
     /// Creates a look; none if the action may change anything with these arguments.
     pub(super) fn new(
         action: Action,

@@ -4,7 +4,7 @@
 use collective_nodes::attributes::{self, CollectedRow, Rows, Source, collected_rows};
 use collective_types::name::{GroupName, NodeName};
 
-use super::read::Near;
+use super::read_map::Near;
 use super::{Documents, Entity, PRESENT, PendingView, Row, Values};
 
 impl<'a> attributes::Row<'a> for Row<'a> {

@@ -4,7 +4,7 @@
 //! aborts the process. So this module has its own parser, which accepts only puts and deletes of strings and uses
 //! memory bounded by the size of the change. The change is then re-encoded, and rejected unless the bytes are
 //! identical. So the database only holds changes that Automerge could have written itself. They are applied by
-//! `shard.rs` and `read.rs`.
+//! `shard.rs` and `read_map.rs`.
 //!
 //! The format is that of change chunks in <https://automerge.org/automerge-binary-format-spec/>.
 

@@ -13,7 +13,7 @@ use collective_types::time::WallTime;
 use super::decode::{GENESIS, Op, Parsed};
 use super::key::{ChangeId, Entity, ShardId};
 use super::log::PastChange;
-use super::read::Values;
+use super::read_map::Values;
 use super::requester::Requester;
 use super::shard::Shard;
 use super::shard_history::{ShardHistory, in_seconds};

@@ -9,7 +9,7 @@ use super::StoredSnapshot;
 use super::decode::{Op, OpId};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, Entity, Generation, ShardId};
-use super::read::Values;
+use super::read_map::Values;
 use super::snapshot::Snapshot;
 
 /// What was stored of a document.

@@ -19,7 +19,7 @@ use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId, UNNUMBERED};
 use super::load::{self, actor_of};
 use super::log::{Log, Logged, PastChange, Replaced};
 use super::pending::follow;
-use super::read::Values;
+use super::read_map::Values;
 use super::requester::{Requester, is_about_requester, signed};
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of};
 use super::{DocumentError, Lacking, Missing, NewChange, Put, Received, Rejected, Replaces, Vector};

@@ -15,7 +15,7 @@ use super::history::{ReadHistory, Writing, writings_in};
 use super::internal_keys::REQUESTER;
 use super::key::{Actor, BUCKETS, ChangeId, Entity, ShardId, UNNUMBERED};
 use super::log::{PastChange, Replaced};
-use super::read::Values;
+use super::read_map::Values;
 use super::requester::Requester;
 use super::shard::Shard;
 use super::snapshot::{WrittenValue, changes_of};

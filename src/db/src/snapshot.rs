@@ -19,7 +19,7 @@ use super::PUT_BYTES_MAX;
 use super::decode::{self, GENESIS, Op, OpId, Parsed};
 use super::genesis::GENESIS_DOCUMENT;
 use super::key::{Actor, Entity, ShardId, UNNUMBERED};
-use super::read::Values;
+use super::read_map::Values;
 
 /// The first bytes of a stored snapshot. Documents of Automerge, which earlier releases store, begin otherwise.
 const MAGIC: &[u8; 4] = b"snp1";

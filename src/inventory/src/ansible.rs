@@ -15,7 +15,7 @@ use collective_types::name::NodeName;
 use super::builder::{InventoryBuilder, Severity};
 use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::tree::{Place, Tree, Value};
-use super::{InventoryError, InventoryProblem, OUR_SECTION, exported, fields};
+use super::{InventoryError, InventoryProblem, OUR_SECTION, ansible_reimport, fields};
 
 const META: &str = "_meta";
 /// The fields that a group may have.
@@ -63,8 +63,8 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if the document is not an inventory, or if groups contain one another.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("an Ansible inventory", false);
+pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("an Ansible inventory", false);
     let entries = &match tree.open().into_owned() {
         Value::Map(entries) => entries,
         Value::List(documents) => documents.iter().flat_map(Tree::entries).collect(),
@@ -72,12 +72,12 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(),
     };
     let meta = entries.iter().find(|(name, _)| name == META).map(|(_, meta)| meta);
     let ours = meta.and_then(|meta| meta.get(OUR_SECTION));
-    intake.is_export = ours.is_some();
+    builder.is_export = ours.is_some();
     let names = ours.as_ref().and_then(|ours| ours.get("names"));
-    let real = |kind: &str| names.as_ref().and_then(|names| names.get(kind)).map(|tree| exported::names(&tree));
+    let real = |kind: &str| names.as_ref().and_then(|names| names.get(kind)).map(|tree| ansible_reimport::names(&tree));
     let group_names = real("groups").unwrap_or_default();
     let names = real("variables").unwrap_or_default();
-    let mut reader = Reader { intake, groups: Hierarchy::default(), depth: 0, names };
+    let mut reader = Reader { builder, groups: Hierarchy::default(), depth: 0, names };
     for (name, part) in entries.iter().filter(|(name, _)| name != META) {
         let place = Place::TOP.key(name, part);
         let name = group_names.get(&**name).map_or(&**name, String::as_str);
@@ -96,18 +96,18 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(),
             }
         }
     }
-    let Reader { intake, groups, names, .. } = reader;
+    let Reader { builder, groups, names, .. } = reader;
     let above = Place::TOP.key(META, meta.unwrap_or(tree));
     let variables = meta.and_then(|meta| meta.get("hostvars")).unwrap_or_else(|| tree.with(Value::Nothing));
     let place = above.key("hostvars", &variables);
     let Some(ours) = ours else {
         let is_export = entries.iter().any(|(_, part)| part.get("vars").is_some());
-        read_host_variables(intake, &variables, &place, is_export)?;
-        return groups.join(intake);
+        read_host_variables(builder, &variables, &place, is_export)?;
+        return groups.join(builder);
     };
-    groups.join(intake)?;
-    exported::read_groups(&ours, &Place::TOP.key(OUR_SECTION, &ours), intake);
-    exported::read_hosts((&ours, &names), &variables, &place, intake)
+    groups.join(builder)?;
+    ansible_reimport::read_groups(&ours, &Place::TOP.key(OUR_SECTION, &ours), builder);
+    ansible_reimport::read_hosts((&ours, &names), &variables, &place, builder)
 }
 
 /// Returns whether there are hosts at the top level, each with its variables.
@@ -127,7 +127,7 @@ fn is_host(part: &Tree<'_>) -> bool {
 }
 
 struct Reader<'i> {
-    intake: &'i mut InventoryBuilder,
+    builder: &'i mut InventoryBuilder,
     groups: Hierarchy,
     depth: usize,
     /// The real names of variables, in an export of a collective.
@@ -152,11 +152,11 @@ impl Reader<'_> {
                     match &**field {
                         "hosts" | "children" => self.members(name, field == "hosts", part, &place)?,
                         "vars" => self.group_variables(name, part, &place),
-                        _ => self.intake.leave_out(place, "a group has hosts, children and vars"),
+                        _ => self.builder.leave_out(place, "a group has hosts, children and vars"),
                     }
                 }
             }
-            _ => self.intake.leave_out(place, "a group is expected: hosts, children and vars"),
+            _ => self.builder.leave_out(place, "a group is expected: hosts, children and vars"),
         }
         self.depth -= 1;
         Ok(())
@@ -186,14 +186,14 @@ impl Reader<'_> {
                     let place = place.item(index, item);
                     match item.text() {
                         Some(name) => add(self, &name, None, &place)?,
-                        None => self.intake.leave_out(place, format!("the name of a {kind} is expected")),
+                        None => self.builder.leave_out(place, format!("the name of a {kind} is expected")),
                     }
                 }
             }
             Value::Map(entries) => {
                 entries.iter().try_for_each(|(name, part)| add(self, name, Some(part), &place.key(name, part)))?;
             }
-            _ => self.intake.leave_out(place, format!("a list of {kind}s is expected")),
+            _ => self.builder.leave_out(place, format!("a list of {kind}s is expected")),
         }
         Ok(())
     }
@@ -206,9 +206,9 @@ impl Reader<'_> {
         group: &str,
         place: &Place<'_>,
     ) -> Result<(), InventoryError> {
-        for node in self.intake.hosts(pattern, place)? {
+        for node in self.builder.hosts(pattern, place)? {
             if let Some(variables) = variables {
-                self.intake.variables(&Owner::Node(node.clone()), variables, place);
+                self.builder.variables(&Owner::Node(node.clone()), variables, place);
             }
             self.groups.add_node(group, node);
         }
@@ -220,15 +220,15 @@ impl Reader<'_> {
             return;
         }
         if group == UNGROUPED {
-            return self.intake.leave_out(place, "there is no group for nodes without one");
+            return self.builder.leave_out(place, "there is no group for nodes without one");
         }
         if let Some(priority) = tree.get(GROUP_PRIORITY) {
             let place = place.key(GROUP_PRIORITY, &priority);
-            self.groups.rank(group, &priority.text().unwrap_or_default(), &place, self.intake);
+            self.groups.rank(group, &priority.text().unwrap_or_default(), &place, self.builder);
         }
-        if let Some(group) = self.intake.group(group, place) {
-            let renamed = exported::with_names(tree, &self.names);
-            self.intake.variables(&Owner::Group(group), &renamed, place);
+        if let Some(group) = self.builder.group(group, place) {
+            let renamed = ansible_reimport::with_names(tree, &self.names);
+            self.builder.variables(&Owner::Group(group), &renamed, place);
         }
     }
 }
@@ -236,7 +236,7 @@ impl Reader<'_> {
 /// Reads the variables of hosts, which are most of a listing. It reads one host at a time, so that the listing is never
 /// in memory twice.
 fn read_host_variables(
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
     tree: &Tree<'_>,
     place: &Place<'_>,
     is_export: bool,
@@ -246,16 +246,16 @@ fn read_host_variables(
     let mut shared: Option<BTreeMap<String, String>> = is_export.then(BTreeMap::new);
     for (name, variables) in hosts {
         let place = place.key(name, variables);
-        let Some(node) = intake.node(name, place)? else { continue };
+        let Some(node) = builder.node(name, place)? else { continue };
         keep_shared(&mut shared, variables);
-        intake.variables(&Owner::Node(node), variables, &place);
+        builder.variables(&Owner::Node(node), variables, &place);
     }
     // `--list` copies the variables of groups into every host, where they would hide later changes to the group.
     if let (true, Some((name, _))) = (hosts.len() > 1, shared.as_ref().and_then(BTreeMap::first_key_value)) {
         let message = format!(
             "{name} is the same for every host: if a group says it, print the inventory with `ansible-inventory --list --export`, or later changes of the group will not reach its nodes"
         );
-        intake.report(Severity::Note, place, message);
+        builder.report(Severity::Note, place, message);
     }
     Ok(())
 }

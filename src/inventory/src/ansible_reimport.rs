@@ -32,18 +32,18 @@ pub fn ansible_host<'v>(value: impl Fn(&str) -> Option<&'v str>) -> Option<&'v s
 
 /// Reads the section's groups: attributes that Ansible's variables cannot hold. A variable of the same name was added
 /// to the file, and counts.
-pub(super) fn read_groups(section: &Tree<'_>, place: &Place<'_>, intake: &mut InventoryBuilder) {
+pub(super) fn read_groups(section: &Tree<'_>, place: &Place<'_>, builder: &mut InventoryBuilder) {
     let Some(groups) = section.get("groups") else { return };
     for (name, tree) in groups.entries() {
         // A group that was taken out of the file is not imported.
-        let is_there = |group: &GroupName| group.as_str() == EVERYTHING || intake.plan.groups.contains(group);
+        let is_there = |group: &GroupName| group.as_str() == EVERYTHING || builder.plan.groups.contains(group);
         let Some(group) = GroupName::new(&name).ok().filter(is_there) else { continue };
         let owner = Owner::Group(group);
         for (attribute, typed) in tree.entries() {
             if let Some(typed) = typed.text()
-                && intake.plan.value_of(&owner, &attribute).is_none()
+                && builder.plan.value_of(&owner, &attribute).is_none()
             {
-                intake.set(&owner, &attribute, Some(&attribute), &typed, place.key(&attribute, &tree));
+                builder.set(&owner, &attribute, Some(&attribute), &typed, place.key(&attribute, &tree));
             }
         }
     }
@@ -57,20 +57,20 @@ pub(super) fn read_hosts(
     (section, names): (&Tree<'_>, &BTreeMap<String, String>),
     variables: &Tree<'_>,
     place: &Place<'_>,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) -> Result<(), InventoryError> {
     let hosts = section.get("hosts").map(|hosts| hosts.entries()).unwrap_or_default();
     let hosts: BTreeMap<&str, &Tree<'_>> = hosts.iter().map(|(name, tree)| (&**name, tree)).collect();
     for (name, variables) in variables.entries() {
         let place = place.key(&name, &variables);
-        let Some(node) = intake.node(&name, place)? else { continue };
+        let Some(node) = builder.node(&name, place)? else { continue };
         let ours = hosts.get(&*name).map(|tree| tree.entries()).unwrap_or_default();
         let ours: BTreeMap<&str, String> =
             ours.iter().filter_map(|(name, tree)| Some((&**name, tree.text()?.into_owned()))).collect();
         if let Some(order) = ours.get(GROUPS) {
-            intake.rank_groups(&node, &order.split(',').collect::<Vec<_>>());
+            builder.rank_groups(&node, &order.split(',').collect::<Vec<_>>());
         }
-        read_host(&node, &ours, &with_names(&variables, names), &place, intake);
+        read_host(&node, &ours, &with_names(&variables, names), &place, builder);
     }
     Ok(())
 }
@@ -81,7 +81,7 @@ fn read_host(
     ours: &BTreeMap<&str, String>,
     variables: &Tree<'_>,
     place: &Place<'_>,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) {
     let owner = Owner::Node(node.clone());
     let mut reached_at = None;
@@ -91,16 +91,16 @@ fn read_host(
             Some(address) if name == REACHED_AT => reached_at = Some(address),
             // A variable has a value, not an expression.
             Some(value) if !schema::is_sealed(&name) => {
-                intake.variable(&owner, &name, &Expression::literal(value.into_owned()), place);
+                builder.variable(&owner, &name, &Expression::literal(value.into_owned()), place);
             }
-            _ => intake.value(&owner, &name, &tree, &place),
+            _ => builder.value(&owner, &name, &tree, &place),
         }
     }
     let typed = ours.iter().filter(|(name, typed)| **name != GROUPS && schema::check_value(name, typed).is_ok());
     let typed = typed.filter_map(|(name, typed)| Some((AttributeName::new(name).ok()?, typed.clone())));
     let mut own: BTreeMap<AttributeName, String> = typed.collect();
-    let mut said = intake.plan.assignments.remove(&owner).unwrap_or_default();
-    let plan = &intake.plan;
+    let mut said = builder.plan.assignments.remove(&owner).unwrap_or_default();
+    let plan = &builder.plan;
     let groups = plan.nodes.get(node).map_or(&[][..], Vec::as_slice);
     let list = groups.iter().map(GroupName::as_str).collect::<Vec<_>>().join(",");
     let kept = Kept { plan, node, groups: &list, own: &own };
@@ -119,9 +119,9 @@ fn read_host(
     leave_repeated(&kept, node, groups, &mut said, &|_, secret| Some(secret.to_owned()));
     own.retain(|name, _| !gone.contains(name));
     own.extend(said);
-    intake.plan.assignments.extend((!own.is_empty()).then(|| (owner.clone(), own.into_iter().collect())));
+    builder.plan.assignments.extend((!own.is_empty()).then(|| (owner.clone(), own.into_iter().collect())));
     if let Some(address) = reached_at {
-        intake.variable(&owner, REACHED_AT, &address, place);
+        builder.variable(&owner, REACHED_AT, &address, place);
     }
 }
 

@@ -66,13 +66,13 @@ pub(super) fn of_cards(table: &Table<'_>) -> Option<usize> {
 ///
 /// # Errors
 /// [`InventoryError`] with the names of the columns if there is none.
-pub(super) fn naming(table: &mut Table<'_>, intake: &mut InventoryBuilder) -> Result<usize, InventoryError> {
+pub(super) fn naming(table: &mut Table<'_>, builder: &mut InventoryBuilder) -> Result<usize, InventoryError> {
     let (names, samples, cards) = (&table.names, samples(table), of_cards(table));
-    if let Some(told) = names.iter().position(|name| intake.reading.told(name) == Some(NODE)) {
-        intake.explain(&names[told], "as you said".to_owned(), false);
+    if let Some(told) = names.iter().position(|name| builder.reading.told(name) == Some(NODE)) {
+        builder.explain(&names[told], "as you said".to_owned(), false);
         return Ok(told);
     }
-    let free = || (0..names.len()).filter(|at| intake.reading.told(&names[*at]).is_none());
+    let free = || (0..names.len()).filter(|at| builder.reading.told(&names[*at]).is_none());
     // Beside virtual machines, such a column says where they run.
     let is_place = |at: usize| ["node", "host", "server"].contains(&&*fields::plain(&names[at]));
     let has_guests =
@@ -133,7 +133,7 @@ pub(super) fn naming(table: &mut Table<'_>, intake: &mut InventoryBuilder) -> Re
         _ if !has_own(best) => ("by its name, though its values repeat".to_owned(), true),
         _ => ("by its name".to_owned(), false),
     };
-    intake.explain(&names[best], why, is_guess);
+    builder.explain(&names[best], why, is_guess);
     let same: Vec<usize> = ranked
         .iter()
         .filter(|(rank, at)| *rank < FAR && are_apart(&samples[*at], &samples[best]))
@@ -162,10 +162,10 @@ fn is_unnamed(name: &str) -> bool {
 }
 
 /// Returns where each column goes: where the user, the format or its name says, or else its values.
-pub(super) fn destinations(table: &Table<'_>, naming: usize, intake: &mut InventoryBuilder) -> Vec<Column> {
+pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut InventoryBuilder) -> Vec<Column> {
     let samples = samples(table);
     let column = |(name, sample): (&String, &Vec<(usize, &str)>)| {
-        let known = intake.name(name);
+        let known = builder.name(name);
         let of_format = table.format.unwrap_or_default().iter().find(|(other, _)| other == name).map(|(_, to)| *to);
         let told = known.told.as_deref().filter(|to| *to != NODE);
         let own = known.own.as_deref().filter(|own| *own != GROUPS && told.is_none());
@@ -197,7 +197,7 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, intake: &mut Invent
         if let Some(to) = guess
             && !table.rows.iter().any(|row| row.is_part && !row.text(at).is_empty())
         {
-            intake.explain(
+            builder.explain(
                 name,
                 format!("its values are {}addresses", if to == HWADDR { "hardware " } else { "" }),
                 true,

@@ -43,47 +43,47 @@ const SECRET_PARTS: [&str; 3] = ["cryptvalue", "hashvalue", "grubhashvalue"];
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("a dump of Confluent", false);
-    let (ours, key) = (tree.get(OUR_SECTION), intake.reading.key.clone());
+pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("a dump of Confluent", false);
+    let (ours, key) = (tree.get(OUR_SECTION), builder.reading.key.clone());
     let key = key.as_ref();
-    (intake.has_own_all, intake.is_export) = (true, ours.is_some());
-    let take_groups = |tree: &Tree<'_>, intake: &mut InventoryBuilder| {
+    (builder.has_own_all, builder.is_export) = (true, ours.is_some());
+    let take_groups = |tree: &Tree<'_>, builder: &mut InventoryBuilder| {
         each(tree, "nodegroups", |name, tree, place| {
-            if let Some(group) = intake.group(name, place) {
-                take_attributes(&Owner::Group(group), tree, key, place, intake);
+            if let Some(group) = builder.group(name, place) {
+                take_attributes(&Owner::Group(group), tree, key, place, builder);
             }
             Ok(())
         })
     };
-    take_groups(tree, intake)?;
+    take_groups(tree, builder)?;
     each(tree, "nodes", |name, tree, place| {
-        let Some(node) = intake.node(name, place)? else { return Ok(()) };
+        let Some(node) = builder.node(name, place)? else { return Ok(()) };
         // They are in order of precedence.
         let names: Vec<_> = tree.get(GROUPS).iter().flat_map(Tree::items).filter_map(|item| item.text()).collect();
         if names.iter().position(|group| group == EVERYTHING).is_some_and(|at| at + 1 < names.len()) {
             let message = format!("the group {EVERYTHING} stands before others; here it always comes last");
-            intake.report(Severity::Note, place, message);
+            builder.report(Severity::Note, place, message);
         }
         for group in names {
-            if let Some(known) = GroupName::new(&group).ok().filter(|known| intake.plan.groups.contains(known)) {
-                intake.join(&node, &known);
+            if let Some(known) = GroupName::new(&group).ok().filter(|known| builder.plan.groups.contains(known)) {
+                builder.join(&node, &known);
             } else if group != EVERYTHING {
-                intake.report(
+                builder.report(
                     Severity::Misfit,
                     place,
                     format!("left out of {group}: there is no such group in the dump"),
                 );
             }
         }
-        take_attributes(&Owner::Node(node), tree, key, place, intake);
+        take_attributes(&Owner::Node(node), tree, key, place, builder);
         Ok(())
     })?;
     if let Some(ours) = ours {
-        take_groups(&ours, intake)?;
+        take_groups(&ours, builder)?;
         each(&ours, "nodes", |name, tree, place| {
-            if let Some(node) = intake.node(name, place)? {
-                take_attributes(&Owner::Node(node), tree, key, place, intake);
+            if let Some(node) = builder.node(name, place)? {
+                take_attributes(&Owner::Node(node), tree, key, place, builder);
             }
             Ok(())
         })?;
@@ -92,7 +92,7 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(),
         each(tree, section, |name, tree, _| {
             // Confluent takes somebody without a role for an administrator. That is too much to be guessed.
             let role = tree.get("role").and_then(|role| role.text()).map_or_else(|| "(none)".to_owned(), String::from);
-            intake.plan.roles.push(UserRole { name: name.to_owned(), is_group, role });
+            builder.plan.roles.push(UserRole { name: name.to_owned(), is_group, role });
             Ok(())
         })?;
     }
@@ -116,7 +116,7 @@ fn take_attributes(
     tree: &Tree<'_>,
     key: Option<&DumpKey>,
     place: &Place<'_>,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) {
     for (name, tree) in
         tree.entries().iter().filter(|(name, _)| !matches!(&**name, GROUPS | "nodes" | "_expressionkeys"))
@@ -128,9 +128,9 @@ fn take_attributes(
         if schema::is_sealed(name) || is_redacted || SECRET_PARTS.iter().any(|part| tree.get(part).is_some()) {
             match secret(name, tree, key) {
                 // An empty value hides those of the groups. There is nothing to seal.
-                Ok(value) if value.is_empty() => intake.set(owner, name, Some(name), "", place),
-                Ok(value) => intake.keep_secret(owner, name, Some(name), &value, &place),
-                Err(why) => intake.leave_secret(name, why, place),
+                Ok(value) if value.is_empty() => builder.set(owner, name, Some(name), "", place),
+                Ok(value) => builder.keep_secret(owner, name, Some(name), &value, &place),
+                Err(why) => builder.leave_secret(name, why, place),
             }
             continue;
         }
@@ -138,35 +138,35 @@ fn take_attributes(
         let value = text("value").or_else(|| tree.text().map(|text| text.into_owned()));
         let value = match (text("expression"), value) {
             (Some(expression), value) => match Expression::parse(&expression) {
-                Ok(_) if intake.name(name).told.is_some() => expression,
+                Ok(_) if builder.name(name).told.is_some() => expression,
                 // It cannot be a secret, because every node may have another value.
                 Ok(_) => {
-                    intake.store(owner, name, Some(name), &expression, &place);
+                    builder.store(owner, name, Some(name), &expression, &place);
                     continue;
                 }
                 Err(error) => {
                     let shown = value.unwrap_or_default();
                     let why = format!("{name}: the expression {expression:?} cannot be read here: {}", error.problem);
-                    intake.report(Severity::Misfit, place, format!("{why}; kept as it was: {shown:?}"));
+                    builder.report(Severity::Misfit, place, format!("{why}; kept as it was: {shown:?}"));
                     shown
                 }
             },
             (None, Some(value)) if name == NODERANGE => match noderange::parse(&value) {
                 Ok(_) => value,
                 Err(error) => {
-                    intake.report(Severity::Misfit, place, format!("{name}: left out: {}", error.problem));
+                    builder.report(Severity::Misfit, place, format!("{name}: left out: {}", error.problem));
                     continue;
                 }
             },
-            (None, Some(value)) if intake.is_secret(name, Some(name), &value) => value,
+            (None, Some(value)) if builder.is_secret(name, Some(name), &value) => value,
             (None, Some(value)) => Expression::literal(value),
             (None, None) => {
                 let message = format!("{name}: left out: it has neither a value nor an expression");
-                intake.report(Severity::Misfit, place, message);
+                builder.report(Severity::Misfit, place, message);
                 continue;
             }
         };
-        intake.set(owner, name, Some(name), &value, place);
+        builder.set(owner, name, Some(name), &value, place);
     }
 }
 

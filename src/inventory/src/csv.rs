@@ -36,8 +36,8 @@ pub(super) fn recognise(text: &str, reading: &Reading) -> Option<(Split, usize)>
 ///
 /// # Errors
 /// [`InventoryError`] with the line where the text cannot be read as a table.
-pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("a table", true);
+pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("a table", true);
     // An export of RackTables has no header: `OBJECT;SERVER;name;label;asset number;...`.
     if text.trim_start().starts_with("OBJECT;") {
         let mut table = Table::of_format(&[]);
@@ -48,9 +48,9 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
                 ["objecttype", "name", "label", "asset"].into_iter().zip(cells[1..].iter().map(|cell| cell.trim())),
             );
         }
-        return table.read(intake);
+        return table.read(builder);
     }
-    let Some((split, _)) = recognise(text, &intake.reading) else {
+    let Some((split, _)) = recognise(text, &builder.reading) else {
         return Err(refuse(
             "line 1",
             "no column of the header names the nodes: say which one does with --column 'NAME=node'",
@@ -61,11 +61,11 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
         let cause = "the quote that begins here does not end; a quote within a cell is written twice";
         return Err(refuse(format!("line {line}"), cause));
     }
-    let above = &lines[..grid::header(&lines, &intake.reading).map_or(0, |(at, _)| at)];
+    let above = &lines[..grid::header(&lines, &builder.reading).map_or(0, |(at, _)| at)];
     for (line, _) in above.iter().filter(|(_, cells)| grid::filled(cells).count() > 1) {
-        intake.leave_out(format_args!("line {line}"), "it stands above the header");
+        builder.leave_out(format_args!("line {line}"), "it stands above the header");
     }
-    grid::read(grid::tables(lines, "line", intake)?, intake)
+    grid::read(grid::tables(lines, "line", builder)?, builder)
 }
 
 /// Returns the separator that the first line names, as Excel's `sep=;` does.

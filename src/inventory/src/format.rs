@@ -31,27 +31,27 @@ const MARKED: [(Mark, Reader); 6] = [
 ///
 /// # Errors
 /// [`InventoryError`] if the text is damaged, or its format is unknown.
-pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    match intake.reading.format {
+pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    match builder.reading.format {
         Some(FileFormat::Ansible) => match structure(text)? {
-            Some(tree) if tree.is_list() && !ansible::is_one(&tree) => record_search::read(&tree, intake),
-            Some(tree) => ansible::read(&tree, intake),
-            None => ini::read(text, intake),
+            Some(tree) if tree.is_list() && !ansible::is_one(&tree) => record_search::read(&tree, builder),
+            Some(tree) => ansible::read(&tree, builder),
+            None => ini::read(text, builder),
         },
-        Some(FileFormat::Confluent) if looks_like_attributes(text) => lists::read_attributes(text, intake),
-        Some(FileFormat::Confluent) => confluent::read(&structure(text)?.ok_or_else(|| unknown(text))?, intake),
-        Some(FileFormat::Clustershell) if has_nested_yaml(text) => lists::read_sources(&Tree::yaml(text)?, intake),
-        Some(FileFormat::Clustershell) => lists::read_groups(text, intake),
-        Some(FileFormat::Xcat) => xcat::read(text, intake),
-        Some(FileFormat::Hosts) => lists::read_hosts(text, intake),
-        Some(FileFormat::Names) => lists::read_names(text, intake),
-        Some(FileFormat::Genders) => lists::read_genders(text, intake),
-        Some(FileFormat::Csv | FileFormat::Excel) => csv::read(text, intake),
-        None => guess(text, intake),
+        Some(FileFormat::Confluent) if looks_like_attributes(text) => lists::read_attributes(text, builder),
+        Some(FileFormat::Confluent) => confluent::read(&structure(text)?.ok_or_else(|| unknown(text))?, builder),
+        Some(FileFormat::Clustershell) if has_nested_yaml(text) => lists::read_sources(&Tree::yaml(text)?, builder),
+        Some(FileFormat::Clustershell) => lists::read_groups(text, builder),
+        Some(FileFormat::Xcat) => xcat::read(text, builder),
+        Some(FileFormat::Hosts) => lists::read_hosts(text, builder),
+        Some(FileFormat::Names) => lists::read_names(text, builder),
+        Some(FileFormat::Genders) => lists::read_genders(text, builder),
+        Some(FileFormat::Csv | FileFormat::Excel) => csv::read(text, builder),
+        None => guess(text, builder),
     }
 }
 
-fn guess(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
+fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     let Some((_, first)) = lists::lines(text).find(|(_, line)| !line.starts_with("//")) else {
         return Err(refuse("", "there is nothing in it but blanks and comments"));
     };
@@ -59,46 +59,46 @@ fn guess(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError
     if first.starts_with('<') && !first.starts_with("<<") {
         return Err(markup(text));
     }
-    if intake.reading.file.as_deref().and_then(|file| file.rsplit(['/', '\\']).next()) == Some("genders") {
-        return lists::read_genders(text, intake);
+    if builder.reading.file.as_deref().and_then(|file| file.rsplit(['/', '\\']).next()) == Some("genders") {
+        return lists::read_genders(text, builder);
     }
     if let Some((_, read)) = MARKED.iter().find(|(is_one, _)| is_one(text)) {
-        return read(text, intake);
+        return read(text, builder);
     }
     let all = |is_so: &dyn Fn(&str) -> bool| lists::lines(text).all(|(_, line)| is_so(line));
     let is_json =
         first.starts_with('{') || is_json_list(first) || first.starts_with('[') && ini::section(first).is_none();
     let is_ini = text.lines().any(|line| ini::section(line.trim()).is_some());
-    let table = if is_json || is_ini { None } else { csv::recognise(text, &intake.reading) };
+    let table = if is_json || is_ini { None } else { csv::recognise(text, &builder.reading) };
     if !is_json && !is_ini {
-        if all(&is_group) && intake.reading.part.is_none() {
-            return if has_nodeset(text) { lists::read_groups(text, intake) } else { Err(ambiguous()) };
+        if all(&is_group) && builder.reading.part.is_none() {
+            return if has_nodeset(text) { lists::read_groups(text, builder) } else { Err(ambiguous()) };
         }
         // One known word among blanks may be a node or a keyword.
         if table.is_some_and(|(split, known)| known > usize::from(matches!(split, Split::Aligned(_))))
             || text.starts_with("OBJECT;")
         {
-            return csv::read(text, intake);
+            return csv::read(text, builder);
         }
-        if is_mostly_hosts(text) && !intake.reading.columns.keys().any(|name| name.parse::<u8>().is_ok()) {
-            return lists::read_hosts(text, intake);
+        if is_mostly_hosts(text) && !builder.reading.columns.keys().any(|name| name.parse::<u8>().is_ok()) {
+            return lists::read_hosts(text, builder);
         }
     }
     if let Some(tree) = structure(text)? {
-        return read_document(&tree, text, intake);
+        return read_document(&tree, text, builder);
     }
     if is_ini {
-        return ini::read(text, intake);
+        return ini::read(text, builder);
     }
-    if table.is_some() && intake.reading.names_nodes() {
-        return csv::read(text, intake);
+    if table.is_some() && builder.reading.names_nodes() {
+        return csv::read(text, builder);
     }
     let is_name = |line: &str| {
         !line.contains(|sign: char| sign.is_whitespace() || matches!(sign, '=' | ';' | '|'))
             && (!line.trim_end_matches(',').contains(',') || line.contains('['))
     };
     if all(&is_name) {
-        return lists::read_names(text, intake);
+        return lists::read_names(text, builder);
     }
     if let Some(keywords) = keywords(text)
         && (table.is_none_or(|(_, known)| known == 0) || text.contains(['=', '{']))
@@ -115,7 +115,7 @@ fn guess(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError
     // `n1 rack=r1` means the same in Ansible's INI and in genders.
     if !has_list && all(&|line| second(line).is_some_and(|rest| rest.split_whitespace().all(|word| word.contains('='))))
     {
-        return ini::read(text, intake);
+        return ini::read(text, builder);
     }
     // The first line of a table without known columns could also be a node, but the names of nodes have numbers, and
     // tables have no values with names.
@@ -123,34 +123,34 @@ fn guess(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError
     let is_node = node.contains(char::is_numeric) && node.contains(char::is_alphabetic) || text.contains('=');
     let is_gender = |rest: String| !rest.contains([' ', '\t', ';']) && (rest.contains('=') || !rest.contains(':'));
     if has_list || is_node && all(&|line| second(line).is_some_and(is_gender)) {
-        if intake.reading.file.as_deref().is_none_or(|file| !file.contains("genders")) {
-            intake
+        if builder.reading.file.as_deref().is_none_or(|file| !file.contains("genders")) {
+            builder
                 .plan
                 .guesses
                 .push("genders: a node, then its groups and attributes; --format names another format".to_owned());
         }
-        return lists::read_genders(text, intake);
+        return lists::read_genders(text, builder);
     }
-    if table.is_some() { csv::read(text, intake) } else { Err(odd_name(text).unwrap_or_else(|| unknown(text))) }
+    if table.is_some() { csv::read(text, builder) } else { Err(odd_name(text).unwrap_or_else(|| unknown(text))) }
 }
 
 /// Reads JSON or YAML. What the user says about its columns or parts makes it a list of records.
-fn read_document(tree: &Tree<'_>, text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    if intake.reading.part.is_some() || intake.reading.names_nodes() {
-        return record_search::read(tree, intake);
+fn read_document(tree: &Tree<'_>, text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    if builder.reading.part.is_some() || builder.reading.names_nodes() {
+        return record_search::read(tree, builder);
     }
     confluent::refuse_other_files(tree)?;
     refuse_columns(tree)?;
     if !tree.is_json() && is_sources(tree) && !ansible::has_hosts(tree) {
-        if has_nodeset(text) { lists::read_sources(tree, intake) } else { Err(ambiguous()) }
+        if has_nodeset(text) { lists::read_sources(tree, builder) } else { Err(ambiguous()) }
     } else if warewulf::is_one(tree) {
-        warewulf::read(tree, intake)
+        warewulf::read(tree, builder)
     } else if confluent::is_dump(tree) {
-        confluent::read(tree, intake)
+        confluent::read(tree, builder)
     } else if ansible::is_one(tree) {
-        ansible::read(tree, intake)
+        ansible::read(tree, builder)
     } else {
-        record_search::read(tree, intake)
+        record_search::read(tree, builder)
     }
 }
 

@@ -68,22 +68,22 @@ fn is_row(cells: &[String], below: &[String]) -> bool {
 pub(super) fn tables(
     lines: Vec<Line>,
     word: &str,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) -> Result<Vec<Table<'static>>, InventoryError> {
-    let Some((at, known)) = header(&lines, &intake.reading) else { return Ok(Vec::new()) };
+    let Some((at, known)) = header(&lines, &builder.reading) else { return Ok(Vec::new()) };
     let below = lines.get(at + 1).map_or(&[][..], |(_, cells)| cells);
     let is_turned = |cell: &String| fields::column(cell).is_some_and(|to| to != NODE);
-    if known == 1 && below.len() > 1 && below.first().is_some_and(is_turned) && !intake.reading.names_nodes() {
+    if known == 1 && below.len() > 1 && below.first().is_some_and(is_turned) && !builder.reading.names_nodes() {
         let cause = "the table has a column for each node: swap its rows and columns, so that each node has a row";
         return Err(refuse(format!("{word} {}", lines[at].0), cause));
     }
-    let is_numbered = intake.reading.columns.iter().any(|(name, to)| to == NODE && name.parse::<u8>().is_ok());
+    let is_numbered = builder.reading.columns.iter().any(|(name, to)| to == NODE && name.parse::<u8>().is_ok());
     let has_header =
         known > 0 || (!is_numbered || filled(&lines[at].1).any(fields::is_known)) && !is_row(&lines[at].1, below);
     if !has_header && !is_numbered {
-        intake.plan.guesses.push("the table has no header, so its columns have numbers".to_owned());
+        builder.plan.guesses.push("the table has no header, so its columns have numbers".to_owned());
     }
-    let numbers: Vec<usize> = intake.reading.columns.keys().filter_map(|name| name.parse().ok()).collect();
+    let numbers: Vec<usize> = builder.reading.columns.keys().filter_map(|name| name.parse().ok()).collect();
     let begin = |(number, cells): &Line| {
         let is_meant = |at: usize| numbers.contains(&at) && !filled(cells).any(|cell| cell == at.to_string());
         let name = |(at, cell): (usize, &String)| match cell.trim() {
@@ -107,7 +107,7 @@ pub(super) fn tables(
             has_header && *cells == *heading
                 || xcat::is_header(cells)
                 || column.and_then(|at| cells.get(at)).is_some_and(|cell| fields::is_known(cell.trim()))
-                    && score(cells, &intake.reading) * 2 > filled(cells).count()
+                    && score(cells, &builder.reading) * 2 > filled(cells).count()
                     && filled(cells).any(is_about_nodes)
         };
         let (place, cells) = (format!("{word} {}", line.0), &line.1);
@@ -119,12 +119,12 @@ pub(super) fn tables(
             tables.push(std::mem::replace(&mut table, begin(&line)));
             (column, as_written, heading) = (naming(cells), Vec::new(), line.1);
         } else if is_sum(cells) {
-            intake.report(Severity::Note, place, "left out: it is a sum, not a node".to_owned());
+            builder.report(Severity::Note, place, "left out: it is a sum, not a node".to_owned());
         } else {
             table.names.extend((table.names.len()..cells.len()).map(|at| format!("column {}", at + 1)));
             // Passwords, and what a collective exported, stay as they are written.
             as_written.extend(table.names[as_written.len()..].iter().map(|name| {
-                let to = intake.reading.told(name).or_else(|| fields::column(name));
+                let to = builder.reading.told(name).or_else(|| fields::column(name));
                 fields::own(name).is_some() || secrets::is_secret_name(name) || to.is_some_and(schema::is_sealed)
             }));
             let cells =
@@ -158,20 +158,20 @@ fn is_sum(cells: &[String]) -> bool {
 ///
 /// # Errors
 /// As [`Table::read`].
-pub(super) fn read(mut tables: Vec<Table<'_>>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
+pub(super) fn read(mut tables: Vec<Table<'_>>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     // Among those of xCAT, the table with the groups tells what is a group in the others.
     tables.sort_by_key(|table| !(xcat::is_header(&table.names) && xcat::has_groups(table)));
-    let is_naming = |name: &String| fields::rank(name).is_some() || intake.reading.told(name) == Some(NODE);
+    let is_naming = |name: &String| fields::rank(name).is_some() || builder.reading.told(name) == Some(NODE);
     let mut are_read: Vec<bool> = tables.iter().map(|table| table.names.iter().any(is_naming)).collect();
     if let (false, Some(first)) = (are_read.contains(&true), are_read.first_mut()) {
         *first = true;
     }
     for (mut table, is_read) in tables.into_iter().zip(are_read) {
         if is_read {
-            xcat::adjust(&mut table, intake);
-            table.read(intake)?;
+            xcat::adjust(&mut table, builder);
+            table.read(builder)?;
         } else {
-            intake.report(Severity::Note, table.place, "left out: this table is not about nodes".to_owned());
+            builder.report(Severity::Note, table.place, "left out: this table is not about nodes".to_owned());
         }
     }
     Ok(())

@@ -65,13 +65,13 @@ impl Hierarchy {
         group: &str,
         priority: &str,
         place: &dyn std::fmt::Display,
-        intake: &mut InventoryBuilder,
+        builder: &mut InventoryBuilder,
     ) {
         match (self.groups.get_mut(group), priority.trim().parse()) {
             (Some(members), Ok(priority)) => members.priority = Some(priority),
             _ => {
                 let message = format!("{GROUP_PRIORITY}: left out: {priority:?} is not a whole number");
-                intake.report(Severity::Misfit, place, message);
+                builder.report(Severity::Misfit, place, message);
             }
         }
     }
@@ -88,7 +88,7 @@ impl Hierarchy {
     /// # Errors
     /// [`InventoryProblem::Cycle`] if groups contain one another, [`InventoryProblem::TooMany`] if nesting expands a
     /// short inventory to more than [`MEMBERSHIPS_MAX`] memberships.
-    pub(super) fn join(&self, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    pub(super) fn join(&self, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
         let depths = self.depths()?;
         let mut memberships = 0;
         let mut spend = |count: usize| {
@@ -120,7 +120,7 @@ impl Hierarchy {
         let mut ranks: BTreeMap<&str, usize> = BTreeMap::new();
         let mut known = Vec::new();
         for name in names {
-            if let Some(group) = intake.group(name, &self.groups[name].place) {
+            if let Some(group) = builder.group(name, &self.groups[name].place) {
                 ranks.insert(name, known.len());
                 known.push(group);
             }
@@ -136,7 +136,7 @@ impl Hierarchy {
         }
         for (node, ranks) in joined {
             for rank in ranks {
-                intake.join(node, &known[rank]);
+                builder.join(node, &known[rank]);
             }
         }
         Ok(())

@@ -10,8 +10,8 @@ use super::{InventoryError, ranges};
 ///
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
-pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("an Ansible inventory", false);
+pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("an Ansible inventory", false);
     let mut groups = Hierarchy::default();
     let (mut group, mut part) = (UNGROUPED, "hosts");
     groups.add(group, &"line 1");
@@ -24,7 +24,7 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
             let (name, kind) = section.rsplit_once(':').unwrap_or((section, "hosts"));
             if !["hosts", "children", "vars"].contains(&kind) {
                 let message = format!("[{section}]: left out: a section is [GROUP], [GROUP:children] or [GROUP:vars]");
-                intake.report(Severity::Misfit, &place, message);
+                builder.report(Severity::Misfit, &place, message);
             }
             (group, part) = (name.trim(), kind);
             groups.add(group, &place);
@@ -32,11 +32,11 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
         }
         match part {
             "children" => groups.add_child(group, line.split([' ', '\t', '#']).next().unwrap_or_default(), &place),
-            "vars" => variable(line, group, &place, &mut groups, intake),
-            _ => host(line, group, &place, &mut groups, intake)?,
+            "vars" => variable(line, group, &place, &mut groups, builder),
+            _ => host(line, group, &place, &mut groups, builder)?,
         }
     }
-    groups.join(intake)
+    groups.join(builder)
 }
 
 /// Returns the text in the brackets of a line that begins a section.
@@ -52,24 +52,24 @@ fn host(
     group: &str,
     place: &String,
     groups: &mut Hierarchy,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) -> Result<(), InventoryError> {
     let Some(words) = words(line) else {
-        intake.leave_out(place, "a quote does not end");
+        builder.leave_out(place, "a quote does not end");
         return Ok(());
     };
     let Some((pattern, variables)) = words.split_first() else { return Ok(()) };
     if variables.iter().any(|word| !word.contains('=') || word.starts_with('=')) {
         let rule = "only NAME=VALUE is expected, without blanks around the sign";
-        intake.leave_out(place, format!("after the host {:?} {rule}", cut(pattern)));
+        builder.leave_out(place, format!("after the host {:?} {rule}", cut(pattern)));
         return Ok(());
     }
-    for node in intake.hosts(pattern, place)? {
+    for node in builder.hosts(pattern, place)? {
         let owner = Owner::Node(node.clone());
         let (_, port) = ranges::split_port(pattern);
         let port = port.map(|port| ("ansible_port", port));
         for (name, value) in port.into_iter().chain(variables.iter().filter_map(|word| word.split_once('='))) {
-            intake.variable(&owner, name, value, format_args!("{place}, {name}"));
+            builder.variable(&owner, name, value, format_args!("{place}, {name}"));
         }
         groups.add_node(group, node);
     }
@@ -77,19 +77,19 @@ fn host(
 }
 
 /// Reads a variable of a group, as in `ntp_server = "192.0.2.1"`.
-fn variable(line: &str, group: &str, place: &String, groups: &mut Hierarchy, intake: &mut InventoryBuilder) {
+fn variable(line: &str, group: &str, place: &String, groups: &mut Hierarchy, builder: &mut InventoryBuilder) {
     let Some((name, value)) = line.split_once('=').filter(|(name, _)| !name.trim().is_empty()) else {
-        return intake.leave_out(place, "NAME=VALUE is expected among the variables of a group");
+        return builder.leave_out(place, "NAME=VALUE is expected among the variables of a group");
     };
     if group == UNGROUPED {
-        return intake.leave_out(place, "there is no group for nodes without one");
+        return builder.leave_out(place, "there is no group for nodes without one");
     }
     let value = literal(value.trim());
     if name.trim() == GROUP_PRIORITY {
-        return groups.rank(group, value, &format_args!("{place}, {GROUP_PRIORITY}"), intake);
+        return groups.rank(group, value, &format_args!("{place}, {GROUP_PRIORITY}"), builder);
     }
-    if let Some(group) = intake.group(group, place) {
-        intake.variable(&Owner::Group(group), name, value, format_args!("{place}, {}", name.trim()));
+    if let Some(group) = builder.group(group, place) {
+        builder.variable(&Owner::Group(group), name, value, format_args!("{place}, {}", name.trim()));
     }
 }
 

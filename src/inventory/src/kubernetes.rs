@@ -12,19 +12,19 @@ use super::{InventoryError, refuse};
 /// [`InventoryError`] if no object is about a machine.
 pub(super) fn records<'a>(
     tree: &Tree<'a>,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) -> Result<Option<Vec<Record<'a>>>, InventoryError> {
     let kind = |tree: &Tree<'_>| tree.get("apiVersion").and(tree.get("kind")?.text()).map(|kind| kind.into_owned());
     let documents = if tree.is_list() { tree.items() } else { vec![tree.clone()] };
-    if documents.first().and_then(kind).is_none() || intake.reading.part.is_some() || intake.reading.names_nodes() {
+    if documents.first().and_then(kind).is_none() || builder.reading.part.is_some() || builder.reading.names_nodes() {
         return Ok(None);
     }
-    intake.taken_for("objects of Kubernetes", true);
+    builder.taken_for("objects of Kubernetes", true);
     let (mut records, mut other) = (Vec::new(), String::new());
     for item in documents.into_iter().flat_map(|tree| tree.get("items").map_or(vec![tree], |items| items.items())) {
         if let Some(kind) = kind(&item).filter(|kind| !matches!(&**kind, "Node" | "BareMetalHost")) {
             other = format!("objects of Kubernetes of the kind {kind} are not known as machines");
-            intake.report(Severity::Note, "", format!("left out: {other}"));
+            builder.report(Severity::Note, "", format!("left out: {other}"));
             continue;
         }
         // The other labels are written by programs.

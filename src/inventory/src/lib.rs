@@ -18,6 +18,7 @@
 
 mod aligned;
 mod ansible;
+mod ansible_reimport;
 mod builder;
 mod columns;
 mod compare;
@@ -25,7 +26,6 @@ mod confluent;
 mod csv;
 mod diagnostics;
 mod dump_key;
-mod exported;
 mod fields;
 mod format;
 mod grid;
@@ -58,10 +58,10 @@ use collective_nodes::attributes::{
 };
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
+pub use self::ansible_reimport::ansible_host;
 pub use self::builder::ColumnReading;
 use self::builder::{InventoryBuilder, Severity};
 pub use self::dump_key::{DumpKey, DumpKeyError};
-pub use self::exported::ansible_host;
 pub use self::fields::NODE;
 pub use self::import::{Import, ImportFormat};
 pub use self::options::{FileFormat, Reading, Replace, destination};
@@ -222,24 +222,24 @@ pub fn shared_name_note(name: &str) -> String {
 }
 
 fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryError> {
-    let mut intake = InventoryBuilder::new(reading.clone());
-    for (name, to) in &mut intake.reading.columns {
+    let mut builder = InventoryBuilder::new(reading.clone());
+    for (name, to) in &mut builder.reading.columns {
         *to = destination(to).map_err(|cause| refuse(format!("column {name}"), cause))?;
     }
     if reading.format == Some(FileFormat::Excel) || workbook::is_workbook(bytes) {
-        workbook::read(bytes, &mut intake)?;
-        return intake.finish();
+        workbook::read(bytes, &mut builder)?;
+        return builder.finish();
     }
     let read = text::read(bytes, reading.encoding.as_deref()).map_err(|problem| InventoryError::at("", problem))?;
     if let Some(assumed) = &read.assumed {
-        intake.report(Severity::Note, "", assumed.clone());
+        builder.report(Severity::Note, "", assumed.clone());
     }
-    format::read(&read.text, &mut intake).map_err(|error| match (error.problem, read.assumed) {
+    format::read(&read.text, &mut builder).map_err(|error| match (error.problem, read.assumed) {
         // In another encoding, letters look like signs that a format does not allow.
         (InventoryProblem::Format(cause), Some(assumed)) => refuse(error.place, format!("{cause}\n  {assumed}")),
         (problem, _) => InventoryError { problem, ..error },
     })?;
-    intake.finish()
+    builder.finish()
 }
 
 /// Returns the changes that an inventory makes: new nodes and groups are defined, and different values are set. Values

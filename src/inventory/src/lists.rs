@@ -33,8 +33,8 @@ pub(super) fn bare_address(word: &str) -> &str {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_hosts(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("a hosts file", true);
+pub(super) fn read_hosts(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("a hosts file", true);
     let mut table = Table::of_format(&[("aliases", "net.hostname")]);
     for (line, text) in lines(text) {
         // The address is usually first, but some people write it after the name.
@@ -49,7 +49,7 @@ pub(super) fn read_hosts(text: &str, intake: &mut InventoryBuilder) -> Result<()
             // Systems write `fe00::0 ip6-localnet`.
             Ok(IpAddr::V6(ip)) => ip.segments()[0] != 0xfe00,
             Err(_) => {
-                intake.leave_out(format_args!("line {line}"), "an IP address and its names are expected");
+                builder.leave_out(format_args!("line {line}"), "an IP address and its names are expected");
                 false
             }
         };
@@ -63,7 +63,7 @@ pub(super) fn read_hosts(text: &str, intake: &mut InventoryBuilder) -> Result<()
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
         table.add(line, [(KEY, *name), ("address", address), ("aliases", &others.join(","))]);
     }
-    table.read(intake)
+    table.read(builder)
 }
 
 /// Returns whether all lines are a hardware address and a name, as in /etc/ethers.
@@ -76,13 +76,13 @@ pub(super) fn are_ethers(text: &str) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_ethers(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("hardware addresses and names", true);
+pub(super) fn read_ethers(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("hardware addresses and names", true);
     let mut table = Table::of_format(&[]);
     for (line, text) in lines(text) {
         table.add(line, ["MAC", KEY].into_iter().zip(text.split_whitespace()));
     }
-    table.read(intake)
+    table.read(builder)
 }
 
 /// Returns whether a text is the configuration of ssh: hosts with their addresses.
@@ -101,20 +101,20 @@ fn ssh_option(line: &str) -> (&str, &str) {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_ssh(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("the configuration of ssh", true);
+pub(super) fn read_ssh(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("the configuration of ssh", true);
     let mut node = None;
     for (line, text) in lines(text) {
         let place = format!("line {line}");
         match ssh_option(text) {
             (option, names) if option.eq_ignore_ascii_case("host") => {
                 let name = names.split_whitespace().next().filter(|name| !name.contains(['*', '?', '!']));
-                node = name.map(|name| intake.node(name, &place)).transpose()?.flatten();
+                node = name.map(|name| builder.node(name, &place)).transpose()?.flatten();
             }
             (option, value) if option.eq_ignore_ascii_case("hostname") => {
                 if let Some(node) = &node {
                     let owner = Owner::Node(node.clone());
-                    intake.set(&owner, "HostName", values::reached_at(value), value, &place);
+                    builder.set(&owner, "HostName", values::reached_at(value), value, &place);
                 }
             }
             _ => {}
@@ -127,11 +127,11 @@ pub(super) fn read_ssh(text: &str, intake: &mut InventoryBuilder) -> Result<(), 
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_names(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("a list of names", true);
+pub(super) fn read_names(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("a list of names", true);
     lines(text).try_for_each(|(line, text)| {
         let word = text.trim_matches([',', ';', '"', '\'']);
-        intake.nodes(word, word.contains(['[', ',']), &format!("line {line}")).map(drop)
+        builder.nodes(word, word.contains(['[', ',']), &format!("line {line}")).map(drop)
     })
 }
 
@@ -167,45 +167,45 @@ fn printed_attributes(text: &str) -> Vec<(usize, Cow<'_, str>)> {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_attributes(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("the output of nodeattrib", true);
-    intake.has_own_all = true;
+pub(super) fn read_attributes(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("the output of nodeattrib", true);
+    builder.has_own_all = true;
     let mut blanks = Vec::new();
     for (line, text) in printed_attributes(text) {
         let place = format!("line {line}");
         let mut parts = text.splitn(3, ':').map(str::trim);
         let (Some(name), Some(attribute), Some(value)) = (parts.next(), parts.next(), parts.next()) else {
-            intake.leave_out(&place, "NODE: ATTRIBUTE: VALUE is expected");
+            builder.leave_out(&place, "NODE: ATTRIBUTE: VALUE is expected");
             continue;
         };
-        let Some(node) = intake.node(name, &place)? else { continue };
+        let Some(node) = builder.node(name, &place)? else { continue };
         let place = format!("{place}, {attribute}");
         let (value, group) = Printed::of(value);
         let is_inherited = group.is_some();
-        let owner = match group.map(|group| intake.group(group, &place)) {
+        let owner = match group.map(|group| builder.group(group, &place)) {
             Some(Some(group)) => Owner::Group(group),
             Some(None) => continue,
             None => Owner::Node(node.clone()),
         };
         match value {
-            Printed::Nothing if is_inherited => intake.set_named(&owner, attribute, "", place),
+            Printed::Nothing if is_inherited => builder.set_named(&owner, attribute, "", place),
             Printed::Nothing => blanks.push((node, attribute.to_owned(), place)),
             Printed::Problem(problem) => {
-                intake.report(Severity::Misfit, place, format!("{attribute}: left out: it had no value: {problem}"));
+                builder.report(Severity::Misfit, place, format!("{attribute}: left out: it had no value: {problem}"));
             }
-            Printed::Expression(expression) => intake.set_named(&owner, attribute, expression, place),
-            Printed::Value(value) if attribute == GROUPS => intake.set_named(&Owner::Node(node), GROUPS, value, place),
+            Printed::Expression(expression) => builder.set_named(&owner, attribute, expression, place),
+            Printed::Value(value) if attribute == GROUPS => builder.set_named(&Owner::Node(node), GROUPS, value, place),
             Printed::Value(value) => {
                 let is_sealed = schema::is_sealed(schema::canonical(attribute));
                 let value = if is_sealed { value.to_owned() } else { Expression::literal(value.to_owned()) };
-                intake.set_named(&owner, attribute, &value, place);
+                builder.set_named(&owner, attribute, &value, place);
             }
         }
     }
     // A blank value is printed like a missing one. It is one if the node would inherit another value otherwise.
     for (node, attribute, place) in blanks {
-        if intake.inherits(&node, &attribute) {
-            intake.set_named(&Owner::Node(node), &attribute, "", place);
+        if builder.inherits(&node, &attribute) {
+            builder.set_named(&Owner::Node(node), &attribute, "", place);
         }
     }
     Ok(())
@@ -260,31 +260,31 @@ impl<'a> Printed<'a> {
 ///
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
-pub(super) fn read_groups(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("groups of ClusterShell", true);
+pub(super) fn read_groups(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("groups of ClusterShell", true);
     let mut groups = Hierarchy::default();
     for (line, text) in lines(text) {
         let place = format!("line {line}");
         match text.split_once(':') {
-            Some((group, nodes)) => members(group.trim(), nodes, &place, &mut groups, intake)?,
-            None => intake.leave_out(&place, "GROUP: NODES is expected"),
+            Some((group, nodes)) => members(group.trim(), nodes, &place, &mut groups, builder)?,
+            None => builder.leave_out(&place, "GROUP: NODES is expected"),
         }
     }
-    groups.join(intake)
+    groups.join(builder)
 }
 
 /// Reads ClusterShell groups in YAML: below the name of each source, groups with their nodes.
 ///
 /// # Errors
 /// [`InventoryError`] if groups contain one another.
-pub(super) fn read_sources(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("groups of ClusterShell", true);
+pub(super) fn read_sources(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("groups of ClusterShell", true);
     let mut groups = Hierarchy::default();
     for (group, nodes) in tree.entries().iter().flat_map(|(_, source)| source.entries()) {
         let words: Vec<_> = nodes.items().iter().chain([&nodes]).filter_map(Tree::text).collect();
-        members(&group, &words.join(","), &Place::TOP.key(&group, &nodes).to_string(), &mut groups, intake)?;
+        members(&group, &words.join(","), &Place::TOP.key(&group, &nodes).to_string(), &mut groups, builder)?;
     }
-    groups.join(intake)
+    groups.join(builder)
 }
 
 /// Adds a nodeset to a group. `@gpu` stands for another group.
@@ -293,7 +293,7 @@ fn members(
     nodes: &str,
     place: &str,
     groups: &mut Hierarchy,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) -> Result<(), InventoryError> {
     groups.add(group, &place);
     let mut depth = 0;
@@ -306,7 +306,7 @@ fn members(
             groups.add_child(group, other.rsplit(':').next().unwrap_or_default(), &place);
             continue;
         }
-        intake.nodes(part, part.contains('['), place)?.into_iter().for_each(|node| groups.add_node(group, node));
+        builder.nodes(part, part.contains('['), place)?.into_iter().for_each(|node| groups.add_node(group, node));
     }
     Ok(())
 }
@@ -315,19 +315,19 @@ fn members(
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_genders(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("genders", true);
+pub(super) fn read_genders(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("genders", true);
     let mut table = Table::of_format(&[]);
     for (line, text) in lines(text) {
         let (nodes, attributes) = text.split_once([' ', '\t']).unwrap_or((text, ""));
-        for node in intake.nodes(nodes, nodes.contains(['[', ',']), &format!("line {line}"))? {
+        for node in builder.nodes(nodes, nodes.contains(['[', ',']), &format!("line {line}"))? {
             // `%n` is the node's name.
             let attributes = attributes.replace("%n", node.as_str()).replace("%%", "%");
             let pairs = attributes.split(',').map(str::trim).map(|word| word.split_once('=').unwrap_or((GROUPS, word)));
             table.add(line, [(KEY, node.as_str())].into_iter().chain(pairs));
         }
     }
-    table.read(intake)
+    table.read(builder)
 }
 
 #[cfg(test)]

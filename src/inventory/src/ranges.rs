@@ -156,9 +156,9 @@ mod tests {
 
     #[test]
     fn short_rows_cannot_ask_for_much() {
-        let mut intake = InventoryBuilder::default();
-        intake.named = NAMED_MAX - 2;
-        let mut take = |text: &str| intake.nodes(text, false, "line 2");
+        let mut builder = InventoryBuilder::default();
+        builder.named = NAMED_MAX - 2;
+        let mut take = |text: &str| builder.nodes(text, false, "line 2");
         assert_eq!(take("n[1-2]").expect("two nodes").len(), 2);
         assert!(take("n1").expect_err("one more").to_string().contains("ranges of all rows"));
     }

@@ -23,16 +23,16 @@ const LISTS_OF_MACHINES: [&str; 9] =
 ///
 /// # Errors
 /// [`InventoryError`] if nothing shows where they are, or if there are too many.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    let reading = intake.reading.clone();
-    intake.taken_for("a list of records", true);
+pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    let reading = builder.reading.clone();
+    builder.taken_for("a list of records", true);
     let first = tree.items().into_iter().next();
     let has = |name: &str| first.as_ref().is_some_and(|first| first.get(name).is_some());
     if has("tasks") || has("import_playbook") || has("roles") && has("hosts") {
         return Err(refuse("", "this is a playbook of Ansible, not an inventory"));
     }
     let (mut found, mut table) = (Vec::new(), Records::new(&reading));
-    match kubernetes::records(tree, intake)? {
+    match kubernetes::records(tree, builder)? {
         Some(records) => {
             table.table.format = Some(&[]);
             found.push((String::new(), records));
@@ -63,26 +63,30 @@ pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(),
         found.iter().partition(|(_, records)| reading.part.is_some() || form(records) == best);
     let paths =
         |parts: &[&(String, _)]| parts.iter().take(5).map(|(path, _)| &**path).collect::<Vec<&str>>().join(", ");
-    intake.plan.part = paths(&read);
+    builder.plan.part = paths(&read);
     let mut around = Vec::new();
     outside(("", 0), tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &mut around);
     let is_alike = |entries: &Entries<'_>| best.len() > 1 && entries.iter().map(|(name, _)| name).eq(&best);
     if let Some((path, _)) = around.iter().find(|(_, entries)| reading.part.is_none() && is_alike(entries)) {
-        intake.report(Severity::Note, path, format!("not read: it looks like one more record; --part {path} reads it"));
+        builder.report(
+            Severity::Note,
+            path,
+            format!("not read: it looks like one more record; --part {path} reads it"),
+        );
     }
     if !others.is_empty() {
-        intake.plan.guesses.push(format!("{} may have machines, too: --part names the list to read", paths(&others)));
+        builder.plan.guesses.push(format!("{} may have machines, too: --part names the list to read", paths(&others)));
     }
     read.iter().flat_map(|(_, records)| records).for_each(|record| table.add(record));
     for name in table.firsts.iter().filter(|name| reading.told(name).is_none() && fields::column(name).is_some()) {
-        intake.explain(name, "the first of several".to_owned(), true);
+        builder.explain(name, "the first of several".to_owned(), true);
     }
-    if let Some(missing) = missing(&around, &intake.plan.part, table.table.rows.len()) {
-        intake.plan.is_partial = true;
-        intake.report(Severity::Misfit, "", missing);
+    if let Some(missing) = missing(&around, &builder.plan.part, table.table.rows.len()) {
+        builder.plan.is_partial = true;
+        builder.report(Severity::Misfit, "", missing);
     }
-    intake.paths = table.paths.into_keys().collect();
-    table.table.read(intake)
+    builder.paths = table.paths.into_keys().collect();
+    table.table.read(builder)
 }
 
 /// Returns the position of a list's name among those of lists of machines.

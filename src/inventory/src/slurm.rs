@@ -46,14 +46,14 @@ pub(super) fn is_table(text: &str) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("nodes and partitions of Slurm", true);
+pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("nodes and partitions of Slurm", true);
     let mut groups = Hierarchy::default();
     for (line, text) in (1..).zip(text.lines()) {
         if let Some((word, file)) = text.trim().split_once(char::is_whitespace)
             && word.eq_ignore_ascii_case("include")
         {
-            intake.leave_out(format!("line {line}"), format!("what {} contains; import that file, too", file.trim()));
+            builder.leave_out(format!("line {line}"), format!("what {} contains; import that file, too", file.trim()));
         }
     }
     let entries = entries(text);
@@ -66,15 +66,15 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
             continue;
         }
         let addresses = entry.get("NodeAddr").map(|text| ranges::expand_noderange(text).unwrap_or_default());
-        for (index, node) in intake.nodes(names, true, &place)?.into_iter().enumerate() {
+        for (index, node) in builder.nodes(names, true, &place)?.into_iter().enumerate() {
             let owner = Owner::Node(node.clone());
             let address = addresses.as_ref().and_then(|all| if all.len() == 1 { all.first() } else { all.get(index) });
             if let Some(address) = address.filter(|address| *address != node.as_str()) {
-                intake.set(&owner, "NodeAddr", values::reached_at(address), address, &place);
+                builder.set(&owner, "NodeAddr", values::reached_at(address), address, &place);
             }
             for (key, value) in entry.values.iter().chain(defaults.iter().filter(|(key, _)| entry.get(key).is_none())) {
                 if KEPT.contains(&&*key.to_ascii_lowercase()) && !values::is_no_value(value) {
-                    intake.set_named(&owner, key, value, format_args!("{place}, {key}"));
+                    builder.set_named(&owner, key, value, format_args!("{place}, {key}"));
                 }
             }
             for group in entry.get("Partitions").into_iter().flat_map(|text| text.split(',')) {
@@ -91,7 +91,7 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
             continue;
         };
         let names: Vec<String> = match nodes {
-            "ALL" => intake.plan.nodes.keys().map(ToString::to_string).collect(),
+            "ALL" => builder.plan.nodes.keys().map(ToString::to_string).collect(),
             nodes => {
                 let names = ranges::expand_noderange(nodes).unwrap_or_default();
                 let of_set = |name: String| sets.get(&name).cloned().unwrap_or_else(|| vec![name]);
@@ -99,16 +99,16 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
             }
         };
         for node in names {
-            let Some(node) = intake.node(&node, &place)? else { continue };
+            let Some(node) = builder.node(&node, &place)? else { continue };
             if partition.is_some() {
                 groups.add(name, &place);
                 groups.add_node(name, node);
             } else {
-                intake.set(&Owner::Node(node), "switch", Some("net.switch"), name, &place);
+                builder.set(&Owner::Node(node), "switch", Some("net.switch"), name, &place);
             }
         }
     }
-    groups.join(intake)
+    groups.join(builder)
 }
 
 /// Returns the nodes of each node set, which partitions may list in place of nodes.
@@ -136,8 +136,8 @@ fn node_sets(entries: &[Entry<'_>]) -> BTreeMap<String, Vec<String>> {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read_table(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("nodes and partitions of Slurm", true);
+pub(super) fn read_table(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("nodes and partitions of Slurm", true);
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let header: Vec<&str> = lines.next().map(|(_, line)| line.split_whitespace().collect()).unwrap_or_default();
     let place_of = |name: &str| header.iter().position(|word| *word == name);
@@ -148,7 +148,7 @@ pub(super) fn read_table(text: &str, intake: &mut InventoryBuilder) -> Result<()
         let nodes =
             place_of("NODELIST").and_then(|at| if at + 1 == header.len() { words.last() } else { words.get(at) });
         let Some(nodes) = nodes.filter(|nodes| !values::is_no_value(nodes)) else { continue };
-        for node in intake.nodes(nodes, true, &place)? {
+        for node in builder.nodes(nodes, true, &place)? {
             // The default partition is marked.
             if let Some(partition) =
                 place_of("PARTITION").and_then(|at| words.get(at)).map(|word| word.trim_end_matches('*'))
@@ -158,7 +158,7 @@ pub(super) fn read_table(text: &str, intake: &mut InventoryBuilder) -> Result<()
             }
         }
     }
-    groups.join(intake)
+    groups.join(builder)
 }
 
 /// Returns the entries of a text. They go on below their first line if that ends with a backslash, and in indented lines.

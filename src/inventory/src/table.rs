@@ -83,26 +83,26 @@ impl<'a> Table<'a> {
     ///
     /// # Errors
     /// [`InventoryError`] if no column names the nodes, or if there are too many.
-    pub(super) fn read(mut self, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    pub(super) fn read(mut self, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
         if self.rows.is_empty() {
             return Ok(());
         }
-        let naming = columns::naming(&mut self, intake)?;
-        self.find_parts(naming, intake);
-        let columns = columns::destinations(&self, naming, intake);
+        let naming = columns::naming(&mut self, builder)?;
+        self.find_parts(naming, builder);
+        let columns = columns::destinations(&self, naming, builder);
         let mut first = BTreeMap::new();
         for row in &mut self.rows {
             row.cells.sort_by_key(|cell| columns[cell.column].precedence);
             let controller = row.cells.iter().find(|cell| columns[cell.column].to.as_deref() == Some(CONTROLLER));
             let controller = controller.and_then(|cell| ip(&cell.text));
-            for owner in owners(row, naming, &self.names[naming], intake)? {
+            for owner in owners(row, naming, &self.names[naming], builder)? {
                 if let (Owner::Node(node), None, false) = (&owner, self.format, row.is_part)
                     && let Some(before) = first.insert(node.clone(), row.place.clone())
                 {
                     let message = format!("{node} appears twice, first in {before}; both entries are merged");
-                    intake.report(Severity::Note, &row.place, message);
+                    builder.report(Severity::Note, &row.place, message);
                 }
-                intake.row = Some(Vec::new());
+                builder.row = Some(Vec::new());
                 for cell in row.cells.iter().filter(|cell| cell.column != naming) {
                     take(
                         &owner,
@@ -110,21 +110,21 @@ impl<'a> Table<'a> {
                         &columns[cell.column],
                         cell,
                         (&row.place, controller),
-                        intake,
+                        builder,
                     );
                 }
             }
         }
-        intake.row = None;
+        builder.row = None;
         Ok(())
     }
 
     /// Finds the rows that are about the controller or another card of a node: by a name such as `n1-bmc`, or by a column
     /// of cards. Their addresses move to columns of their own, such as `IP bmc`.
-    fn find_parts(&mut self, naming: usize, intake: &mut InventoryBuilder) {
+    fn find_parts(&mut self, naming: usize, builder: &mut InventoryBuilder) {
         let goes = |at: usize, to| {
             let name = &self.names[at];
-            fields::own(name).is_none() && intake.reading.told(name).or_else(|| fields::column(name)) == Some(to)
+            fields::own(name).is_none() && builder.reading.told(name).or_else(|| fields::column(name)) == Some(to)
         };
         let moved: Vec<usize> = (0..self.names.len()).filter(|at| goes(*at, ADDRESS) || goes(*at, HWADDR)).collect();
         let all: BTreeSet<String> = self.rows.iter().map(|row| row.text(naming).to_owned()).collect();
@@ -145,14 +145,14 @@ impl<'a> Table<'a> {
             let Some((node, part)) = found else { continue };
             let part = if fields::is_controller(&part) { "bmc" } else { &part };
             let columns: Vec<String> = moved.iter().map(|at| format!("{} {part}", self.names[*at])).collect();
-            if columns.iter().any(|column| intake.name(column).told.as_deref() == Some(NODE)) {
+            if columns.iter().any(|column| builder.name(column).told.as_deref() == Some(NODE)) {
                 continue;
             }
             let mut cells = vec![Cell { column: naming, text: node.clone(), ..Cell::default() }];
             for (at, column) in moved.iter().zip(&columns) {
                 if !self.added.contains_key(column) {
                     let why = format!("a row of {name} is about the {part} of {node}; '{column}=node' makes it a node");
-                    intake.explain(column, why, true);
+                    builder.explain(column, why, true);
                 }
                 cells.push(Cell { column: self.column(column), text: row.text(*at).to_owned(), ..Cell::default() });
             }
@@ -167,28 +167,28 @@ fn owners(
     row: &Row<'_>,
     naming: usize,
     column: &str,
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) -> Result<Vec<Owner>, InventoryError> {
     let place = if column == fields::KEY { row.place.clone() } else { format!("{}, {column}", row.place) };
     let mut nodes = Vec::new();
     match row.cells.iter().find(|cell| cell.column == naming && !cell.text.is_empty()) {
-        None => intake.leave_out(&row.place, format!("the column {column}, which names the node, is empty")),
+        None => builder.leave_out(&row.place, format!("the column {column}, which names the node, is empty")),
         Some(cell) if row.is_group => {
-            return Ok(intake.group(&cell.text, place).map(Owner::Group).into_iter().collect());
+            return Ok(builder.group(&cell.text, place).map(Owner::Group).into_iter().collect());
         }
         // `Mar-01` may be a name.
         Some(cell) if cell.is_typed && cell.text.starts_with(char::is_numeric) && values::is_date(&cell.text) => {
-            intake.leave_out(place, date_rule(&cell.text));
+            builder.leave_out(place, date_rule(&cell.text));
         }
         Some(Cell { text, tree: Some(_), .. }) => {
             for name in text.lines() {
-                nodes.extend(intake.nodes(ranges::split_port(name).0, false, &place)?);
+                nodes.extend(builder.nodes(ranges::split_port(name).0, false, &place)?);
             }
         }
-        Some(cell) => nodes = intake.nodes(&cell.text, column.eq_ignore_ascii_case("noderange"), &place)?,
+        Some(cell) => nodes = builder.nodes(&cell.text, column.eq_ignore_ascii_case("noderange"), &place)?,
     }
-    intake.plan.is_partial |= nodes.is_empty();
-    nodes.iter().take(1).for_each(|node| intake.show(column, NODE, node.as_str()));
+    builder.plan.is_partial |= nodes.is_empty();
+    nodes.iter().take(1).for_each(|node| builder.show(column, NODE, node.as_str()));
     Ok(nodes.into_iter().map(Owner::Node).collect())
 }
 
@@ -203,7 +203,7 @@ fn take(
     column: &Column,
     cell: &Cell<'_>,
     row: (&str, Option<IpAddr>),
-    intake: &mut InventoryBuilder,
+    builder: &mut InventoryBuilder,
 ) {
     let (row, controller) = row;
     let (to, text, place) = (column.to.as_deref(), &*cell.text, &format_args!("{row}, {name}"));
@@ -218,15 +218,15 @@ fn take(
     let several =
         |sign: char| sign == '\n' || matches!(sign, ',' | ';') && (column.is_told || text.matches(':').count() > 9);
     match &cell.tree {
-        Some(_) if to == Some(GROUPS) => intake.set(owner, name, to, &format!("{text},"), place),
+        Some(_) if to == Some(GROUPS) => builder.set(owner, name, to, &format!("{text},"), place),
         Some(tree) if text.is_empty() || to.is_none_or(|to| to.starts_with("custom.")) || column.is_own => {
-            intake.value(owner, name, tree, place);
+            builder.value(owner, name, tree, place);
         }
         // Only who writes the name of an attribute means a blank, or a word such as `none`.
         _ if !(column.is_own && name.contains('.')) && values::is_no_value(text) && cell.tree.is_none() => {}
         _ if to == Some("") && !column.is_told => {
-            intake.show(name, "", "");
-            intake.leave_out(place, "the column has no name in the header");
+            builder.show(name, "", "");
+            builder.leave_out(place, "the column has no name in the header");
         }
         // A machine has several cards. The first address of each family is its own.
         _ if text.contains(several) && (is_address || cell.tree.is_some()) => {
@@ -236,27 +236,27 @@ fn take(
                 let is_own =
                     |item: &&&str| is_second(item) == family && !values::is_private_to_host(item) && !is_taken(item);
                 let mut own = all.iter().filter(is_own);
-                own.next().into_iter().for_each(|item| intake.set(owner, name, to, item, place));
+                own.next().into_iter().for_each(|item| builder.set(owner, name, to, item, place));
                 let is_rival = |item: &&str| !is_address || ip(item).is_some() || values::is_hardware_address(item);
                 if own.any(is_rival) && !column.is_told {
-                    intake.explain(name, "the first of several".to_owned(), true);
+                    builder.explain(name, "the first of several".to_owned(), true);
                 }
             }
-            intake.set_custom(owner, name, &all.join(","), place);
+            builder.set_custom(owner, name, &all.join(","), place);
         }
         _ if is_taken(text) => {
-            intake.report(Severity::Note, place, "kept under its own name: it is the controller's address".to_owned());
-            intake.set_custom(owner, name, text, place);
+            builder.report(Severity::Note, place, "kept under its own name: it is the controller's address".to_owned());
+            builder.set_custom(owner, name, text, place);
         }
         _ => match values::whole_number(attribute, text) {
-            Some(number) => intake.set(owner, name, to, &number, place),
+            Some(number) => builder.set(owner, name, to, &number, place),
             None if is_checked && values::is_rounded(text) => {
-                intake.refuse_value(name, text, "was rounded by a spreadsheet: format the column as text", place);
+                builder.refuse_value(name, text, "was rounded by a spreadsheet: format the column as text", place);
             }
             None if is_checked && values::is_date(text) && is_never_a_date() => {
-                intake.leave_out(place, date_rule(text));
+                builder.leave_out(place, date_rule(text));
             }
-            None => intake.set(owner, name, to, text, place),
+            None => builder.set(owner, name, to, text, place),
         },
     }
 }

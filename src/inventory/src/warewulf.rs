@@ -20,14 +20,14 @@ pub(super) fn is_one(tree: &Tree<'_>) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(tree: &Tree<'_>, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("nodes and profiles of Warewulf", false);
-    let (reading, profiles) = (intake.reading.clone(), tree.get(PROFILES));
+pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("nodes and profiles of Warewulf", false);
+    let (reading, profiles) = (builder.reading.clone(), tree.get(PROFILES));
     let mut records = Records::new(&reading);
     records.table.format = Some(&[("profiles", GROUPS)]);
     profiles.iter().flat_map(Tree::entries).for_each(|(name, profile)| records.add(&(Some(name), profile)));
     records.table.rows.iter_mut().for_each(|row| row.is_group = true);
     let nodes = tree.get("nodes").or_else(|| profiles.is_none().then(|| tree.clone()));
     nodes.iter().flat_map(Tree::entries).for_each(|(name, node)| records.add(&(Some(name), node)));
-    records.table.read(intake)
+    records.table.read(builder)
 }

@@ -33,7 +33,7 @@ pub(super) fn is_workbook(bytes: &[u8]) -> bool {
 ///
 /// # Errors
 /// [`InventoryError`] if the file is not a workbook, or no sheet has such a column.
-pub(super) fn read(bytes: &[u8], intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
+pub(super) fn read(bytes: &[u8], builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     if unpacked(bytes) > UNPACKED_BYTES_MAX {
         return Err(refuse(
             "",
@@ -47,8 +47,8 @@ pub(super) fn read(bytes: &[u8], intake: &mut InventoryBuilder) -> Result<(), In
     let ods = if matches!(workbook, Sheets::Ods(_)) { open_document::read(bytes) } else { None }.unwrap_or_default();
     let mut merged = merged::read(&mut workbook, &names, &ods).into_iter();
     let mut padded = ods.into_iter().map(|sheet| sheet.padded);
-    let (mut tables, part) = (Vec::new(), intake.reading.part.clone());
-    intake.taken_for("a workbook", true);
+    let (mut tables, part) = (Vec::new(), builder.reading.part.clone());
+    builder.taken_for("a workbook", true);
     for Sheet { name, typ, visible } in found {
         let (merged, padded) = (merged.next().unwrap_or_default(), padded.next().unwrap_or_default());
         if typ != SheetType::WorkSheet || part.as_ref().is_some_and(|part| !part.eq_ignore_ascii_case(&name)) {
@@ -56,7 +56,7 @@ pub(super) fn read(bytes: &[u8], intake: &mut InventoryBuilder) -> Result<(), In
         }
         if visible != SheetVisible::Visible && part.is_none() {
             let message = "left out: the sheet is hidden; show it in the spreadsheet to import it, too".to_owned();
-            intake.report(Severity::Note, format_args!("sheet {name}"), message);
+            builder.report(Severity::Note, format_args!("sheet {name}"), message);
             continue;
         }
         let cells = workbook.worksheet_range(&name).map_err(|error| refuse("", format!("sheet {name}: {error}")))?;
@@ -69,13 +69,13 @@ pub(super) fn read(bytes: &[u8], intake: &mut InventoryBuilder) -> Result<(), In
         let row = format!("sheet {name}, row");
         for (number, column) in unknown {
             let why = "the formula has no stored result: open the file in a spreadsheet and save it there";
-            intake.leave_out(format_args!("{row} {}, column {}", number + 1, letters(column)), why);
+            builder.leave_out(format_args!("{row} {}, column {}", number + 1, letters(column)), why);
         }
         let lines = Table { cells, merged, padded, styles }.lines();
         let is_empty = lines.is_empty();
-        let found = grid::tables(lines, &row, intake)?;
+        let found = grid::tables(lines, &row, builder)?;
         if found.is_empty() && !is_empty {
-            intake.report(Severity::Note, format_args!("sheet {name}"), "left out: it has no table".to_owned());
+            builder.report(Severity::Note, format_args!("sheet {name}"), "left out: it has no table".to_owned());
         }
         tables.extend(found);
     }
@@ -85,7 +85,7 @@ pub(super) fn read(bytes: &[u8], intake: &mut InventoryBuilder) -> Result<(), In
             format!("no sheet that is read has a table; --part names one, also a hidden one: {}", names.join(", ")),
         ));
     }
-    grid::read(tables, intake)
+    grid::read(tables, builder)
 }
 
 /// Describes a file that only resembles a workbook.

@@ -47,7 +47,7 @@ pub(super) fn has_groups(table: &Table<'_>) -> bool {
 
 /// Reads what is special about xCAT's tables: disabled rows, and rows about groups. In other tables, only a row with a
 /// formula between bars is about a group.
-pub(super) fn adjust(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
+pub(super) fn adjust(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
     let (is_own, has_groups) = (is_header(&table.names), has_groups(table));
     let Some(naming) = table.names.iter().position(|name| fields::rank(name).is_some()) else { return };
     if is_own {
@@ -55,32 +55,36 @@ pub(super) fn adjust(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
         table.rows.retain(|row| {
             let is_enabled = ["", "0", "no"].contains(&&*row.text(table.names.len() - 1).to_lowercase());
             if !is_enabled {
-                intake.report(Severity::Note, &row.place, "left out: the column disable makes it a comment".to_owned());
+                builder.report(
+                    Severity::Note,
+                    &row.place,
+                    "left out: the column disable makes it a comment".to_owned(),
+                );
             }
             is_enabled
         });
     }
-    intake.knows_groups |= is_own && has_groups;
+    builder.knows_groups |= is_own && has_groups;
     if is_own || !has_groups {
         for row in table.rows.iter_mut() {
             let name = row.text(naming);
             let is_formula =
                 |cell: &Cell<'_>| (is_own || cell.text.starts_with('|')) && Formula::read(&cell.text).is_some();
-            let is_group = row.cells.iter().any(is_formula) && !intake.has_node(name)
-                || is_own && (name == ALL || intake.is_group_alone(name));
+            let is_group = row.cells.iter().any(is_formula) && !builder.has_node(name)
+                || is_own && (name == ALL || builder.is_group_alone(name));
             // A node may be a group, unless the inventory tells.
-            if is_own && !is_group && !intake.knows_groups {
-                intake.plan.doubtful.extend(NodeName::new(name).ok());
+            if is_own && !is_group && !builder.knows_groups {
+                builder.plan.doubtful.extend(NodeName::new(name).ok());
             }
             row.is_group = is_group;
         }
     }
-    convert(table, intake);
+    convert(table, builder);
 }
 
 /// Makes expressions of formulas. Of `MAC!NAME|MAC!NAME`, only the first address is the node's own, and all of them are
 /// kept under another name.
-fn convert(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
+fn convert(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
     let macs = table.format.map(|_| table.column("macs"));
     for row in table.rows.iter_mut().filter(|row| macs.is_some() || row.is_group) {
         let mut all = None;
@@ -90,7 +94,7 @@ fn convert(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
                 Some(Formula::Expression(expression)) => cell.text = expression,
                 Some(Formula::Other) => {
                     let why = "its regular expression does more than to use the numbers in the names of the nodes: set an expression, as in 10.0.0.{n1}";
-                    intake.leave_out(format_args!("{}, {name}", row.place), why);
+                    builder.leave_out(format_args!("{}, {name}", row.place), why);
                     return false;
                 }
                 None if name == "mac" => {
@@ -109,8 +113,8 @@ fn convert(table: &mut Table<'_>, intake: &mut InventoryBuilder) {
 ///
 /// # Errors
 /// [`InventoryError`] if there are too many nodes.
-pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    intake.taken_for("objects of xCAT", false);
+pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+    builder.taken_for("objects of xCAT", false);
     let mut stanzas: Vec<(usize, &str, BTreeMap<&str, &str>)> = Vec::new();
     for (line, text) in
         (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty() && !text.trim().starts_with('#'))
@@ -121,7 +125,7 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
             let quoted = value.trim().strip_prefix('"').and_then(|value| value.strip_suffix('"'));
             values.insert(name.trim(), quoted.unwrap_or(value).trim());
         } else {
-            intake.leave_out(format_args!("line {line}"), "a name with a colon, or name=value below one, is expected");
+            builder.leave_out(format_args!("line {line}"), "a name with a colon, or name=value below one, is expected");
         }
     }
     let (mut table, mut members) = (Table::of_format(&COLUMNS[2..]), Vec::new());
@@ -143,18 +147,18 @@ pub(super) fn read(text: &str, intake: &mut InventoryBuilder) -> Result<(), Inve
             }
             (Some(kind), _) => {
                 let message = format!("objects of type {kind} are not imported, only nodes and groups");
-                intake.report(Severity::Note, format_args!("line {line}"), message);
+                builder.report(Severity::Note, format_args!("line {line}"), message);
             }
         }
     }
-    convert(&mut table, intake);
-    table.read(intake)?;
+    convert(&mut table, builder);
+    table.read(builder)?;
     // As in Ansible, the later name takes precedence.
     members.sort_unstable();
     members
         .into_iter()
         .rev()
-        .try_for_each(|(group, line, nodes)| intake.join_all(nodes, group, &format!("line {line}")))
+        .try_for_each(|(group, line, nodes)| builder.join_all(nodes, group, &format!("line {line}")))
 }
 
 #[cfg(test)]

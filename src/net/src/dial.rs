@@ -12,7 +12,7 @@ use super::endpoint::{Agreed, Inner, canonical};
 use super::frames::FrameError;
 use super::limits::{ADDRESS_STAGGER, ADDRESSES_MAX, CONNECT_TIMEOUT, HELLO_TIMEOUT, LOOK_FIRST, LOOK_MAX};
 use super::link::{Ending, OTHER_KEY, send_hello};
-use super::slot::Slot;
+use super::peer_state::Slot;
 use super::tls::{Protocol, SERVER_NAME, peer_of};
 use super::{CloseCode, DialError, NetEvent, RefusedPeer, look_up};
 

@@ -24,7 +24,7 @@ use super::limits::{
 };
 use super::link::{Control, Ending, HUNG_UP, Hello, Link, answer, receive_hello, run};
 use super::paths::Paths;
-use super::slot::{Slot, Verdict, judge};
+use super::peer_state::{Slot, Verdict, judge};
 use super::tls::{Identity, Pins, Protocol, Standing, Tls, peer_of};
 use super::{CloseCode, NetConfig, NetEvent, Peer, RefusedPeer, Resolver, Stall, join};
 

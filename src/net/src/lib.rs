@@ -31,8 +31,8 @@ pub mod join;
 pub mod limits;
 mod link;
 mod paths;
+mod peer_state;
 mod route;
-mod slot;
 mod source;
 mod switch;
 pub mod tls;
@@ -379,13 +379,13 @@ impl Net {
     /// Dials a peer now instead of after its back-off. Call this after a sign of life from the peer.
     pub fn dial_now(&self, peer: Fingerprint) {
         if let Some(slot) = self.0.slot(peer) {
-            slot.change(slot::SlotState::evidence);
+            slot.change(peer_state::SlotState::evidence);
         }
     }
 
     /// Returns the links that are up.
     pub fn links(&self) -> Vec<LinkInfo> {
-        let info = |slot: &Arc<slot::Slot>| {
+        let info = |slot: &Arc<peer_state::Slot>| {
             let info = slot.live_link()?.info();
             Some(LinkInfo { address: self.0.paths.in_use(slot.id).unwrap_or(info.address), ..info })
         };

@@ -26,7 +26,7 @@ use super::limits::{
     BULK_BYTES_IN_FLIGHT_MAX, CLOSE_MESSAGE_BYTES_MAX, DATAGRAM_FRAME_BYTES_MAX, FALLBACK_QUEUE_BYTES_MAX,
     HELLO_BYTES_MAX, QUEUE_BYTES_MAX,
 };
-use super::slot::Mark;
+use super::peer_state::Mark;
 use super::{Channel, CloseCode, Delivery, LinkInfo, NetEvent, Stall};
 
 /// The tag of the control stream.

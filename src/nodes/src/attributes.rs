@@ -10,7 +10,7 @@ pub mod inheritance;
 pub mod nodes;
 mod overlay;
 pub mod plan;
-mod repeated;
+mod redundant;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -29,7 +29,7 @@ pub use plan::{
     Assignment, Change, check_managers, parse_assignment, parse_clear, plan, plan_complete, plan_define, plan_remove,
     sets_secret,
 };
-pub use repeated::leave_repeated;
+pub use redundant::leave_repeated;
 
 /// The attribute that makes an entity exist; without it, its other attributes are hidden.
 pub const PRESENT: &str = "!present";

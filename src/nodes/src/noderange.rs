@@ -18,9 +18,9 @@ mod condition;
 mod confluent;
 mod evaluate;
 mod fold;
-mod foreign;
 mod name_ranges;
 mod parse;
+mod syntax_hints;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -33,9 +33,9 @@ pub use condition::Comparison;
 use condition::Pattern;
 pub use evaluate::{Expansion, Meaning, Several, expand, expand_lenient, expand_names, few, places, resolve, select};
 pub use fold::{fold, fold_blocks};
-pub use foreign::meant_as_range;
 use name_ranges::Piece;
 pub use parse::parse;
+pub use syntax_hints::meant_as_range;
 
 /// Maximum number of names in a result.
 pub const NAMES_MAX: usize = 100_000;

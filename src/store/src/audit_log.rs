@@ -8,7 +8,7 @@ use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use collective_api::{ReceiptLine, ReceiptQuery, ReceiptSearch};
+use collective_api::{AuditQuery, AuditRecord, AuditSearch};
 
 use super::dir::{self, Make};
 
@@ -27,14 +27,14 @@ const CLOCKS_APART_MS: u64 = 600_000;
 
 /// How much is kept in each directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReceiptLimits {
+pub struct AuditRetention {
     /// Bytes of all files.
     pub bytes: u64,
     /// The age of the latest line of a file.
     pub age: Duration,
 }
 
-impl Default for ReceiptLimits {
+impl Default for AuditRetention {
     fn default() -> Self {
         Self { bytes: 256 << 20, age: Duration::from_secs(400 * 86_400) }
     }
@@ -42,15 +42,15 @@ impl Default for ReceiptLimits {
 
 /// The receipts that this member has kept.
 #[derive(Debug)]
-pub struct Receipts {
+pub struct AuditLog {
     values: Series,
     others: Series,
     copied: Series,
 }
 
-impl Receipts {
+impl AuditLog {
     /// Names the directories of a member's receipts. Each is created with its first line.
-    pub fn in_state_dir(state_dir: &Path, limits: ReceiptLimits) -> Self {
+    pub fn in_state_dir(state_dir: &Path, limits: AuditRetention) -> Self {
         let series = |name| Series { dir: state_dir.join(name), limits, file: None };
         Self { values: series(VALUES_DIRECTORY), others: series(DIRECTORY), copied: series(COPIED_DIRECTORY.0) }
     }
@@ -60,7 +60,7 @@ impl Receipts {
     /// # Errors
     /// When the disk is full or fails. The lines may have been written in part.
     pub fn append(&mut self, lines: &[String]) -> io::Result<()> {
-        let (values, others): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line.starts_with(ReceiptLine::VALUES));
+        let (values, others): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line.starts_with(AuditRecord::VALUES));
         self.others.append(&others).and(self.values.append(&values))
     }
 
@@ -92,7 +92,7 @@ impl Receipts {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn read(&self, query: &ReceiptQuery) -> io::Result<Vec<String>> {
+    pub fn read(&self, query: &AuditQuery) -> io::Result<Vec<String>> {
         let mut lines = self.others.read(query)?;
         if query.collective.is_some() {
             lines.extend(self.values.read(query)?);
@@ -106,7 +106,7 @@ impl Receipts {
 #[derive(Debug)]
 struct Series {
     dir: PathBuf,
-    limits: ReceiptLimits,
+    limits: AuditRetention,
     /// The file that gets the next lines, and its size; none before the first line of this run.
     file: Option<(File, u64)>,
 }
@@ -133,8 +133,8 @@ impl Series {
         written
     }
 
-    fn read(&self, query: &ReceiptQuery) -> io::Result<Vec<String>> {
-        let (files, mut search) = (self.files()?, ReceiptSearch::new(query));
+    fn read(&self, query: &AuditQuery) -> io::Result<Vec<String>> {
+        let (files, mut search) = (self.files()?, AuditSearch::new(query));
         for (_, path) in files.iter().rev() {
             if search.is_full() || is_older(path, query.since_ms) {
                 break;
@@ -148,7 +148,7 @@ impl Series {
         }
         let mut lines = search.finish();
         let dropped = files.first().filter(|(number, _)| *number > 1).and_then(|(_, path)| first_time(path));
-        let dropped = dropped.filter(|at_ms| *at_ms > query.since_ms).map(|at_ms| ReceiptLine::Dropped { at_ms });
+        let dropped = dropped.filter(|at_ms| *at_ms > query.since_ms).map(|at_ms| AuditRecord::Dropped { at_ms });
         lines.extend(dropped.and_then(|line| serde_json::to_string(&line).ok()));
         Ok(lines)
     }
@@ -225,7 +225,7 @@ fn is_whole(path: &Path) -> io::Result<bool> {
 /// Returns the time of the first line of a file.
 fn first_time(path: &Path) -> Option<u64> {
     let mut lines = BufReader::new(File::open(path).ok()?).split(b'\n').map_while(Result::ok);
-    lines.find_map(|line| serde_json::from_slice::<ReceiptLine>(&line).ok()).map(|line| line.at_ms())
+    lines.find_map(|line| serde_json::from_slice::<AuditRecord>(&line).ok()).map(|line| line.at_ms())
 }
 
 /// Returns whether a file was last written well before a time, so that neither it nor older files are wanted. The clock of
@@ -243,14 +243,14 @@ mod tests {
         format!(r#"{{"receipt":"manager","at_ms":{number},"node":"{node}","manager":"mgt1"}}"#)
     }
 
-    fn query(node: &str, since_ms: u64, last: usize) -> ReceiptQuery {
-        ReceiptQuery { names: Some([node.to_owned()].into()), since_ms, last, ..ReceiptQuery::default() }
+    fn query(node: &str, since_ms: u64, last: usize) -> AuditQuery {
+        AuditQuery { names: Some([node.to_owned()].into()), since_ms, last, ..AuditQuery::default() }
     }
 
     #[test]
     fn lines_are_found_by_node_and_time_after_a_crash_within_a_line() {
         let dir = tempfile::tempdir().expect("writable");
-        let open = || Receipts::in_state_dir(dir.path(), ReceiptLimits::default());
+        let open = || AuditLog::in_state_dir(dir.path(), AuditRetention::default());
         assert_eq!(open().read(&query("n1", 0, 9)).expect("nothing yet"), [""; 0]);
         open().append(&[line(1, "n1"), line(2, "n10")]).expect("written");
         let file = dir.path().join(DIRECTORY).join("00000001.jsonl");
@@ -269,8 +269,8 @@ mod tests {
     #[test]
     fn the_oldest_files_go_when_there_is_too_much() {
         let dir = tempfile::tempdir().expect("writable");
-        let limits = ReceiptLimits { bytes: 3 * FILE_BYTES, ..ReceiptLimits::default() };
-        let mut receipts = Receipts::in_state_dir(dir.path(), limits);
+        let limits = AuditRetention { bytes: 3 * FILE_BYTES, ..AuditRetention::default() };
+        let mut receipts = AuditLog::in_state_dir(dir.path(), limits);
         let many: Vec<_> = (1..60_000).map(|number| line(number, "n1")).collect();
         let set = r#"{"receipt":"values","collective":"c","at_ms":7,"nodes":["n2"],"command":"attrib"}"#;
         receipts.append(&[set.to_owned()]).expect("written");
@@ -282,7 +282,7 @@ mod tests {
         assert!(sizes.len() < 6 && sizes.iter().sum::<u64>() <= limits.bytes + FILE_BYTES, "{sizes:?}");
         let left = receipts.read(&query("n1", 59_999, 9)).expect("readable").len();
         assert!((2..6).contains(&left), "{left}");
-        let query = ReceiptQuery { collective: Some("c".to_owned()), ..query("n2", 0, 9) };
+        let query = AuditQuery { collective: Some("c".to_owned()), ..query("n2", 0, 9) };
         let found = receipts.read(&query).expect("readable");
         assert_eq!(found[0], r#"{"receipt":"dropped","at_ms":1}"#);
         assert!(found[1].contains("attrib"), "one kind of lines does not push out the other: {found:?}");

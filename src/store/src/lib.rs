@@ -36,7 +36,7 @@ use std::path::PathBuf;
 use collective_types::identity::{InviteId, MemberId};
 
 pub use self::redb::{DATABASE_FILE, OnDamage, Opened, RedbStore};
-pub use audit_log::{ReceiptLimits, Receipts};
+pub use audit_log::{AuditLog, AuditRetention};
 pub use backend::BackendFactory;
 pub use console_log::{ConsoleWriter, read_console};
 pub use dir::{DirError, StateDir};

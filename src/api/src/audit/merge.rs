@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use collective_types::name::MemberName;
 use collective_types::time::{WallTime, time_text};
 
-use super::{Log, LogCut, ReceiptLine, ReceiptQuery, entries, managers, states, summary};
+use super::{AuditQuery, AuditRecord, Log, LogCut, entries, managers, states, summary};
 use crate::{Refusal, Response};
 
 /// What the members have answered, unread. Reading it takes longer than a lease may wait, so the core leaves that to the
@@ -13,7 +13,7 @@ use crate::{Refusal, Response};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Gathered {
     /// The query that was sent to all members.
-    pub query: ReceiptQuery,
+    pub query: AuditQuery,
     /// The audit records that each member returned, one line of JSON each.
     pub answers: Vec<(MemberName, Vec<String>)>,
     /// The member that asked.
@@ -43,8 +43,8 @@ impl Log {
         let (mut lines, mut more_ms) = (Vec::new(), None);
         for text in others {
             match serde_json::from_str(&text) {
-                Ok(ReceiptLine::More { at_ms }) => more_ms = more_ms.max(Some(at_ms)),
-                Ok(ReceiptLine::Dropped { .. }) | Err(_) => {}
+                Ok(AuditRecord::More { at_ms }) => more_ms = more_ms.max(Some(at_ms)),
+                Ok(AuditRecord::Dropped { .. }) | Err(_) => {}
                 Ok(line) => lines.extend((!own.contains(&text)).then(|| (line.at_ms(), text))),
             }
         }
@@ -60,16 +60,16 @@ impl Log {
             answers.iter().filter(|(member, texts)| self.earlier.contains(member) && texts.len() >= query.last)
         {
             // It does not say whether it has more.
-            let first = texts.first().and_then(|text| serde_json::from_str::<ReceiptLine>(text).ok());
+            let first = texts.first().and_then(|text| serde_json::from_str::<AuditRecord>(text).ok());
             more_ms = more_ms.max(first.map(|line| line.at_ms()));
         }
         // Most lines come from several members.
         let texts: BTreeSet<&String> = answers.iter().flat_map(|(_, texts)| texts).collect();
         for line in texts.into_iter().filter_map(|text| serde_json::from_str(text).ok()) {
             match line {
-                ReceiptLine::More { at_ms } => more_ms = more_ms.max(Some(at_ms)),
-                ReceiptLine::Dropped { at_ms } => dropped_ms = dropped_ms.max(Some(at_ms)),
-                ReceiptLine::Alike { line, nodes } => lines.extend(nodes.into_iter().filter_map(|node| {
+                AuditRecord::More { at_ms } => more_ms = more_ms.max(Some(at_ms)),
+                AuditRecord::Dropped { at_ms } => dropped_ms = dropped_ms.max(Some(at_ms)),
+                AuditRecord::Alike { line, nodes } => lines.extend(nodes.into_iter().filter_map(|node| {
                     let mut line = (*line).clone();
                     *line.node_mut()? = node;
                     query.pick(line)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_types::name::{MemberName, NodeName};
 use serde::{Deserialize, Serialize};
 
-use super::{ChangeLine, ReceiptLine};
+use super::{AuditRecord, ChangeLine};
 
 /// The request that removes nodes.
 const REMOVE_NODES: &str = "remove-nodes";
@@ -68,7 +68,7 @@ impl LogFilter {
 /// Which receipts to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ReceiptQuery {
+pub struct AuditQuery {
     /// Only those of these nodes and groups, which need not exist any more.
     pub names: Option<BTreeSet<String>>,
     /// Only those since then, in milliseconds since 1970.
@@ -81,46 +81,46 @@ pub struct ReceiptQuery {
     pub filter: LogFilter,
 }
 
-impl ReceiptQuery {
+impl AuditQuery {
     fn has(&self, name: &str) -> bool {
         self.names.as_ref().is_none_or(|names| names.contains(name))
     }
 
     /// Returns whether a line has the time, the user and the words that are wanted. An end has only a time.
-    fn matches(&self, line: &ReceiptLine) -> bool {
+    fn matches(&self, line: &AuditRecord) -> bool {
         let filter = &self.filter;
         let is_early = filter.until_ms.is_none_or(|until| line.at_ms() < until);
         let by_nobody =
             |text: &dyn Fn() -> String| is_early && filter.user.is_none() && !filter.to_copy && filter.wants_text(text);
         line.at_ms() >= self.since_ms
             && match line {
-                ReceiptLine::Begun { user, member, action, arguments, .. } => {
+                AuditRecord::Begun { user, member, action, arguments, .. } => {
                     is_early
                         && filter.wants_user(user.as_deref(), Some(member))
                         && filter.wants_text(|| format!("{action} {}", arguments.join(" ")))
                 }
-                ReceiptLine::Change(change) | ReceiptLine::Values(change) => {
+                AuditRecord::Change(change) | AuditRecord::Values(change) => {
                     is_early
                         && self.collective.as_ref() == Some(&change.collective)
                         && filter.wants_user(change.user.as_deref(), change.member.as_ref())
                         && filter.wants_text(|| change.text())
                 }
-                ReceiptLine::Manager { manager, .. } => by_nobody(&|| format!("takeover manager {manager}")),
-                ReceiptLine::State { action, state, .. } => by_nobody(&|| format!("{action} finds {state}")),
-                ReceiptLine::Ended { .. } => true,
-                ReceiptLine::Alike { .. } | ReceiptLine::More { .. } | ReceiptLine::Dropped { .. } => false,
+                AuditRecord::Manager { manager, .. } => by_nobody(&|| format!("takeover manager {manager}")),
+                AuditRecord::State { action, state, .. } => by_nobody(&|| format!("{action} finds {state}")),
+                AuditRecord::Ended { .. } => true,
+                AuditRecord::Alike { .. } | AuditRecord::More { .. } | AuditRecord::Dropped { .. } => false,
             }
     }
 
     /// Takes the nodes out of a line that are not wanted. Returns whether it is about a wanted node or group.
-    fn narrow(&self, line: &mut ReceiptLine) -> bool {
+    fn narrow(&self, line: &mut AuditRecord) -> bool {
         match line {
             _ if self.names.is_none() => true,
-            ReceiptLine::Begun { nodes, .. } => {
+            AuditRecord::Begun { nodes, .. } => {
                 nodes.values_mut().for_each(|nodes| nodes.retain(|node| self.has(node.as_str())));
                 nodes.values().any(|nodes| !nodes.is_empty())
             }
-            ReceiptLine::Change(change) | ReceiptLine::Values(change) => self.narrow_change(change),
+            AuditRecord::Change(change) | AuditRecord::Values(change) => self.narrow_change(change),
             _ => line.node_mut().is_some_and(|node| self.has(node.as_str())),
         }
     }
@@ -141,19 +141,19 @@ impl ReceiptQuery {
     }
 
     /// Returns what is wanted of a line.
-    pub(super) fn pick(&self, mut line: ReceiptLine) -> Option<ReceiptLine> {
+    pub(super) fn pick(&self, mut line: AuditRecord) -> Option<AuditRecord> {
         (self.matches(&line) && self.narrow(&mut line)).then_some(line)
     }
 }
 
 /// A search through the lines of one member, from the latest to the oldest.
 #[derive(Debug)]
-pub struct ReceiptSearch<'a> {
-    query: &'a ReceiptQuery,
+pub struct AuditSearch<'a> {
+    query: &'a AuditQuery,
     /// The latest first.
-    found: Vec<ReceiptLine>,
+    found: Vec<AuditRecord>,
     /// Ends whose beginning is still to come, by receipt. They are taken or left together with it.
-    ends: BTreeMap<String, Vec<ReceiptLine>>,
+    ends: BTreeMap<String, Vec<AuditRecord>>,
     /// The changes whose outcome was found. Their beginning says nothing more.
     ended: BTreeSet<String>,
     /// How much was found, in parts of a line.
@@ -162,9 +162,9 @@ pub struct ReceiptSearch<'a> {
     more_ms: Option<u64>,
 }
 
-impl<'a> ReceiptSearch<'a> {
+impl<'a> AuditSearch<'a> {
     /// Begins a search.
-    pub const fn new(query: &'a ReceiptQuery) -> Self {
+    pub const fn new(query: &'a AuditQuery) -> Self {
         Self { query, found: Vec::new(), ends: BTreeMap::new(), ended: BTreeSet::new(), weight: 0, more_ms: None }
     }
 
@@ -179,9 +179,9 @@ impl<'a> ReceiptSearch<'a> {
         if few.is_some_and(|names| !names.iter().any(|name| text.contains(name))) {
             return;
         }
-        let Ok(mut line) = serde_json::from_str::<ReceiptLine>(text) else { return };
+        let Ok(mut line) = serde_json::from_str::<AuditRecord>(text) else { return };
         if !self.query.matches(&line) {
-            if let ReceiptLine::Begun { id, .. } = &line {
+            if let AuditRecord::Begun { id, .. } = &line {
                 self.ends.remove(id);
             }
             return;
@@ -190,28 +190,28 @@ impl<'a> ReceiptSearch<'a> {
             return;
         }
         match &line {
-            ReceiptLine::Ended { .. } if self.is_full() => {}
-            ReceiptLine::Ended { id, .. } => self.ends.entry(id.clone()).or_default().push(line),
-            ReceiptLine::Change(change) | ReceiptLine::Values(change) if change.outcome.is_some() => {
+            AuditRecord::Ended { .. } if self.is_full() => {}
+            AuditRecord::Ended { id, .. } => self.ends.entry(id.clone()).or_default().push(line),
+            AuditRecord::Change(change) | AuditRecord::Values(change) if change.outcome.is_some() => {
                 self.ended.insert(change.id.clone());
                 self.take(line);
             }
-            ReceiptLine::Change(change) | ReceiptLine::Values(change) if self.ended.contains(&change.id) => {}
+            AuditRecord::Change(change) | AuditRecord::Values(change) if self.ended.contains(&change.id) => {}
             _ => self.take(line),
         }
     }
 
-    fn take(&mut self, line: ReceiptLine) {
+    fn take(&mut self, line: AuditRecord) {
         let room = self.query.last.saturating_mul(NODES_A_LINE);
         let is_near = self.found.last().is_some_and(|last| last.at_ms().abs_diff(line.at_ms()) <= TOGETHER_MS);
         if self.is_full() || self.weight >= if is_near { room.saturating_mul(2) } else { room } {
             self.more_ms = self.more_ms.max(Some(line.at_ms()));
             return;
         }
-        let ends = if let ReceiptLine::Begun { id, .. } = &line { self.ends.remove(id) } else { None };
+        let ends = if let AuditRecord::Begun { id, .. } = &line { self.ends.remove(id) } else { None };
         for line in ends.into_iter().flatten().chain([line]) {
             self.weight += match &line {
-                ReceiptLine::Change(change) | ReceiptLine::Values(change) => NODES_A_LINE + change.nodes.len(),
+                AuditRecord::Change(change) | AuditRecord::Values(change) => NODES_A_LINE + change.nodes.len(),
                 _ if self.query.filter.lines_only && likeness(&line).is_some() => 1,
                 _ => NODES_A_LINE,
             };
@@ -227,19 +227,19 @@ impl<'a> ReceiptSearch<'a> {
         if self.query.filter.lines_only {
             lines = together(lines);
         }
-        lines.extend(self.more_ms.map(|at_ms| ReceiptLine::More { at_ms }));
+        lines.extend(self.more_ms.map(|at_ms| AuditRecord::More { at_ms }));
         lines.iter().filter_map(|line| serde_json::to_string(line).ok()).collect()
     }
 }
 
 /// Returns what a line about one node has in common with those that say the same of others; none for a failure.
-fn likeness(line: &ReceiptLine) -> Option<(u64, [&str; 3])> {
+fn likeness(line: &AuditRecord) -> Option<(u64, [&str; 3])> {
     match line {
-        ReceiptLine::Ended { id, status: Some(0), .. } => Some((0, [id, "", ""])),
-        ReceiptLine::Manager { at_ms, manager, token, .. } => {
+        AuditRecord::Ended { id, status: Some(0), .. } => Some((0, [id, "", ""])),
+        AuditRecord::Manager { at_ms, manager, token, .. } => {
             Some((at_ms / 1_000, [manager.as_str(), token.as_deref().unwrap_or_default(), ""]))
         }
-        ReceiptLine::State { at_ms, manager, action, state, .. } => {
+        AuditRecord::State { at_ms, manager, action, state, .. } => {
             Some((at_ms / 1_000, [manager.as_str(), state, action]))
         }
         _ => None,
@@ -247,8 +247,8 @@ fn likeness(line: &ReceiptLine) -> Option<(u64, [&str; 3])> {
 }
 
 /// Makes one line of those that say the same of several nodes. It has the time of the last one.
-fn together(lines: Vec<ReceiptLine>) -> Vec<ReceiptLine> {
-    let mut alike: BTreeMap<_, (ReceiptLine, Vec<NodeName>)> = BTreeMap::new();
+fn together(lines: Vec<AuditRecord>) -> Vec<AuditRecord> {
+    let mut alike: BTreeMap<_, (AuditRecord, Vec<NodeName>)> = BTreeMap::new();
     let mut others = Vec::new();
     for mut line in lines {
         let Some((second, words)) = likeness(&line) else {
@@ -263,7 +263,7 @@ fn together(lines: Vec<ReceiptLine>) -> Vec<ReceiptLine> {
         }
     }
     for (line, nodes) in alike.into_values() {
-        let part = |nodes: &[NodeName]| ReceiptLine::Alike { line: Box::new(line.clone()), nodes: nodes.to_vec() };
+        let part = |nodes: &[NodeName]| AuditRecord::Alike { line: Box::new(line.clone()), nodes: nodes.to_vec() };
         others.extend(nodes.chunks(ALIKE_MAX).map(part));
     }
     others

@@ -14,7 +14,7 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, time_text};
 use serde::{Deserialize, Serialize};
 
-use super::{LogFilter, Outcome, ReceiptLine};
+use super::{AuditRecord, LogFilter, Outcome};
 
 /// The request after which one node has had two names.
 const RENAME_NODE: &str = "rename-node";
@@ -100,7 +100,7 @@ impl LogLine {
 }
 
 /// Returns what the receipts tell, the oldest first. `silent` are the members that did not answer.
-pub(super) fn tell(receipts: &[ReceiptLine], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
+pub(super) fn tell(receipts: &[AuditRecord], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
     let mut lines = changes::lines(receipts, filter.details);
     lines.extend(nodes::takeovers(receipts));
     if filter.details {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use collective_api::{EventKind, LIST_ACTIONS, ReceiptQuery, Request};
+use collective_api::{AuditQuery, EventKind, LIST_ACTIONS, Request};
 use collective_protocols::message::RemoteCommand;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::millis;
@@ -63,13 +63,13 @@ pub(crate) struct RequestedBy {
 
 /// What a member is asked about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
+pub(crate) enum MemberQuery {
     /// Nothing: it answers at once.
     Echo,
     /// What an administrator could ask on its server.
     Request(Box<Request>),
     /// The receipts that it has kept.
-    Receipts(ReceiptQuery),
+    Receipts(AuditQuery),
     /// The actions under way there.
     Running,
 }
@@ -79,7 +79,7 @@ pub(crate) enum Question {
 pub(crate) enum RemoteCall {
     Begin(ActionRequest),
     /// Answer within this time.
-    Ask(Question, Duration),
+    Ask(MemberQuery, Duration),
     /// Write down these lines of receipts within this time.
     Keep(Vec<String>, Duration),
     /// Say whether somebody still waits for this member's call with this number: it is about to begin on these nodes.
@@ -116,7 +116,7 @@ impl ActionRequest {
     }
 }
 
-impl Question {
+impl MemberQuery {
     /// Leaves the kinds of events out of a question that a member of an earlier release could not read in the answer.
     pub(crate) fn limit_to_earlier(&mut self) {
         if let Self::Request(request) = self
@@ -178,7 +178,7 @@ impl From<RemoteCommand> for RemoteCall {
     /// Reads the words of another member. What is unknown is taken for an action, which this member does not have.
     fn from(command: RemoteCommand) -> Self {
         let (nodes, action, arguments, within, by) = match command {
-            RemoteCommand::Echo => return Self::Ask(Question::Echo, Duration::ZERO),
+            RemoteCommand::Echo => return Self::Ask(MemberQuery::Echo, Duration::ZERO),
             RemoteCommand::Continue { id } => return Self::Continue(id),
             RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway, part_of } => {
                 let by = RequestedBy { user, anyway: anyway.unwrap_or_default(), part_of };
@@ -201,19 +201,19 @@ impl From<RemoteCommand> for RemoteCall {
     }
 }
 
-fn question_of(word: &str, arguments: &[String]) -> Option<Question> {
+fn question_of(word: &str, arguments: &[String]) -> Option<MemberQuery> {
     match (word, arguments) {
         (ANSWER, [text, ..]) => {
             let request = serde_json::from_str(text).ok().filter(Request::is_about_member)?;
-            Some(Question::Request(Box::new(request)))
+            Some(MemberQuery::Request(Box::new(request)))
         }
         (READ_RECEIPTS, [since, last, nodes @ ..]) => {
             let names = (!nodes.is_empty()).then(|| nodes.iter().cloned().collect());
             let (since_ms, last) = (since.parse().ok()?, last.parse().ok()?);
-            Some(Question::Receipts(ReceiptQuery { names, since_ms, last, ..ReceiptQuery::default() }))
+            Some(MemberQuery::Receipts(AuditQuery { names, since_ms, last, ..AuditQuery::default() }))
         }
-        (READ_LOG, [text, ..]) => serde_json::from_str(text).ok().map(Question::Receipts),
-        (LIST_RUNNING, _) => Some(Question::Running),
+        (READ_LOG, [text, ..]) => serde_json::from_str(text).ok().map(MemberQuery::Receipts),
+        (LIST_RUNNING, _) => Some(MemberQuery::Running),
         _ => None,
     }
 }
@@ -233,18 +233,17 @@ mod tests {
             let order = ActionRequest { nodes: nodes.clone(), task, within: WITHIN, by };
             (order.clone().into_command(), RemoteCall::Begin(order))
         };
-        let ask = |question: Question| (question.command(&to, true, WITHIN), RemoteCall::Ask(question, WITHIN));
-        let query =
-            ReceiptQuery { names: Some(["n1".to_owned()].into()), since_ms: 5, last: 9, ..ReceiptQuery::default() };
+        let ask = |question: MemberQuery| (question.command(&to, true, WITHIN), RemoteCall::Ask(question, WITHIN));
+        let query = AuditQuery { names: Some(["n1".to_owned()].into()), since_ms: 5, last: 9, ..AuditQuery::default() };
         let lines = vec!["{}".to_owned()];
         for ((command, order), words) in [
             (begin(Task::Run { action: "power".to_owned(), arguments: vec!["off".to_owned()] }), "n1 power off"),
             (begin(Task::ListActions), "n1 --list"),
             (begin(Task::HandOver { to: to.clone(), when_idle: false }), "n1 --hand-over mgt2"),
             (begin(Task::HandOver { to: to.clone(), when_idle: true }), "n1 --hand-over mgt2 when-idle"),
-            (ask(Question::Running), "mgt2 --running"),
-            (ask(Question::Request(Box::new(Request::Actions))), r#"mgt2 --answer {"request":"actions"}"#),
-            (ask(Question::Receipts(query)), "mgt2 --receipts 5 9 n1"),
+            (ask(MemberQuery::Running), "mgt2 --running"),
+            (ask(MemberQuery::Request(Box::new(Request::Actions))), r#"mgt2 --answer {"request":"actions"}"#),
+            (ask(MemberQuery::Receipts(query)), "mgt2 --receipts 5 9 n1"),
             ((keep(&to, lines.clone(), WITHIN), RemoteCall::Keep(lines, WITHIN)), "mgt2 --keep {}"),
             ((may_begin(7, nodes.clone()), RemoteCall::MayBegin(7, nodes.clone())), "n1 --may-begin 7"),
             ((stop(7, nodes.first().cloned()), RemoteCall::Stop(7)), "n1 --stop 7"),

@@ -5,20 +5,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, Gathered, Log, Ping, Ran, ReceiptQuery, Refusal, Response};
+use collective_api::{ActionResult, AuditQuery, ErrorCode, Gathered, Log, Ping, Ran, Refusal, Response};
 use collective_protocols::message::{Message, RemoteResponse};
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::time::Instant;
 
-use super::encoding::Question;
+use super::encoding::MemberQuery;
 use super::{Arrived, Asker, Calls, Unsent, begin_own_job, time_for_call};
 use crate::context::Context;
 use crate::event::{JobId, RequestId, Work};
 
 /// The questions that this member has put to members, and those that it answers.
 #[derive(Debug, Default)]
-pub(crate) struct Questions {
+pub(crate) struct MemberQueries {
     open: BTreeMap<RequestId, Open>,
     calls: Calls<RequestId>,
     /// The jobs in which the daemon finds this member's own answers.
@@ -29,7 +29,7 @@ pub(crate) struct Questions {
 /// A question of an administrator that not all members have answered.
 #[derive(Debug)]
 struct Open {
-    question: Question,
+    question: MemberQuery,
     /// The first member that was asked. A ping has no other.
     first: Option<MemberName>,
     missing: BTreeSet<MemberId>,
@@ -41,7 +41,7 @@ struct Open {
     until: Instant,
 }
 
-impl Questions {
+impl MemberQueries {
     /// Returns whether any administrator waits for an answer.
     pub(crate) fn are_open(&self) -> bool {
         !self.open.is_empty()
@@ -53,7 +53,7 @@ impl Questions {
         cx: &mut Context,
         request: RequestId,
         members: BTreeSet<MemberId>,
-        question: Question,
+        question: MemberQuery,
         within: Duration,
     ) {
         let (at, until) = (cx.now.boot, cx.now.boot + within);
@@ -82,12 +82,12 @@ impl Questions {
         &mut self,
         cx: &mut Context,
         (from, call): (MemberId, u64),
-        (question, within): (Question, Duration),
+        (question, within): (MemberQuery, Duration),
         running: impl FnOnce(&Context) -> ActionResult,
     ) {
         if let Some(work) = question.work() {
             self.jobs.insert(begin_own_job(cx, work, cx.now.boot + within), Asker::Call(from, call));
-        } else if question == Question::Running {
+        } else if question == MemberQuery::Running {
             self.unsent.answer(cx, from, call, vec![running(cx)]);
         } else {
             cx.send(from, Message::RemoteResponse(RemoteResponse { id: call, results: None, left: None }));
@@ -120,7 +120,7 @@ impl Questions {
         self.unsent.forget(member, None);
         self.give_up(cx, |open, asked, name| {
             let why = format!("contact with {name} was lost before it answered");
-            let is_lost = asked == member && open.question != Question::Echo;
+            let is_lost = asked == member && open.question != MemberQuery::Echo;
             is_lost.then(|| Refusal::new(ErrorCode::Indeterminate, why, "collective members"))
         });
     }
@@ -186,13 +186,13 @@ impl Open {
     fn response(self, cx: &Context) -> Response {
         let error = self.results.iter().find_map(|result| result.error.clone());
         match (self.question, error, self.first) {
-            (Question::Receipts(query), ..) => log_of(cx, query, self.results, self.unknown),
-            (Question::Running, ..) if !self.results.is_empty() => {
+            (MemberQuery::Receipts(query), ..) => log_of(cx, query, self.results, self.unknown),
+            (MemberQuery::Running, ..) if !self.results.is_empty() => {
                 Response::Ran(Ran { results: self.results, ..Ran::default() })
             }
             // A member that does not know a question takes it for an action on a node that it does not manage.
             (_, Some(error), _) if error.code != ErrorCode::TryAgain => error.into(),
-            (Question::Echo, _, Some(member)) => {
+            (MemberQuery::Echo, _, Some(member)) => {
                 let rtt_us = u64::try_from(cx.now.boot.since(self.at).as_micros()).unwrap_or(u64::MAX);
                 Response::Ping(Ping { schema: Default::default(), member, rtt_us })
             }
@@ -211,7 +211,7 @@ fn answer_of(results: &[ActionResult]) -> Response {
 }
 
 /// Returns the receipts that the members have answered with. The daemon joins them: [`Log::joined`].
-fn log_of(cx: &Context, query: ReceiptQuery, mut results: Vec<ActionResult>, unknown: Option<Refusal>) -> Response {
+fn log_of(cx: &Context, query: AuditQuery, mut results: Vec<ActionResult>, unknown: Option<Refusal>) -> Response {
     let (mut log, mut answers) = (Log::default(), Vec::new());
     for member in cx.roster.members() {
         let name = member.name.clone();
@@ -230,7 +230,7 @@ fn log_of(cx: &Context, query: ReceiptQuery, mut results: Vec<ActionResult>, unk
     })
 }
 
-impl Question {
+impl MemberQuery {
     /// Returns the work in which the daemon finds the answer; none if the core knows it.
     fn work(&self) -> Option<Work> {
         match self {

@@ -10,7 +10,7 @@
 
 pub(crate) mod chunks;
 pub(crate) mod encoding;
-pub(crate) mod questions;
+pub(crate) mod member_queries;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

@@ -12,7 +12,7 @@ mod describe;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ChangeLine, ErrorCode, Outcome, ReceiptLine, Request, Response, Target};
+use collective_api::{AuditRecord, ChangeLine, ErrorCode, Outcome, Request, Response, Target};
 use collective_db::{Documents, Entity, PRESENT, Put, Requester};
 use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema;
@@ -262,7 +262,7 @@ fn write(cx: &mut Context, line: &ChangeLine) {
     for _ in 0..nodes.len().max(groups.len()).max(1) {
         let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());
         let part = Box::new(ChangeLine { nodes, groups, ..frame.clone() });
-        let part = if line.request == SET { ReceiptLine::Values(part) } else { ReceiptLine::Change(part) };
+        let part = if line.request == SET { AuditRecord::Values(part) } else { AuditRecord::Change(part) };
         let Ok(text) = serde_json::to_string(&part) else { continue };
         for voter in &voters {
             calls::tell(cx, *voter, keep(&cx.name_of(*voter), vec![text.clone()], WRITTEN_WITHIN));

@@ -3,7 +3,7 @@
 use collective_types::time::Now;
 
 use crate::core::Core;
-use crate::core::planted_bugs::spoil_event;
+use crate::core::planted_bugs::inject_event_bugs;
 use crate::event::{Effect, Event};
 
 /// What the events of the present turn require.
@@ -25,7 +25,7 @@ pub(super) enum Dirty {
 
 impl EventBatch {
     /// Notes that everything must be derived anew, whatever the event itself is about.
-    pub(super) const fn stir_all(&mut self) {
+    pub(super) const fn mark_all_dirty(&mut self) {
         self.stirred = Dirty::All;
     }
 }
@@ -43,7 +43,7 @@ impl Core {
     /// turn](crate::view::CoreView::may_share_turn).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
-        let event = spoil_event(self.parts(), event);
+        let event = inject_event_bugs(self.parts(), event);
         // A wake-up may come slightly early; due work is checked anyway.
         self.turn.is_woken |= matches!(event, Event::Wake);
         let reach = if self.parts().may_share_turn(&event) { Dirty::Values } else { Dirty::All };

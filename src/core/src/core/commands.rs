@@ -4,7 +4,7 @@ pub(crate) mod imports;
 pub(crate) mod name_lock;
 pub(crate) mod read_barrier;
 mod remote_queries;
-mod rename;
+mod rename_member;
 mod secrets;
 mod writes;
 

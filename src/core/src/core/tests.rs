@@ -3,10 +3,10 @@
 mod advice;
 mod audit;
 mod batches;
-mod forgetting;
+mod compaction;
+mod concurrent_edits;
 mod hand_over;
 mod maintenance;
-mod repeats;
 mod rosters;
 mod secrets;
 mod tokens;

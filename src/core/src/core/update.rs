@@ -40,9 +40,9 @@ impl Core {
             if self.parts().may_manage() {
                 let is_leader = self.membership.leader == self.cx.name;
                 self.data.merge_lists(&mut self.cx, &self.peers);
-                self.data.end_second_names(&mut self.cx, is_leader);
+                self.data.resolve_duplicate_names(&mut self.cx, is_leader);
                 if is_leader {
-                    self.mend_broken_renamings();
+                    self.repair_interrupted_renames();
                 }
             }
             if self.data.has_stale_edits() && self.parts().may_manage() {
@@ -203,7 +203,7 @@ impl Core {
         self.data.report_durable(&mut self.cx);
         self.data.finish_comparisons(&mut self.cx);
         self.data.await_new_names(&mut self.cx);
-        self.continue_catching_up();
+        self.poll_read_barrier();
         self.data.continue_exchanges(&mut self.cx, &self.peers, &self.leases);
         if self.data.writes.are_waiting() {
             self.data.ask_again(&mut self.cx);

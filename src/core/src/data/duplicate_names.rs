@@ -18,7 +18,7 @@ use collective_types::time::Instant;
 
 use crate::context::{About, Context};
 use crate::data::manager_records::raised_record;
-use crate::data::renamed::not_ended;
+use crate::data::partial_renames::not_ended;
 use crate::data::replays::TURN_MAX;
 use crate::data::{Data, NAMED_MAX};
 
@@ -47,7 +47,7 @@ impl DuplicateNames {
 
 impl Data {
     /// Takes away the names that their authors left behind, if this member is the leader. Call this only with quorum.
-    pub(crate) fn end_second_names(&mut self, cx: &mut Context, is_leader: bool) {
+    pub(crate) fn resolve_duplicate_names(&mut self, cx: &mut Context, is_leader: bool) {
         let (now, lease) = (cx.now.boot, cx.roster.timing.lease());
         if !is_leader {
             self.second_names.after = None;

@@ -1,19 +1,19 @@
 //! The replication component of the core: it holds the database, tracks writes until they are acknowledged, and syncs
 //! changes with other members.
 
-mod compare;
+mod anti_entropy;
 mod concurrent_writes;
 pub(crate) mod data_keys;
 mod duplicate_names;
-mod exchange;
 mod group_lists;
-mod handover;
 pub(crate) mod manager_records;
 pub(crate) mod node_states;
+pub(crate) mod partial_renames;
 mod refill;
-pub(crate) mod renamed;
 mod replays;
+mod sync_barrier;
 pub(crate) mod tracked_writes;
+mod voter_catch_up;
 pub(crate) mod writes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,16 +28,16 @@ use collective_types::manager_record::ManagerRecord;
 use collective_types::time::Instant;
 
 use crate::context::{About, AfterSave, Context};
-use crate::data::compare::Comparisons;
+use crate::data::anti_entropy::Comparisons;
 use crate::data::concurrent_writes::Arrivals;
 use crate::data::data_keys::Keys;
 use crate::data::duplicate_names::DuplicateNames;
-use crate::data::exchange::Exchange;
 use crate::data::group_lists::Lists;
-use crate::data::handover::Handover;
+use crate::data::partial_renames::Renamed;
 use crate::data::refill::Refill;
-use crate::data::renamed::Renamed;
 use crate::data::replays::Replays;
+use crate::data::sync_barrier::Exchange;
+use crate::data::voter_catch_up::VoterCatchUp;
 use crate::data::writes::Writes;
 use crate::peers::Peers;
 
@@ -60,7 +60,7 @@ pub(crate) struct Data {
     pub(crate) comparisons: Comparisons,
     /// Members whose documents were received in full since quorum was regained (R12).
     pub(crate) resynced: BTreeSet<MemberId>,
-    pub(crate) handover: Handover,
+    pub(crate) handover: VoterCatchUp,
     exchanges: Vec<Exchange>,
     refill: Refill,
     repeats: Replays,
@@ -90,7 +90,7 @@ impl Data {
             owed: BTreeMap::new(),
             comparisons: Comparisons::default(),
             resynced: BTreeSet::new(),
-            handover: Handover::default(),
+            handover: VoterCatchUp::default(),
             exchanges: Vec::new(),
             refill: is_refilling.then(BTreeSet::new),
             repeats: Replays::default(),

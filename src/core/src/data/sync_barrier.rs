@@ -16,7 +16,7 @@ use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::data::handover::held;
+use crate::data::voter_catch_up::held;
 use crate::event::RequestId;
 use crate::leases::Leases;
 use crate::peers::Peers;

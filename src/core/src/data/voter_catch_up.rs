@@ -30,7 +30,7 @@ use crate::leases::Leases;
 
 /// The proposer's progress in moving the data ahead of a vote.
 #[derive(Debug, Default)]
-pub(crate) struct Handover {
+pub(crate) struct VoterCatchUp {
     /// Since when the voters for which this began have been in force
     /// ([`Tenure`](collective_protocols::epoch::Tenure)).
     of: Option<Instant>,
@@ -41,7 +41,7 @@ pub(crate) struct Handover {
     look_at: Instant,
 }
 
-impl Handover {
+impl VoterCatchUp {
     /// Records that everything a member held when a comparison began is durable here.
     pub(crate) fn on_resynced(&mut self, member: MemberId, round: u64, now: Instant) {
         if let Stage::Reading { above, done } = &mut self.stage
@@ -114,7 +114,7 @@ impl Data {
     }
 
     fn begin_handover(&mut self, cx: &mut Context, leases: &Leases) {
-        self.handover = Handover {
+        self.handover = VoterCatchUp {
             of: leases.tenure.since(),
             stage: Stage::Reading { above: self.comparisons.round, done: BTreeSet::new() },
             is_awaited: false,

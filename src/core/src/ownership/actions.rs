@@ -31,7 +31,7 @@ use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::audit::{Begun, InternalJob, Keeping, Receipt};
 use crate::ownership::actions::partial_results::PartialResults;
-use crate::ownership::actions::routing::{Elsewhere, Strays};
+use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
 use crate::ownership::states::{Found, States};
 use crate::peers::Peers;
@@ -53,7 +53,7 @@ pub(crate) struct Actions {
     /// What is still to be written down about actions that have ended.
     ends: Vec<String>,
     /// The nodes for which other members were asked.
-    elsewhere: Calls<Elsewhere>,
+    elsewhere: Calls<RemoteBatch>,
     /// The lines of receipts that other members write down.
     keeping: Calls<Keeping>,
     /// The questions whether batches may begin on more nodes, each with its batch.
@@ -90,7 +90,7 @@ struct Batch {
     permission: Permission,
     /// Nodes without a result yet.
     open: BTreeSet<NodeName>,
-    strays: Strays,
+    strays: Unrouted,
     results: Vec<ActionResult>,
     until: Instant,
     /// How far the member that asked has the results.
@@ -220,7 +220,7 @@ impl Actions {
             unlisted: Vec::new(),
             permission: Permission::Unneeded,
             open: order.nodes.into_iter().collect(),
-            strays: Strays::default(),
+            strays: Unrouted::default(),
             results: Vec::new(),
             until: cx.now.boot + order.within,
             early: PartialResults::new(cx.now.boot),

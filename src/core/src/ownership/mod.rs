@@ -4,12 +4,12 @@
 pub(crate) mod actions;
 pub(crate) mod balance;
 pub(crate) mod candidates;
+mod claim_expiry;
 mod claims;
 pub(crate) mod coverage;
 pub(crate) mod failback;
 pub(crate) mod managers;
 mod quorum_regained;
-mod retention;
 mod service_failover;
 mod services;
 pub(crate) mod states;
@@ -33,7 +33,7 @@ use crate::leases::Leases;
 use crate::ownership::claims::{ClaimState, Claims, claims_at_once};
 use crate::ownership::coverage::{Allowed, Coverage};
 use crate::ownership::failback::FailBacks;
-use crate::ownership::quorum_regained::{Due, Returning};
+use crate::ownership::quorum_regained::{Due, QuorumRecovery};
 use crate::ownership::services::Services;
 use crate::peers::Peers;
 
@@ -71,7 +71,7 @@ pub(crate) struct Ownership {
     hooks_until: Instant,
     fail_backs: FailBacks,
     cover: Coverage,
-    returning: Returning,
+    returning: QuorumRecovery,
     services: Services,
     expressions: Expressions,
     /// The random source for back-off times.
@@ -104,7 +104,7 @@ impl Ownership {
             hooks_until: Instant::ZERO,
             fail_backs: FailBacks::default(),
             cover: Coverage::default(),
-            returning: Returning::default(),
+            returning: QuorumRecovery::default(),
             services: Services::default(),
             expressions: Expressions::default(),
             rng,

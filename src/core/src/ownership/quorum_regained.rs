@@ -45,7 +45,7 @@ enum Stage {
 
 /// The return of quorum.
 #[derive(Debug, Default)]
-pub(super) struct Returning {
+pub(super) struct QuorumRecovery {
     stage: Stage,
     /// The nodes that this member managed when it lost quorum and has not taken back since.
     held: BTreeSet<NodeName>,
@@ -54,7 +54,7 @@ pub(super) struct Returning {
     setbacks: u32,
 }
 
-impl Returning {
+impl QuorumRecovery {
     /// Notes that quorum is lost, and which nodes this member managed.
     pub(super) fn on_loss(&mut self, managed: impl Iterator<Item = NodeName>, lease: Duration, now: Instant) {
         self.held.extend(managed);
@@ -127,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_member_takes_its_own_nodes_back_first() {
-        let mut returning = Returning::default();
+        let mut returning = QuorumRecovery::default();
         assert_eq!(returning.take_due(at(1.0)), Due::All, "quorum was never lost");
         returning.on_loss(nodes(&["n1", "n2"]).into_iter(), LEASE, at(100.0));
         returning.on_return(LEASE, at(104.0));
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn the_wait_grows_while_quorum_does_not_last() {
-        let (mut returning, mut now) = (Returning::default(), at(100.0));
+        let (mut returning, mut now) = (QuorumRecovery::default(), at(100.0));
         let mut waits = Vec::new();
         for lasted in [1, 1, 1, 1, 1, 30, 1] {
             returning.on_loss(nodes(&["n1"]).into_iter(), LEASE, now);

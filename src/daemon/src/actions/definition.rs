@@ -15,7 +15,7 @@ use toml::Spanned;
 
 use super::script;
 use super::template::{Template, Values};
-use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, shipped, trust};
+use super::{Authority, Device, Job, OUTPUT_BYTES_MAX, Queue, TIMEOUT, environment, permissions, shipped};
 
 /// The longest timeout that a definition may set.
 const TIMEOUT_MAX: Duration = Duration::from_secs(3_600);
@@ -390,7 +390,7 @@ impl Action {
     /// Finds the program and checks that no other user can change it.
     fn find_program(&self) -> Result<String, ActionError> {
         let fails = |reason| ActionError::Program { action: self.name.clone(), program: self.program.clone(), reason };
-        trust::program(&self.program).map_err(fails)
+        permissions::program(&self.program).map_err(fails)
     }
 }
 
@@ -404,7 +404,7 @@ fn load(path: &Path) -> Result<Action, Problem> {
             "its name is not valid for an action; use letters, digits, dots, dashes and underscores".to_owned(),
         ));
     }
-    let path = trust::file(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()))
+    let path = permissions::file(&std::path::absolute(path).unwrap_or_else(|_| path.to_owned()))
         .map_err(|reason| problem(None, format!("it {reason}")))?;
     if std::fs::metadata(&path).is_ok_and(|metadata| metadata.len() > FILE_BYTES_MAX) {
         return Err(problem(None, format!("it is longer than {FILE_BYTES_MAX} bytes")));

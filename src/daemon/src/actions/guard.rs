@@ -8,7 +8,7 @@
 //! ```text
 //! until ID DEADLINE GROUP    ID may run until DEADLINE (CLOCK_BOOTTIME, nanoseconds); GROUP is 0 until ID has started
 //! done ID                    no process of ID is left
-//! stop DEADLINE FILE         stop the service of FILE (`stops.rs`) after DEADLINE, if the file still exists
+//! stop DEADLINE FILE         stop the service of FILE (`stop_files.rs`) after DEADLINE, if the file still exists
 //! ```
 
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{ChildStdin, Command};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{clock, stops, sweep};
+use super::{clock, orphans, stop_files};
 
 /// The flag that runs the daemon's program as a guard.
 pub const GUARD_FLAG: &str = "--guard";
@@ -206,7 +206,8 @@ pub fn keep_watch(daemon: u32) {
         }
         watched.services.retain(|file, deadline| {
             let is_late = now >= *deadline + STOP_AFTER;
-            stopping.extend(is_late.then(|| file.clone()).map(|file| std::thread::spawn(move || stops::stop(&file))));
+            stopping
+                .extend(is_late.then(|| file.clone()).map(|file| std::thread::spawn(move || stop_files::stop(&file))));
             !is_late
         });
         stopping.retain(|thread| !thread.is_finished());
@@ -215,18 +216,18 @@ pub fn keep_watch(daemon: u32) {
         kill(&id, job);
     }
     // A job may have been started that the guard has not received yet.
-    sweep::kill_marked_by(daemon);
-    stops::stop_each(watched.services.into_keys());
+    orphans::kill_marked_by(daemon);
+    stop_files::stop_each(watched.services.into_keys());
     stopping.into_iter().for_each(|thread| drop(thread.join()));
 }
 
 fn kill(id: &str, job: Watched) {
     // The kernel may have reused the id of a group that has ended. The group is still the job's if its first process
     // carries the job's mark.
-    if let Some(group) = job.group.filter(|group| sweep::is_marked(*group, id)) {
+    if let Some(group) = job.group.filter(|group| orphans::is_marked(*group, id)) {
         let _ = kill_process_group(group, Signal::KILL);
     }
-    sweep::kill_marked(&[id.to_owned()]);
+    orphans::kill_marked(&[id.to_owned()]);
 }
 
 /// Processes the complete lines at the start of the buffer and removes them.

@@ -11,10 +11,10 @@ use collective_types::time::Instant;
 use tokio::sync::{Notify, watch};
 use tokio::task::spawn_blocking;
 
+use super::deadline::{Control, GRACE};
 use super::guard::Guard;
 use super::process::supervise;
 use super::runner::extend;
-use super::watchdog::{Control, GRACE};
 use super::{Hooks, Outcome, Runner, Status, Stop, clock};
 
 /// How long the directory of hooks is not read again. Many events may happen within that time.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use collective_core::hooks::{BATCH_DIR, Hook, SERVICE_DIR, Start, is_hook_file};
 
-use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, health_check, script, trust};
+use super::{Authority, Job, OUTPUT_BYTES_MAX, environment, health_check, permissions, script};
 
 /// The hooks of one directory, and those that all members share. Clones have the same.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ impl Hooks {
         let name = format!("{SERVICE_DIR}/{service}");
         let (command, text) = if self.has_file(&name) {
             let path = self.dir.join(&name);
-            trust::executable(&path).map_err(|reason| format!("{} {reason}", path.display()))?;
+            permissions::executable(&path).map_err(|reason| format!("{} {reason}", path.display()))?;
             let mut head = Vec::new();
             // A binary may be executable without being readable. It gets no health checks.
             let _ =
@@ -104,7 +104,7 @@ impl Hooks {
             let mut paths: Vec<_> = paths.filter(|path| is_hook_file(path) && !is_subdirectory(path)).collect();
             paths.sort();
             for path in paths {
-                match trust::executable(&path) {
+                match permissions::executable(&path) {
                     Ok(_) => hooks.push(Hook { name: self.name_of(&path), takes_batches, script: None }),
                     Err(reason) => skipped.push(format!("hook {} skipped: it {reason}", path.display())),
                 }
@@ -171,6 +171,6 @@ impl Hooks {
 /// Returns the command that runs a shared script.
 fn command_of(name: &str, text: &str) -> Result<Vec<String>, String> {
     let (program, arguments) = script::command(name, text).map_err(|reason| format!("{name} {reason}"))?;
-    let program = trust::program(&program).map_err(|reason| format!("{program} of {name} {reason}"))?;
+    let program = permissions::program(&program).map_err(|reason| format!("{program} of {name} {reason}"))?;
     Ok([program].into_iter().chain(arguments).collect())
 }

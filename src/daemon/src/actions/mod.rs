@@ -6,23 +6,23 @@
 
 mod bmc_queue;
 mod clock;
+mod deadline;
 mod definition;
 mod guard;
 mod health_check;
 mod hook_runner;
 mod hooks;
+mod orphans;
 mod output;
+mod permissions;
 mod process;
 mod runner;
 mod script;
 mod services;
 mod shipped;
 mod sources;
-mod stops;
-mod sweep;
+mod stop_files;
 mod template;
-mod trust;
-mod watchdog;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -37,6 +37,7 @@ use collective_types::time::Instant;
 
 pub use bmc_queue::{Device, Queue};
 pub use clock::now;
+pub use deadline::{KILL_BEFORE, TERM_BEFORE};
 pub use definition::{Action, ActionError, Actions, Definitions, Problem, of_text};
 pub use guard::{GUARD_FLAG, keep_watch};
 pub use hook_runner::HookRunner;
@@ -45,8 +46,7 @@ pub use output::LINE_BYTES_MAX;
 pub use runner::{Busy, Runner};
 pub use services::ServiceRunner;
 pub use sources::sources;
-pub use stops::{STOP_FLAG, Stops};
-pub use watchdog::{KILL_BEFORE, TERM_BEFORE};
+pub use stop_files::{STOP_FLAG, Stops};
 
 /// The default limit of a job's output in bytes.
 pub const OUTPUT_BYTES_MAX: usize = 1 << 20;

@@ -17,10 +17,10 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::clock;
+use super::deadline::{Control, Watchdog};
 use super::guard::Guard;
+use super::orphans;
 use super::output::{Lines, Output};
-use super::sweep;
-use super::watchdog::{Control, Watchdog};
 use super::{Job, Outcome, Status, Stop, Stream};
 
 /// How often a start is retried while the executable is still open for writing, and the pause before each retry.
@@ -254,7 +254,7 @@ fn wait_for_end(pid: Pid) {
 /// Kills the processes that left the group until none is found. Returns whether any was left at the deadline.
 async fn sweep_up(id: &str, deadline: Instant) -> bool {
     loop {
-        if sweep::sweep(id).await == 0 {
+        if orphans::sweep(id).await == 0 {
             return false;
         }
         if clock::now() >= deadline {
@@ -267,7 +267,7 @@ async fn sweep_up(id: &str, deadline: Instant) -> bool {
 fn command_of(job: &Job, id: &str) -> io::Result<Command> {
     let (program, arguments) = job.argv.split_first().ok_or_else(|| io::Error::from(io::ErrorKind::InvalidInput))?;
     let mut command = Command::new(program);
-    command.args(arguments).env_clear().envs(&job.env).env(sweep::MARK, id).current_dir("/").process_group(0);
+    command.args(arguments).env_clear().envs(&job.env).env(orphans::MARK, id).current_dir("/").process_group(0);
     match &job.terminal {
         Some(terminal) => command.stdin(terminal.stdio()?).stdout(terminal.stdio()?),
         None => command.stdin(Stdio::piped()).stdout(Stdio::piped()),

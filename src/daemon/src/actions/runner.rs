@@ -13,9 +13,9 @@ use collective_types::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit, watch};
 
 use super::clock;
+use super::deadline::{Control, GRACE};
 use super::guard::Guard;
 use super::process::{supervise, too_late};
-use super::watchdog::{Control, GRACE};
 use super::{Device, Job, Outcome, Stop, Stream};
 
 /// How many calls of management controllers run in place of one other job. They wait for answers most of the time.

@@ -12,12 +12,12 @@ use collective_types::time::Instant;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::deadline::{Control, GRACE};
 use super::guard::Guard;
 use super::hooks::ServiceHook;
 use super::process::supervise;
 use super::runner::extend;
-use super::stops::{self, StopCommand};
-use super::watchdog::{Control, GRACE};
+use super::stop_files::{self, StopCommand};
 use super::{Authority, Hooks, Job, OUTPUT_BYTES_MAX, Runner, Stop, Stops, TIMEOUT, clock, environment};
 
 /// How long a health check may run.
@@ -284,5 +284,5 @@ impl ServiceRunner {
 }
 
 async fn run_stop(file: PathBuf) -> Result<(), String> {
-    spawn_blocking(move || stops::stop(&file)).await.map_err(|error| error.to_string())?
+    spawn_blocking(move || stop_files::stop(&file)).await.map_err(|error| error.to_string())?
 }

@@ -9,7 +9,7 @@ use collective_core::hooks::{BATCH_DIR, SERVICE_DIR, is_hook_file};
 use data_encoding::HEXLOWER;
 use ring::digest::{Context, SHA256};
 
-use super::{shipped, trust};
+use super::{permissions, shipped};
 
 /// The content of longer files is not read: the leases wait meanwhile.
 const READ_BYTES_MAX: u64 = 64 << 10;
@@ -37,7 +37,7 @@ fn files_in(dir: &Path) -> Vec<PathBuf> {
 fn own_file(dir: &Path, path: &Path) -> OwnFile {
     let mut hash = Context::new(&SHA256);
     if let Some(about) = path.metadata().ok().filter(std::fs::Metadata::is_file) {
-        hash.update(&[u8::from(about.mode() & trust::EXECUTABLE != 0)]);
+        hash.update(&[u8::from(about.mode() & permissions::EXECUTABLE != 0)]);
         hash.update(&about.len().to_be_bytes());
         if about.len() <= READ_BYTES_MAX {
             hash.update(&std::fs::read(path).unwrap_or_default());
@@ -52,6 +52,6 @@ fn problem_of_hook(path: &Path) -> Option<String> {
     if !is_hook_file(path) {
         return Some("a copy, which never runs".to_owned());
     }
-    let reason = trust::executable(path).err().or_else(|| trust::lacks_interpreter(path))?;
+    let reason = permissions::executable(path).err().or_else(|| permissions::lacks_interpreter(path))?;
     Some(reason.strip_prefix("is ").unwrap_or(&reason).to_owned())
 }

@@ -19,7 +19,7 @@ use ring::digest::{SHA256, digest};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde::{Deserialize, Serialize};
 
-use super::{TIMEOUT, clock, trust};
+use super::{TIMEOUT, clock, permissions};
 
 /// The flag with which the daemon's program only stops the services that are left in a runtime directory.
 pub const STOP_FLAG: &str = "--stop-services";
@@ -107,7 +107,7 @@ pub(super) fn stop(file: &Path) -> Result<(), String> {
     if opened.metadata().map_err(failed)?.nlink() == 0 {
         return Ok(());
     }
-    let stopped = trust::file(file).map_err(|reason| io::Error::other(format!("{} {reason}", file.display())));
+    let stopped = permissions::file(file).map_err(|reason| io::Error::other(format!("{} {reason}", file.display())));
     let command = stopped.and_then(|_| Ok(serde_json::from_reader::<_, StopCommand>(io::BufReader::new(&opened))?));
     let stopped = command.and_then(|command| command.run(file.parent().unwrap_or(file)));
     stopped.and(std::fs::remove_file(file)).map_err(failed)

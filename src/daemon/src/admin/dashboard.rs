@@ -6,7 +6,7 @@
 
 mod html;
 pub(super) mod log;
-mod machines;
+mod node_states;
 mod problems;
 mod search;
 

@@ -70,7 +70,7 @@ impl Driver {
     /// Adds what waits already to the open turn, and ends it. No turn stays open while other tasks run.
     ///
     /// Documents that wait follow each request. A client that always has the next one ready would keep them waiting for good.
-    pub(super) fn complete_turn(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, was_asked: bool) {
+    pub(super) fn complete_batch(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, was_asked: bool) {
         let may_write = self.may_write();
         if self.turns.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {
             return;

@@ -10,8 +10,8 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{Driver, LoopEvent, internal};
-use crate::enrol::{self, ENROL_WITHIN, Enrolled};
 use crate::handler::PendingRequest;
+use crate::join_handshake::{self, ENROL_WITHIN, Enrolled};
 use crate::state::{self, PendingJoin, State};
 
 impl Driver {
@@ -47,7 +47,7 @@ impl Driver {
         self.answers_on_admission = pending.until <= Instant::now();
         let until = pending.until + ENROL_WITHIN;
         let own = self.own_name.clone();
-        let ready = enrol::prepare(&self.core, own, server, token, replace, self.enrolling).and_then(|plan| {
+        let ready = join_handshake::prepare(&self.core, own, server, token, replace, self.enrolling).and_then(|plan| {
             // If an earlier attempt succeeded but its answer was lost, the same key proves that this is that member.
             let tried = self.join_key.take().filter(|(invite, _)| *invite == plan.invite());
             // Every other join gets a new key: a collective that removed this member may know the old one.

@@ -15,7 +15,7 @@ use collective_types::identity::Fingerprint;
 use tokio::time::Instant;
 
 use super::{Driver, GossipKit, LoopEvent, publish};
-use crate::enrol;
+use crate::join_handshake;
 
 /// How long to wait before restarting gossip.
 const GOSSIP_AGAIN: Duration = Duration::from_secs(1);
@@ -116,7 +116,7 @@ impl Driver {
             }
             NetEvent::Join(stream) => {
                 self.last_join = self.last_join.next();
-                tokio::spawn(enrol::serve(stream, self.last_join, self.to_loop.clone()));
+                tokio::spawn(join_handshake::serve(stream, self.last_join, self.to_loop.clone()));
             }
         }
     }
@@ -190,9 +190,9 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
+    use crate::auto_join::Joining;
     use crate::driver::Ended;
     use crate::machine::{Host, Machine};
-    use crate::seeds::Joining;
     use crate::state::State;
 
     #[tokio::test]

@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 use super::{Driver, LoopEvent, internal};
 use crate::actions::check_script;
 use crate::admin::RequestOrigin;
-use crate::files::Found;
+use crate::file_scan::Found;
 use crate::handler::PendingRequest;
 use crate::imports;
 use crate::machine::random;

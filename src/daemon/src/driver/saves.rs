@@ -74,8 +74,8 @@ mod tests {
     use collective_store::{Saver, Store, StoreError};
 
     use super::*;
+    use crate::auto_join::Joining;
     use crate::machine::{Host, Machine};
-    use crate::seeds::Joining;
     use crate::state::State;
 
     /// A saver that only records what it is asked for.

@@ -2,7 +2,7 @@
 //! validated before anything is stored.
 
 mod derived;
-mod members;
+mod group_nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use crate::expression::Expression;
 use crate::schema::{CANDIDATES, MANAGER};
 use crate::{noderange, schema};
 use derived::Derived;
-use members::Membership;
+use group_nodes::Membership;
 
 /// A change of one attribute: its owner, its name, and the new value, or none to clear it.
 pub type Change = (Owner, Arc<str>, Option<String>);

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::natural_cmp;
 
-use super::foreign::meant_as_range;
 use super::name_ranges::{count, each, range};
+use super::syntax_hints::meant_as_range;
 use super::{
     Atom, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, Page, Selection, Step, Universe, WORK_MAX,
 };

@@ -12,7 +12,7 @@ use super::condition::{Comparison, Pattern};
 use super::name_ranges::{Choice, Piece, count, count_choices, item};
 use super::{
     Atom, EXPRESSION_BYTES_MAX, Expression, NAMES_MAX, NoderangeError, NoderangeProblem, Operator, PIECES_MAX, Page,
-    Selection, Step, WORK_MAX, foreign,
+    Selection, Step, WORK_MAX, syntax_hints,
 };
 use crate::parsing::{Fault, Input};
 
@@ -92,7 +92,7 @@ fn selection(input: &mut Input<'_>, open: Option<&Input<'_>>) -> Read<Selection>
         (Some(_), _) if page.is_some() => {
             refuse(input, "< and > must come last; to continue after them, put the part before them in parentheses")
         }
-        (Some(_), _) => refuse(input, foreign::leftover(input.input)),
+        (Some(_), _) => refuse(input, syntax_hints::leftover(input.input)),
     }
 }
 
@@ -116,7 +116,7 @@ fn page(input: &mut Input<'_>) -> Read<Option<Page>> {
         spaces(input)?;
         let Some(number) = opt(digit1).parse_next(input)?.map(|digits: &str| digits.parse().unwrap_or(usize::MAX))
         else {
-            return refuse(input, format!("a number is missing here; {sign}5 {}", foreign::paging(sign)));
+            return refuse(input, format!("a number is missing here; {sign}5 {}", syntax_hints::paging(sign)));
         };
         let part = if sign == '<' { &mut skip } else { &mut limit };
         if part.replace(number).is_some() {
@@ -238,7 +238,7 @@ fn names(input: &mut Input<'_>) -> Read<Atom> {
             None | Some(',' | '@' | ')' | '<' | '>') => break,
             Some(c) if c.is_whitespace() => break,
             Some(']') => return refuse(input, "this bracket was not opened"),
-            Some(_) => return refuse(input, foreign::misfit(start.input, input.input)),
+            Some(_) => return refuse(input, syntax_hints::misfit(start.input, input.input)),
         }
         if count(&pieces) > NAMES_MAX {
             return Err(Fault::at(&start, TooMany));

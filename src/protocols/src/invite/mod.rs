@@ -17,15 +17,15 @@
 //! roster change that adds the member (`Change::Add`) also consumes the invitation, so only one of two racing joins
 //! succeeds (I6).
 
-mod book;
 mod join;
+mod table;
 
-pub use book::{
-    ATTEMPTS_MAX, Created, INVITES_MAX, Invite, InviteError, InviteState, InviteTerms, Invites, TTL_DEFAULT, TTL_MAX,
-    TTL_MIN, USES_MAX,
-};
 pub use collective_types::invite_token::{InviteToken, Seed, TOKEN_ADDRESSES_MAX, TokenError};
 pub use join::{
     ADDRESSES_MAX, JOIN_BYTES_MAX, JoinAnswer, JoinHello, JoinProof, JoinRefusal, Transcript, WELCOME_BYTES_MAX,
     enrolled, member_id, prove, verify,
+};
+pub use table::{
+    ATTEMPTS_MAX, Created, INVITES_MAX, Invite, InviteError, InviteState, InviteTerms, Invites, TTL_DEFAULT, TTL_MAX,
+    TTL_MIN, USES_MAX,
 };

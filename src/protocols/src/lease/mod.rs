@@ -33,8 +33,8 @@ use minicbor::{Decode, Encode};
 mod holder;
 mod ledger;
 mod peer;
-mod run;
 mod voter;
+mod voter_uptime;
 
 #[cfg(test)]
 mod fixture;

@@ -11,7 +11,7 @@ use collective_types::time::Instant;
 
 use super::holder::ClaimEvent;
 use super::ledger::Ledger;
-use super::run::VoterRun;
+use super::voter_uptime::VoterRun;
 use super::{
     CLAIMS_BYTES_MAX, ClaimOp, ClaimSet, LeaseAck, LeaseRequest, OPS_MAX, RefusalReason, RefusedClaim, bytes_of_claim,
 };

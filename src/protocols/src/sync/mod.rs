@@ -31,10 +31,10 @@
 //! The reply to a pull includes changes that are being saved; version vectors and digests cover durable changes only.
 
 mod acks;
+mod divergence;
 mod frame;
 #[cfg(test)]
 mod tests;
-mod watch;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -43,8 +43,8 @@ use collective_db::{
 };
 
 pub use acks::Acks;
+pub use divergence::Watch;
 pub use frame::{Changes, Encoding, FRAME_BYTES_MAX, SyncError, SyncMessage, push};
-pub use watch::Watch;
 
 /// Maximum number of documents that are pulled at the same time.
 const IN_FLIGHT_MAX: usize = 4;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::{MemberName, NodeName};
 
-use super::{LineKind, LogLine, Outcome, ReceiptLine, fold};
+use super::{AuditRecord, LineKind, LogLine, Outcome, fold};
 
 /// How long after the last sign of a command another manager may still begin with it, in milliseconds.
 const LATE_MS: u64 = 2_000;
@@ -33,20 +33,20 @@ struct Command<'a> {
     nodes: BTreeMap<&'a NodeName, OnNode<'a>>,
 }
 
-pub(super) fn lines(receipts: &[ReceiptLine], silent: &[MemberName], details: bool) -> Vec<LogLine> {
+pub(super) fn lines(receipts: &[AuditRecord], silent: &[MemberName], details: bool) -> Vec<LogLine> {
     let mut ends = BTreeMap::new();
     let mut managers: BTreeMap<&str, Vec<_>> = BTreeMap::new();
     let mut begun = Vec::new();
     for line in receipts {
         match line {
-            ReceiptLine::Ended { id, at_ms, node, status, error } => {
+            AuditRecord::Ended { id, at_ms, node, status, error } => {
                 let end = if *status == Some(0) { End::Done } else { End::Failed(*status, error.as_deref()) };
                 ends.insert((node.as_str(), id.as_str()), (*at_ms, end));
             }
-            ReceiptLine::Manager { at_ms, node, token, .. } => {
+            AuditRecord::Manager { at_ms, node, token, .. } => {
                 managers.entry(node.as_str()).or_default().push((*at_ms, token.as_deref()));
             }
-            ReceiptLine::Begun { at_ms, id, .. } => begun.push((*at_ms, id, line)),
+            AuditRecord::Begun { at_ms, id, .. } => begun.push((*at_ms, id, line)),
             _ => {}
         }
     }
@@ -56,7 +56,7 @@ pub(super) fn lines(receipts: &[ReceiptLine], silent: &[MemberName], details: bo
     let mut places: BTreeMap<&str, usize> = BTreeMap::new();
     let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for (_, _, line) in begun {
-        let ReceiptLine::Begun { id, at_ms, user, member, manager, action, arguments, nodes } = line else { continue };
+        let AuditRecord::Begun { id, at_ms, user, member, manager, action, arguments, nodes } = line else { continue };
         let same = (user, member, action, arguments);
         // A node that comes again belongs to another command. So does one that a later line names: its last line must be last.
         let goes_on = |place: &usize| {

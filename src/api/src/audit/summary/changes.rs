@@ -6,7 +6,7 @@ use collective_types::name::NodeName;
 use collective_types::time::{WallTime, time_text};
 
 use super::super::ChangeLine;
-use super::{LineKind, LogLine, Outcome, RENAME_NODE, ReceiptLine, fold};
+use super::{AuditRecord, LineKind, LogLine, Outcome, RENAME_NODE, fold};
 
 /// The longest pause between requests that are taken for those of a script, in milliseconds.
 const PAUSE_MS: u64 = 5_000;
@@ -27,7 +27,7 @@ struct Change<'a> {
     roster: Option<&'a ChangeLine>,
 }
 
-pub(super) fn lines(receipts: &[ReceiptLine], details: bool) -> Vec<LogLine> {
+pub(super) fn lines(receipts: &[AuditRecord], details: bool) -> Vec<LogLine> {
     let mut runs: Vec<Vec<Change<'_>>> = Vec::new();
     let mut latest: BTreeMap<_, usize> = BTreeMap::new();
     let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
@@ -66,10 +66,10 @@ pub(super) fn lines(receipts: &[ReceiptLine], details: bool) -> Vec<LogLine> {
 }
 
 /// Joins the lines of each change, from all members. Returns the changes in the order of time.
-fn joined(receipts: &[ReceiptLine]) -> Vec<Change<'_>> {
+fn joined(receipts: &[AuditRecord]) -> Vec<Change<'_>> {
     let mut changes: BTreeMap<&str, Change<'_>> = BTreeMap::new();
     for receipt in receipts {
-        let (ReceiptLine::Change(line) | ReceiptLine::Values(line)) = receipt else { continue };
+        let (AuditRecord::Change(line) | AuditRecord::Values(line)) = receipt else { continue };
         let change = changes.entry(&line.id).or_insert(Change { line, nodes: BTreeSet::new(), roster: None });
         // Each member notes a new roster when it hears of it.
         if (line.outcome.is_none(), line.at_ms) < (change.line.outcome.is_none(), change.line.at_ms) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_types::manager_record::FencingToken;
 use collective_types::name::{MemberName, NodeName};
 
-use super::{LineKind, LogLine, RENAME_NODE, ReceiptLine, fold};
+use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, fold};
 
 /// The longest pause within one takeover, in milliseconds.
 const TAKEOVER_MS: u64 = 10_000;
@@ -47,9 +47,9 @@ fn waves<'a, K: Ord + Copy, T>(
 }
 
 /// Returns when members began and ceased to manage nodes, in the order of time.
-fn managing(receipts: &[ReceiptLine]) -> Vec<(u64, &NodeName, &MemberName, Option<&str>)> {
+fn managing(receipts: &[AuditRecord]) -> Vec<(u64, &NodeName, &MemberName, Option<&str>)> {
     let found = receipts.iter().filter_map(|line| match line {
-        ReceiptLine::Manager { at_ms, node, manager, token } => Some((*at_ms, node, manager, token.as_deref())),
+        AuditRecord::Manager { at_ms, node, manager, token } => Some((*at_ms, node, manager, token.as_deref())),
         _ => None,
     });
     let mut found: Vec<_> = found.collect();
@@ -58,10 +58,10 @@ fn managing(receipts: &[ReceiptLine]) -> Vec<(u64, &NodeName, &MemberName, Optio
 }
 
 /// Returns a line whenever nodes went on to other managers. The first manager of a node is no news.
-pub(super) fn takeovers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
+pub(super) fn takeovers(receipts: &[AuditRecord]) -> Vec<LogLine> {
     let mut last: BTreeMap<&str, &MemberName> = BTreeMap::new();
     let renamings = receipts.iter().filter_map(|line| match line {
-        ReceiptLine::Change(change) if change.request == RENAME_NODE => Some(change),
+        AuditRecord::Change(change) if change.request == RENAME_NODE => Some(change),
         _ => None,
     });
     let renamed: BTreeMap<_, _> = renamings.flat_map(|it| it.nodes.iter().map(|node| (node, it.at_ms))).collect();
@@ -90,7 +90,7 @@ pub(super) fn takeovers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
 }
 
 /// Returns a line whenever a member began or ceased to manage nodes.
-pub(super) fn managers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
+pub(super) fn managers(receipts: &[AuditRecord]) -> Vec<LogLine> {
     let all = managing(receipts).into_iter();
     let all = all.map(|(at_ms, node, manager, token)| (at_ms, node, (manager, token.is_some()), token));
     let line = |wave: Wave<'_, (&MemberName, bool), Option<&str>>| {
@@ -112,7 +112,7 @@ pub(super) fn managers(receipts: &[ReceiptLine]) -> Vec<LogLine> {
 }
 
 /// Returns a line for each new state that monitors found.
-pub(super) fn states(receipts: &[ReceiptLine], details: bool) -> Vec<LogLine> {
+pub(super) fn states(receipts: &[AuditRecord], details: bool) -> Vec<LogLine> {
     let found = super::super::new_states(receipts).into_iter();
     // What follows the state may name the machine.
     let found = found.map(|(at_ms, node, action, _, words)| {

@@ -2,14 +2,14 @@
 
 use serde_json::{Value, json};
 
-use super::super::{Gathered, Log, ReceiptQuery, ReceiptSearch};
+use super::super::{AuditQuery, AuditSearch, Gathered, Log};
 use super::*;
 use crate::Response;
 
 /// Returns the log that a member with these lines gives.
 fn log(receipts: &[Value], last: usize, filter: LogFilter) -> Log {
-    let query = ReceiptQuery { last, collective: Some("c".to_owned()), filter, ..ReceiptQuery::default() };
-    let mut search = ReceiptSearch::new(&query);
+    let query = AuditQuery { last, collective: Some("c".to_owned()), filter, ..AuditQuery::default() };
+    let mut search = AuditSearch::new(&query);
     receipts.iter().rev().for_each(|line| search.offer(&line.to_string()));
     let answers = vec![(MemberName::new("mgt1").expect("a name"), search.finish())];
     let log = Log {

@@ -174,7 +174,7 @@ impl Core {
                 self.name_lock.step = Step::Held(order.id);
                 // It catches up once more: the member before it may have ended its turn during the last comparison.
                 self.execute_after_barrier(order);
-                self.continue_catching_up();
+                self.poll_read_barrier();
             }
         }
     }
@@ -189,7 +189,7 @@ impl Core {
     }
 
     /// Brings together the nodes of groups that members were renaming when they went down. Call this only on the leader.
-    pub(crate) fn mend_broken_renamings(&mut self) {
+    pub(crate) fn repair_interrupted_renames(&mut self) {
         if self.cx.now.boot < self.name_lock.look_at {
             return;
         }

@@ -34,7 +34,7 @@ impl Core {
     }
 
     /// Carries out the orders that have waited for long enough, and goes on comparing for the others.
-    pub(crate) fn continue_catching_up(&mut self) {
+    pub(crate) fn poll_read_barrier(&mut self) {
         let now = self.cx.now.boot;
         for BlockedCommand { order, after } in std::mem::take(&mut self.blocked_commands) {
             if now >= order.until {

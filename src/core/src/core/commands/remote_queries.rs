@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use collective_api::{ErrorCode, LogFilter, Ran, ReceiptQuery, Refusal, Request, Response};
+use collective_api::{AuditQuery, ErrorCode, LogFilter, Ran, Refusal, Request, Response};
 use collective_types::name::MemberName;
 
-use crate::calls::encoding::Question;
+use crate::calls::encoding::MemberQuery;
 use crate::core::Core;
 use crate::event::RequestId;
 
@@ -24,7 +24,7 @@ impl Core {
             let hint = "look with `collective members`";
             return Err(Refusal::new(ErrorCode::Failure, format!("{name} cannot be reached: {why}"), hint));
         }
-        self.questions.ask(&mut self.cx, id, [member].into(), Question::Echo, within);
+        self.questions.ask(&mut self.cx, id, [member].into(), MemberQuery::Echo, within);
         Ok(None)
     }
 
@@ -37,7 +37,7 @@ impl Core {
         if !self.cx.links.contains_key(&member) {
             return Err(no_link(ErrorCode::TryAgain, name));
         }
-        self.questions.ask(&mut self.cx, id, [member].into(), Question::Running, within);
+        self.questions.ask(&mut self.cx, id, [member].into(), MemberQuery::Running, within);
         Ok(None)
     }
 
@@ -57,7 +57,7 @@ impl Core {
         if !self.cx.links.contains_key(&member) {
             return Err(no_link(ErrorCode::Unreachable, name));
         }
-        self.questions.ask(&mut self.cx, id, [member].into(), Question::Request(question), within);
+        self.questions.ask(&mut self.cx, id, [member].into(), MemberQuery::Request(question), within);
         Ok(None)
     }
 
@@ -71,11 +71,11 @@ impl Core {
     ) -> Begun {
         let (names, unknown) = nodes.map(|nodes| self.parts().names_in_log(nodes)).transpose()?.unzip();
         let collective = Some(self.cx.roster.cluster.to_string());
-        let query = ReceiptQuery { names, since_ms, last: last.unwrap_or(LOG_LINES), collective, filter };
+        let query = AuditQuery { names, since_ms, last: last.unwrap_or(LOG_LINES), collective, filter };
         let others = self.cx.links.keys().copied().filter(|id| self.cx.roster.member(*id).is_some());
         let members = others.chain([self.cx.me]).collect();
         // The daemon needs the rest of the time to join the answers.
-        self.questions.ask(&mut self.cx, id, members, Question::Receipts(query), within - within / 4);
+        self.questions.ask(&mut self.cx, id, members, MemberQuery::Receipts(query), within - within / 4);
         self.questions.refuse_if_empty(id, unknown.flatten());
         Ok(None)
     }

@@ -1,12 +1,12 @@
 //! Tests that an action which changes a node gets an audit record before it starts and after it ends.
 
-use collective_api::{ReceiptLine, ReceiptQuery};
+use collective_api::{AuditQuery, AuditRecord};
 
 use super::*;
 
 impl Lone {
     /// Returns the lines that the member has written down.
-    fn receipts(&self) -> Vec<ReceiptLine> {
+    fn receipts(&self) -> Vec<AuditRecord> {
         let lines = self.duties.iter().filter_map(|work| match work {
             Work::Keep { lines } => Some(lines),
             _ => None,
@@ -22,12 +22,12 @@ fn an_action_that_changes_machines_has_a_receipt_before_it_begins() {
     lone.run_on_its_node(60_000);
     assert_eq!(lone.ran.len(), 1);
     let begun = lone.receipts();
-    let [ReceiptLine::Begun { id, action, nodes, .. }] = &begun[..] else { panic!("{begun:?}") };
+    let [AuditRecord::Begun { id, action, nodes, .. }] = &begun[..] else { panic!("{begun:?}") };
     assert_eq!((action.as_str(), nodes.values().flatten().count()), ("tick", 1));
     assert!(nodes.keys().all(|token| !token.is_empty()), "{nodes:?}");
     lone.end_action();
     let ended = lone.receipts();
-    let [_, ReceiptLine::Ended { id: of, status, .. }] = &ended[..] else { panic!("{ended:?}") };
+    let [_, AuditRecord::Ended { id: of, status, .. }] = &ended[..] else { panic!("{ended:?}") };
     assert_eq!((of, *status), (id, Some(0)));
 }
 
@@ -49,7 +49,7 @@ fn the_log_is_read_from_the_disk() {
     };
     assert_eq!((log.entries.len(), log.silent.len()), (0, 0));
     let collective = Some(lone.core.parts().roster().cluster.to_string());
-    let query = ReceiptQuery { since_ms: 7, last: 5, collective, ..ReceiptQuery::default() };
+    let query = AuditQuery { since_ms: 7, last: 5, collective, ..AuditQuery::default() };
     assert!(lone.duties.contains(&Work::ReadReceipts(query)));
 }
 

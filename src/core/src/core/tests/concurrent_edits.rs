@@ -1,7 +1,7 @@
 //! Tests of conflict resolution when two members concurrently rename a node or edit its groups.
 
-mod broken_off;
-mod earlier;
+mod interrupted;
+mod older_release;
 
 use collective_db::{EDITS, FORMERLY, Generation, MOVED, NewChange, RENAMED_FROM, RENAMED_TO, ShardId};
 use collective_types::manager_record::ManagerRecord;
@@ -9,7 +9,7 @@ use collective_types::name::GroupName;
 
 use super::*;
 use crate::data::manager_records::record_of;
-use crate::data::renamed::note_of_renaming;
+use crate::data::partial_renames::note_of_renaming;
 
 /// Another member, which has everything that this one has.
 struct Other {

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::{ActionResult, ErrorCode, ReceiptLine, Refusal, Reservation};
+use collective_api::{ActionResult, AuditRecord, ErrorCode, Refusal, Reservation};
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
@@ -200,7 +200,7 @@ impl Actions {
                 let token = inputs.ownership.token(node).map(|token| token.to_string()).unwrap_or_default();
                 by_token.entry(token).or_default().push(node.clone());
             }
-            let line = ReceiptLine::Begun {
+            let line = AuditRecord::Begun {
                 id: id.clone(),
                 at_ms: cx.now.wall.0,
                 user: batch.by.user.clone(),
@@ -257,7 +257,7 @@ impl Actions {
         if let Some(Batch { receipt: Receipt::Kept(id) | Receipt::Writing { id, .. }, .. }) = self.batches.get(&key) {
             let error = Some(why.message.chars().take(ERROR_CHARS_MAX).collect());
             let line =
-                ReceiptLine::Ended { id: id.clone(), at_ms: cx.now.wall.0, node: node.clone(), status: None, error };
+                AuditRecord::Ended { id: id.clone(), at_ms: cx.now.wall.0, node: node.clone(), status: None, error };
             self.ends.extend(serde_json::to_string(&line).ok());
         }
     }
@@ -272,7 +272,7 @@ impl Actions {
             None => said(),
         };
         let error = error.map(|error| error.chars().take(ERROR_CHARS_MAX).collect());
-        let line = ReceiptLine::Ended { id, at_ms: cx.now.wall.0, node, status: result.status, error };
+        let line = AuditRecord::Ended { id, at_ms: cx.now.wall.0, node, status: result.status, error };
         self.ends.extend(serde_json::to_string(&line).ok());
     }
 

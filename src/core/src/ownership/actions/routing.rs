@@ -26,7 +26,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The nodes of a batch whose results another member owes.
 #[derive(Debug)]
-pub(super) struct Elsewhere {
+pub(super) struct RemoteBatch {
     pub(super) batch: u64,
     pub(super) nodes: Vec<NodeName>,
     /// Those on which it may have begun; none if it does not ask first.
@@ -35,7 +35,7 @@ pub(super) struct Elsewhere {
 
 /// The nodes of a batch on which nothing was begun, because their manager was lost or had lost them.
 #[derive(Debug, Default)]
-pub(super) struct Strays {
+pub(super) struct Unrouted {
     /// Those that wait, each with its result if no manager comes.
     waiting: Vec<ActionResult>,
     due: Option<Instant>,
@@ -43,7 +43,7 @@ pub(super) struct Strays {
     times: BTreeMap<NodeName, (Instant, Instant)>,
 }
 
-impl Strays {
+impl Unrouted {
     pub(super) const fn due(&self) -> Option<Instant> {
         self.due
     }
@@ -108,7 +108,7 @@ impl Actions {
         let (task, within, by) = (batch.task.clone(), calls::time_for_call(cx, batch.until), batch.by.clone());
         let permitted = batch.asks_first(cx, member).then(BTreeSet::new);
         let what = ActionRequest { nodes: nodes.clone(), task, within, by }.into_command();
-        self.elsewhere.begin(cx, member, what, Elsewhere { batch: key, nodes, permitted });
+        self.elsewhere.begin(cx, member, what, RemoteBatch { batch: key, nodes, permitted });
     }
 
     /// Takes in the result of a node. `TryAgain` says that nothing was begun there.
@@ -152,7 +152,7 @@ impl Actions {
     /// Answers a manager that is about to begin on some nodes of a call: with no result if it may.
     pub(crate) fn on_may_begin(&mut self, cx: &mut Context, from: MemberId, id: u64, call: u64, nodes: Vec<NodeName>) {
         let results = match self.elsewhere.purpose_mut(call, from) {
-            Some(Elsewhere { permitted, .. }) => {
+            Some(RemoteBatch { permitted, .. }) => {
                 permitted.iter_mut().for_each(|permitted| permitted.extend(nodes.iter().cloned()));
                 Vec::new()
             }
@@ -164,12 +164,14 @@ impl Actions {
     /// Takes in a response, if it is about actions or their receipts.
     pub(crate) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         match self.elsewhere.on_response(cx, from, response) {
-            Some(Arrived::Part(Elsewhere { batch, nodes, .. }, results)) => {
+            Some(Arrived::Part(RemoteBatch { batch, nodes, .. }, results)) => {
                 let (batch, done) = (*batch, results.iter().map(|result| result.node.clone()).collect::<BTreeSet<_>>());
                 let asked = nodes.extract_if(.., |node| done.contains(node)).collect();
                 self.on_results(cx, batch, asked, results);
             }
-            Some(Arrived::Last(Elsewhere { batch, nodes, .. }, results)) => self.on_results(cx, batch, nodes, results),
+            Some(Arrived::Last(RemoteBatch { batch, nodes, .. }, results)) => {
+                self.on_results(cx, batch, nodes, results)
+            }
             None => {
                 self.on_keeping_response(cx, from, response);
                 self.on_permission(cx, from, response);
@@ -204,7 +206,7 @@ impl Actions {
 
     /// Ends the calls to members that have been silent for a lease, and have lost the nodes. Their links last much longer.
     pub(super) fn lose_silent_managers(&mut self, cx: &Context, parts: ActionInputs<'_>) {
-        let is_lost = |call: &Call<Elsewhere>| {
+        let is_lost = |call: &Call<RemoteBatch>| {
             // A member that hears nothing still talks, but answers no requests for leases.
             let do_both_vote = [cx.me, call.member].iter().all(|id| cx.roster.voters().contains(id));
             let acked = if do_both_vote { parts.leases.holder.last_ack(call.member) } else { None };
@@ -217,8 +219,8 @@ impl Actions {
         }
     }
 
-    fn lose_call(&mut self, cx: &Context, call: Call<Elsewhere>, was_stopped: bool) {
-        let Call { member, purpose: Elsewhere { batch, nodes, permitted }, .. } = call;
+    fn lose_call(&mut self, cx: &Context, call: Call<RemoteBatch>, was_stopped: bool) {
+        let Call { member, purpose: RemoteBatch { batch, nodes, permitted }, .. } = call;
         let name = cx.name_of(member);
         let why = if was_stopped {
             format!("{name} was stopped while the action ran")

@@ -11,7 +11,7 @@ use collective_nodes::{noderange, schema};
 use collective_types::name::{GroupName, NodeName};
 
 use crate::data::manager_records::{put_record, record_ahead};
-use crate::data::renamed::note_of_renaming;
+use crate::data::partial_renames::note_of_renaming;
 use crate::data::tracked_writes::{TrackedWrite, WriteIntent};
 use crate::queries::lookups::owners;
 use crate::queries::plans::names::{note_on_case, refuse_shared_name};

@@ -8,7 +8,7 @@ use collective_types::count::count;
 use maud::{DOCTYPE, Markup, html};
 
 use super::search::{Found, FoundNode};
-use super::{Content, MOVES, machines, problems};
+use super::{Content, MOVES, node_states, problems};
 
 /// How many lines of events are shown.
 const EVENTS_SHOWN: usize = 10;
@@ -38,7 +38,7 @@ pub(super) fn page(content: &Content) -> String {
                     h1 class=(tone) { (sentence) }
                     (problems::list(status))
                     (search(content))
-                    (machines::all(content))
+                    (node_states::all(content))
                     (content.log)
                     (latest(&content.events))
                     (members(status, &content.view))
@@ -92,7 +92,7 @@ fn several(found: &Found, content: &Content) -> Markup {
             @for FoundNode { status, place, note, machine } in &found.nodes {
                 tr {
                     td { a href={ "?node=" (status.node) "#find" } { (status.node) } }
-                    td { (machines::briefly(machine.as_ref())) }
+                    td { (node_states::briefly(machine.as_ref())) }
                     td .long { (place) @if let Some(note) = note { span .detail { (note) } } }
                     td .word data-label="manager" {
                         @match &status.manager {
@@ -124,7 +124,7 @@ fn story(found: &FoundNode, content: &Content) -> Markup {
         ul {
             li { @if found.place.is_empty() { span .soft { "its rack is not set" } } @else { (found.place) } }
             @if let Some(note) = &found.note { li { "note: " strong { (note) } } }
-            (machines::one(found.machine.as_ref(), &node.node))
+            (node_states::one(found.machine.as_ref(), &node.node))
             @if !content.managers.stale {
                 @for out in &node.ruled_out { li { (out.member) " cannot manage it: " (out.reason) } }
             }
