@@ -228,7 +228,7 @@ fn an_export_keeps_mode_and_owner_but_never_exposes_secrets() {
 #[test]
 fn an_export_respects_other_users_and_acls() {
     if !nix::unistd::geteuid().is_root() {
-        return eprintln!("SKIPPED: files of other users need root");
+        return test_support::skip("files of other users need root");
     }
     if !["setpriv", "setfacl"].into_iter().all(is_installed) {
         return;

@@ -64,7 +64,7 @@ fn ansible_executes_no_value_and_the_export_reads_back() {
     assert_eq!(other.ok(&["node", "export"]), site.ok(&["node", "export"]));
 
     if Command::new("ansible-playbook").arg("--version").output().is_err() {
-        return eprintln!("SKIPPED: ansible-core is not installed");
+        return test_support::skip("ansible-core is not installed");
     }
     let inventory = site.home().join("collective.sh");
     let export = format!("{COLLECTIVE} --socket {} node export --format ansible", site.socket().display());

@@ -7,6 +7,7 @@ use std::str::FromStr;
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 pub use collective_types::person::Person;
+use collective_types::power::POWER_QUERIES;
 use serde::{Deserialize, Serialize};
 
 use super::{CONSOLE_ACTION, LIST_ACTIONS};
@@ -200,8 +201,8 @@ impl Right {
                 | LIST_ACTIONS,
                 _,
             )
-            | ("eventlog" | "power" | "setboot", [] | [""])
-            | ("power", ["status" | "stat" | "state"]) => Self::Look,
+            | ("eventlog" | "power" | "setboot", [] | [""]) => Self::Look,
+            ("power", [word]) if POWER_QUERIES.contains(word) => Self::Look,
             ("bmcreset" | "eventlog" | "identify" | "power" | "setboot", _) => Self::Switch,
             _ => Self::Run(action.to_owned()),
         }

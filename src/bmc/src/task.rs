@@ -2,6 +2,8 @@
 
 use std::time::Instant;
 
+use collective_types::power::POWER_QUERIES;
+
 use super::interface::{Boot, Controller, Device, Light, Mode, Power};
 use super::model;
 use super::selection::Selection;
@@ -51,7 +53,8 @@ impl Task {
         let unknown = || usage(&format!("bmc {} is not known", words.join(" ")));
         Ok(match words {
             // Confluent's command has the short words, too.
-            ["power"] | ["power", "status" | "stat" | "state"] => Self::Status,
+            ["power"] => Self::Status,
+            ["power", word] if POWER_QUERIES.contains(&word) => Self::Status,
             ["power", "on"] => Self::Switch(Power::On),
             ["power", "off"] => Self::Switch(Power::Off),
             ["power", "shutdown" | "soft" | "softoff"] => Self::Switch(Power::ShutDown),

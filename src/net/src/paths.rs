@@ -232,7 +232,7 @@ impl Table {
 /// Returns the receiver's connection ID in a packet that is not part of a handshake.
 fn short_id(packet: &[u8]) -> Option<Id> {
     let (first, rest) = packet.split_first()?;
-    rest.first_chunk().copied().filter(|_| first & LONG_HEADER == 0)
+    if first & LONG_HEADER == 0 { rest.first_chunk().copied() } else { None }
 }
 
 fn is_sign(packet: &[u8]) -> bool {

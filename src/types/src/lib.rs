@@ -11,6 +11,7 @@ pub mod manager_record;
 pub mod name;
 pub mod person;
 pub mod planted;
+pub mod power;
 pub mod quorum;
 pub mod release;
 pub mod roster;

@@ -226,7 +226,7 @@ fn node(found: EntityAttributes, secrets: bool) -> Node {
     let mut node = Node { name: found.node, ..Node::default() };
     let is_written = |attribute: &AttributeName| secrets || !schema::is_sealed(attribute.as_str());
     for (attribute, found) in found.attributes.into_iter().filter(|(attribute, _)| is_written(attribute)) {
-        let value = found.value.filter(|_| found.problem.is_none());
+        let value = if found.problem.is_none() { found.value } else { None };
         if attribute.as_str() == GROUPS {
             let names = value.as_deref().unwrap_or_default().split(',').map(str::trim);
             node.groups = names.filter(|name| !name.is_empty() && *name != EVERYTHING).map(str::to_owned).collect();

@@ -14,6 +14,7 @@ use std::num::NonZeroUsize;
 
 use clap::Args;
 use collective_api::{ActionResult, ErrorCode, Ran};
+use collective_types::power::POWER_QUERIES;
 
 pub(crate) use self::eventlog::{EventlogArgs, eventlog};
 pub(crate) use self::inventory::{InventoryArgs, inventory};
@@ -132,7 +133,7 @@ pub(crate) fn alive(cx: &mut Context<'_, '_>, args: AliveArgs) -> Result<u8, Fai
 /// Switches the power of machines, or shows it.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
     let PowerArgs { machines: MachineArgs { manner, noderange, word }, showprevious } = args;
-    let switches = !matches!(word.as_deref(), None | Some("status" | "stat" | "state"));
+    let switches = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
     let order = Order::new(&noderange, "power", word);
     let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
     let mut before = Ran::default();

@@ -69,8 +69,9 @@ impl StateArgs {
 pub(crate) fn monitor(cx: &mut Context<'_, '_>, args: MonitorArgs) -> Result<u8, Failure> {
     let MonitorArgs { every, off, noderange, monitors } = args;
     let mut monitors: Vec<_> = monitors.iter().flat_map(|words| words.split(',')).collect();
-    let Some(nodes) = noderange.clone().filter(|_| off || every.is_some() || !monitors.is_empty()) else {
-        return show(cx, noderange);
+    let nodes = match noderange {
+        Some(nodes) if off || every.is_some() || !monitors.is_empty() => nodes,
+        noderange => return show(cx, noderange),
     };
     if monitors.is_empty() {
         monitors.extend(USUAL);

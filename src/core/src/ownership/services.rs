@@ -222,7 +222,10 @@ impl Ownership {
         // R5: checked at the moment of the start.
         let until = self.acts_until(cx, leases, node).filter(|until| Self::is_renewed(cx, *until));
         let (Some(until), Some(token)) = (until, self.token(node)) else { return };
-        for (name, value) in of_node.wanted.iter().filter(|_| !of_node.is_leaving && of_node.free_at <= now) {
+        if of_node.is_leaving || of_node.free_at > now {
+            return;
+        }
+        for (name, value) in &of_node.wanted {
             if of_node.running.contains_key(name) || of_node.again_at.get(name).is_some_and(|at| *at > now) {
                 continue;
             }
@@ -251,7 +254,10 @@ impl Ownership {
         is_in_doubt: bool,
     ) {
         let entity = Entity::Node(node.clone());
-        if let Some(token) = self.token(node).filter(|_| !is_in_doubt && data.documents.entity(&entity).is_some()) {
+        if let Some(token) = self.token(node)
+            && !is_in_doubt
+            && data.documents.entity(&entity).is_some()
+        {
             let put = Put { entity, attribute: SERVICES_STOPPED.into(), value: Some(token.term.to_string()) };
             data.write_in_background(cx, vec![put]);
         }

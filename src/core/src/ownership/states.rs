@@ -130,9 +130,10 @@ impl States {
         let mut puts = Vec::new();
         for _ in 0..STATES_MAX {
             let Some(((node, monitor), found)) = self.found.pop_first() else { break };
-            let Some(token) = ownership.token(&node).filter(|_| data.documents.ahead().node_exists(&node)) else {
+            let Some(token) = ownership.token(&node) else { continue };
+            if !data.documents.ahead().node_exists(&node) {
                 continue;
-            };
+            }
             let key = (node.clone(), monitor.clone());
             let has_missed_before = self.missed_once.remove(&key);
             match (found, stored(data, &node, &monitor)) {

@@ -3,6 +3,7 @@
 //! A BMC supports only a few sessions, so it gets one call at a time from each of three queues. A console makes four.
 
 use collective_nodes::schema::address::without_url;
+use collective_types::power::POWER_QUERIES;
 
 /// The queues of a controller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,7 +22,8 @@ impl Queue {
         let words: Vec<_> = arguments.into_iter().filter(|word| !word.is_empty()).collect();
         match words[..] {
             ["inventory" | "sensors" | "health" | "firmware", ..] | ["events"] => Self::Surveys,
-            ["power" | "bootdev" | "certificate"] | ["power", "status" | "stat" | "state"] => Self::Questions,
+            ["power" | "bootdev" | "certificate"] => Self::Questions,
+            ["power", word] if POWER_QUERIES.contains(&word) => Self::Questions,
             _ => Self::Changes,
         }
     }

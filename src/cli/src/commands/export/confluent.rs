@@ -131,8 +131,7 @@ impl Writer<'_> {
             Some(expression) => expression.text(),
         };
         let Some(text) = text else {
-            let readable = expression.filter(|_| !is_boolean).and_then(|expression| expression.for_confluent(typed));
-            if let Some(expression) = readable {
+            if !is_boolean && let Some(expression) = expression.and_then(|expression| expression.for_confluent(typed)) {
                 return Some(Known { json: json!({"expression": expression}), is_other: expression != typed });
             }
             let names = if value.is_some() { &mut self.worked_out } else { &mut self.left_out };

@@ -158,7 +158,8 @@ fn variables(
         let without_profile = is_stale.then(|| Value::from_object(attributes.without(PENDING_PROFILE)));
         let shown = Value::from_object(attributes);
         let in_lease = without_profile.as_ref().unwrap_or(&shown);
-        for network in networks.iter().filter(|_| candidates.contains(&member)) {
+        let served = if candidates.contains(&member) { &networks[..] } else { &[] };
+        for network in served {
             let (Some(hwaddr), Some(address)) = (&network.hwaddr, network.ipv4_address) else { continue };
             // A server refuses its whole file if an address is in it twice.
             let keys = [hwaddr.clone(), address.to_string()];

@@ -40,8 +40,10 @@ pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8,
         run.hold_back();
     }
     let mut ran = run.ask(cx, &order)?;
-    for result in ran.results.iter_mut().filter(|_| skipnumberless) {
-        keep_lines(result, |line| Reading::of(line).is_none_or(|reading| reading.unit.is_some()));
+    if skipnumberless {
+        for result in &mut ran.results {
+            keep_lines(result, |line| Reading::of(line).is_none_or(|reading| reading.unit.is_some()));
+        }
     }
     if !csv {
         return run.finish(cx, &ran);

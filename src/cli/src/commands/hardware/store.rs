@@ -98,7 +98,7 @@ fn compare<'a>(ran: &'a Ran, site: &'a [EntityAttributes]) -> Stored<'a> {
         // An import would define a node again that was removed meanwhile.
         let Some(own) = known.get(node) else { continue };
         if facts(result).next().is_none() {
-            let said = result.lines(true).last().filter(|_| result.error.is_none()).map(str::to_owned);
+            let said = if result.error.is_none() { result.lines(true).last().map(str::to_owned) } else { None };
             let message = said.or_else(|| trouble(result)).unwrap_or_else(|| "the controller knows nothing".to_owned());
             stored.unanswered.push(Remark { node, message });
             continue;
