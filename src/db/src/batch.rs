@@ -40,6 +40,11 @@ impl Batch {
         self.puts.len()
     }
 
+    /// Returns the approximate size of its keys and values in bytes.
+    pub fn bytes(&self) -> usize {
+        self.puts.iter().map(Put::size).sum()
+    }
+
     /// Returns the document that it belongs to.
     pub fn shard(&self) -> ShardId {
         self.shard

@@ -67,6 +67,8 @@ pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_un
 
 /// Maximum number of nodes in an inventory.
 pub const NODES_MAX: usize = 100_000;
+/// The size of values from which a part of an inventory gets no further nodes.
+const PART_BYTES: usize = 512 << 10;
 
 /// The name of the section for Collective in exports for Ansible and Confluent, which ignore it.
 pub const OUR_SECTION: &str = "collective";
@@ -367,10 +369,14 @@ impl Inventory {
             part.cleared.extend([entry.remove_entry()]);
         }
         if part == empty {
+            let mut bytes = 0;
             while part.nodes.len() < nodes
+                && bytes < PART_BYTES
                 && let Some((node, groups)) = self.nodes.pop_first()
             {
                 let entity = Owner::Node(node.clone());
+                let values = self.assignments.get(&entity).into_iter().flatten();
+                bytes += values.map(|(_, value)| value.len()).sum::<usize>();
                 part.assignments.extend(self.assignments.remove_entry(&entity));
                 part.cleared.extend(self.cleared.remove_entry(&entity));
                 part.nodes.insert(node, groups);

@@ -38,6 +38,8 @@ use crate::leases::Leases;
 
 /// The approximate number of values that a write sets in one turn.
 pub(crate) const TURN_PUTS: usize = 1_000;
+/// The maximum size of one turn. A thousand large values would delay leases and overflow the queues of the links.
+const TURN_BYTES: usize = 512 << 10;
 /// The number of values that are cut into changes at a time. Sorting half a million at once would delay leases for too
 /// long.
 const CUT_PUTS: usize = 20_000;
@@ -104,6 +106,8 @@ pub(crate) struct PendingWrite {
     later: std::vec::IntoIter<Put>,
     /// The total number of values.
     puts: usize,
+    /// Whether it takes more than one turn.
+    is_large: bool,
     /// The last change of each author in each document, which a majority must hold (I3).
     awaits: Latest,
     /// Those that a majority holds.
@@ -313,6 +317,7 @@ impl Data {
         };
         let mut write = PendingWrite {
             puts: count,
+            is_large: count > TURN_PUTS || rest.iter().map(Batch::bytes).sum::<usize>() > TURN_BYTES,
             rest,
             later,
             awaits: Latest::new(),
@@ -350,11 +355,13 @@ impl Data {
             write.rest = self.documents.cut(write.later.by_ref().take(CUT_PUTS).collect())?;
         }
         let mut puts = 0;
+        let mut bytes = 0;
         let (mut changes, mut awaits, mut latest) = (Vec::new(), Vec::new(), Vec::new());
         while let Some(batch) = write.rest.front_mut()
-            && (puts == 0 || puts + batch.puts() <= TURN_PUTS)
+            && (puts == 0 || (puts + batch.puts() <= TURN_PUTS && bytes + batch.bytes() <= TURN_BYTES))
         {
             puts += batch.puts();
+            bytes += batch.bytes();
             keep_newest_records(&self.documents, batch);
             if write.asked.as_ref().is_some_and(|asked| asked.is_again) {
                 // Nobody knows whether the other write came before this one or at the same moment, so people shall see both.
@@ -542,7 +549,7 @@ impl Data {
     /// a moment: it may be what keeps the members too busy for their leases, and would then never be completed.
     pub(crate) fn expire_writes(&mut self, cx: &Context) {
         for write in self.writes.waiting.values_mut() {
-            if write.puts > TURN_PUTS && write.then.request().is_some() {
+            if write.is_large && write.then.request().is_some() {
                 write.paused_until = Some(cx.now.boot + cx.roster.timing.lease() * PAUSED_FOR);
             } else {
                 write.until = cx.now.boot;
