@@ -1,7 +1,7 @@
 //! What a restore brings back beside nodes and groups, and the questions before much is lost at once.
 
 use crate::actions::script;
-use crate::site::Site;
+use crate::site::{Plan, Site};
 use crate::switching::at_terminal;
 
 fn share_fans(site: &Site, word: &str) {
@@ -82,4 +82,30 @@ fn a_terminal_is_asked_before_a_group_is_removed_with_its_values() {
         let (code, screen) = at_terminal(&site, &format!("group remove {line}"), typed);
         assert!(code == Some(0) && screen.contains("1 group removed"), "{line}: {screen}");
     }
+}
+
+#[test]
+fn a_backup_that_is_larger_than_an_import_is_restored_as_one_change() {
+    let [old, new] = ["mgt1", "mgt2"].map(|name| Plan::new(name).wan().start());
+    // Quotes take four bytes each in the request, so 18 MB of them exceed the 64 MiB of an import.
+    let value = "\"".repeat(60_000);
+    old.ok(&["node", "define", "n[1-300]", &format!("custom.facts={value}"), "--timeout", "5m"]);
+    let file = old.home().join("all.tar").display().to_string();
+    old.ok(&["backup", &file]);
+
+    let restored = new.run(&["restore", &file]);
+    assert!(restored.stdout.starts_with("300 nodes and 0 groups restored"), "{restored:?}");
+    assert_eq!(restored.stderr.matches("to undo it").count(), 1, "{restored:?}");
+    assert_eq!(new.attribute("n300", "custom.facts"), Some(value));
+}
+
+#[test]
+fn names_and_values_that_an_import_would_skip_are_restored() {
+    let [old, new] = ["mgt1", "mgt2"].map(Site::on_loopback);
+    old.ok(&["node", "define", "none,null", "id.index=007", "bmcpass=***", "bmcuser=*REDACTED*"]);
+    let file = old.in_clear("all.tar").display().to_string();
+    old.ok(&["backup", "--secrets", &file]);
+    new.ok(&["restore", &file]);
+    let read = ["attrib", "none,null", "id.index", "bmcpass", "bmcuser", "--reveal"];
+    assert_eq!(new.ok(&read), old.ok(&read));
 }

@@ -12,6 +12,11 @@ pub const DEADLINE_HEADER: &str = "collective-deadline-ms";
 pub const COMMAND_HEADER: &str = "collective-command";
 /// The header with the person for whom root asks, as sudo names it.
 pub const USER_HEADER: &str = "collective-user";
+/// The header that announces a restore, so that the request may be larger than other imports.
+pub const RESTORE_HEADER: &str = "collective-restore";
+/// The size limit of the database in transit: of a backup file, a restore request and a response. It is four times what the
+/// snapshots of all documents can hold.
+pub const DATABASE_BYTES_MAX: u64 = 16 << 30;
 /// The beginning of the `server` header in every answer; the version follows.
 pub const SERVER_PREFIX: &str = "collective/";
 /// Bytes in the longest path of a unix socket.

@@ -93,16 +93,17 @@ impl InventoryBuilder {
     /// Adds a node and returns its name; none if the name is not valid.
     ///
     /// # Errors
-    /// [`InventoryProblem::TooMany`] if there are more than [`NODES_MAX`].
+    /// [`InventoryProblem::TooMany`] if there are more than [`NODES_MAX`], except in a restore.
     pub(super) fn node(&mut self, name: &str, place: impl Display) -> Result<Option<NodeName>, InventoryError> {
         let named = NodeName::new(name).map_err(|error| naming(name, error));
-        let named = if values::is_no_value(name) { Err(format!("{name:?} stands for no name")) } else { named };
+        let is_placeholder = values::is_no_value(name) && !self.is_export;
+        let named = if is_placeholder { Err(format!("{name:?} stands for no name")) } else { named };
         let Ok(node) = named.inspect_err(|why| self.leave_out(&place, why)) else {
             self.plan.is_partial = true;
             return Ok(None);
         };
         if !self.plan.nodes.contains_key(&node) {
-            if self.plan.nodes.len() == NODES_MAX {
+            if self.plan.nodes.len() == NODES_MAX && !self.reading.is_restore() {
                 return Err(InventoryError::at(place.to_string(), InventoryProblem::TooMany("nodes", NODES_MAX)));
             }
             self.plan.nodes.insert(node.clone(), Vec::new());
@@ -244,7 +245,7 @@ impl InventoryBuilder {
         if known.told.as_deref() == Some("") {
             return self.show(name, "", "");
         }
-        if value.trim_matches('*').is_empty() {
+        if value.trim_matches('*').is_empty() && !self.reading.is_restore() {
             return self.leave_secret(name, "the file does not show its value", place);
         }
         let custom = || Some(known.custom.as_deref()?.replacen("custom.", schema::CUSTOM_SECRET, 1));

@@ -126,7 +126,7 @@ fn take_attributes(
         let text = |part: &str| tree.get(part).and_then(|tree| tree.text()).map(|text| text.into_owned());
         let is_redacted = tree.text().is_some_and(|text| text == REDACTED);
         if schema::is_sealed(name) || is_redacted || SECRET_PARTS.iter().any(|part| tree.get(part).is_some()) {
-            match secret(name, tree, key) {
+            match secret(name, tree, key, intake.reading.is_restore()) {
                 // An empty value hides those of the groups. There is nothing to seal.
                 Ok(value) if value.is_empty() => intake.set(owner, name, Some(name), "", place),
                 Ok(value) => intake.keep_secret(owner, name, Some(name), &value, &place),
@@ -171,12 +171,12 @@ fn take_attributes(
 }
 
 /// Returns a secret in clear, or its hash if only that is stored. The error states why neither is available.
-fn secret(name: &str, tree: &Tree<'_>, key: Option<&DumpKey>) -> Result<String, &'static str> {
+fn secret(name: &str, tree: &Tree<'_>, key: Option<&DumpKey>, is_restore: bool) -> Result<String, &'static str> {
     let text = |part: &str| tree.get(part).and_then(|tree| tree.text()).map(|text| text.into_owned());
     let hash = || text(if name == "crypted.grubpassword" { "grubhashvalue" } else { "hashvalue" });
     let clear = text("value").or_else(|| tree.text().map(|text| text.into_owned()));
     let is_blank = name.starts_with("crypted.") && matches!(&*tree.open(), Value::Map(parts) if parts.is_empty());
-    match clear.or_else(hash).filter(|value| value != REDACTED) {
+    match clear.or_else(hash).filter(|value| is_restore || value != REDACTED) {
         Some(value) => Ok(value),
         None if is_blank => Ok(String::new()),
         None => match (text("cryptvalue"), key) {
@@ -192,6 +192,7 @@ fn secret(name: &str, tree: &Tree<'_>, key: Option<&DumpKey>) -> Result<String, 
 #[cfg(test)]
 mod tests {
     use super::super::testing::{read, refusal, told};
+    use super::super::{FileFormat, NODES_MAX, Reading, Replace, read_bytes};
 
     const DUMP: &str = r#"{
         "nodegroups": {
@@ -241,6 +242,18 @@ mod tests {
             ["node n1: hardwaremanagement.manager=10.0.0.4 (old)"]
         );
         assert_eq!(read(&dump("")), ["node n1:"]);
+    }
+
+    #[test]
+    fn only_a_restore_may_exceed_the_node_limit() {
+        let nodes: Vec<_> = (0..=NODES_MAX).map(|number| format!(r#""n{number}":{{}}"#)).collect();
+        let dump = format!(r#"{{"nodegroups":{{}},"nodes":{{{}}}}}"#, nodes.join(","));
+        let count = |replace| {
+            let reading = Reading { replace, ..Reading::of(FileFormat::Confluent) };
+            read_bytes(dump.as_bytes(), &reading).map(|inventory| inventory.nodes.len())
+        };
+        assert_eq!(count(Replace::All), Ok(NODES_MAX + 1));
+        assert!(count(Replace::Nothing).is_err());
     }
 
     #[test]

@@ -102,6 +102,11 @@ pub enum FileFormat {
 }
 
 impl Reading {
+    /// Returns whether the document comes from a backup. The database has accepted all that is in it, whatever its size.
+    pub fn is_restore(&self) -> bool {
+        self.replace != Replace::Nothing && self.format == Some(FileFormat::Confluent)
+    }
+
     /// Returns options that set the format and leave the rest at the defaults.
     pub fn of(format: FileFormat) -> Self {
         Self { format: Some(format), ..Self::default() }

@@ -29,12 +29,8 @@ pub(crate) use self::restore::{RestoreArgs, restore};
 use super::export::write_file;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 
-/// How long importing all documents may take.
-const LONG_TIMEOUT: Duration = Duration::from_secs(120);
-/// How long saving them may take. The longest history takes half a minute, and on a busy member several times as long.
+/// How long saving all documents may take. The longest history takes half a minute, and on a busy member several times as long.
 const SAVED_WITHIN: Duration = Duration::from_secs(600);
-/// The maximum size of a backup in bytes.
-const BACKUP_BYTES_MAX: u64 = 2 << 30;
 /// The `schema` value of `backup.json`.
 const SCHEMA: &str = "collective.backup/1";
 const ABOUT: &str = "backup.json";

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use clap::Args;
 use collective_api::{Done, ErrorCode, Import, ImportFormat, Refusal, Request, Response, Status};
+use collective_client::transport::DATABASE_BYTES_MAX;
 use collective_db::{Entity, Values};
 use collective_inventory::{FileFormat, Reading, Replace};
 use collective_nodes::attributes::{self, GROUPS};
@@ -17,7 +18,7 @@ use collective_nodes::schema;
 use collective_nodes::secrets::Keyring;
 use collective_types::time::{WallTime, millis};
 
-use super::{BACKUP_BYTES_MAX, Backup, LONG_TIMEOUT};
+use super::Backup;
 use crate::commands::export::confluent;
 use crate::commands::export::formats::{Group, Node, NodeValue, Site};
 use crate::commands::import::note_undo;
@@ -26,6 +27,8 @@ use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
 use crate::shared::{MANY_TIMEOUT, is_attended};
 use crate::text::Text;
 
+/// How long restoring nodes and groups may take. The time grows with the database, so this is the most that the daemon allows.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// How many bytes of settings one request has at most, as JSON. The daemon takes a megabyte.
 const SETTINGS_BYTES_MAX: usize = 1_000_000;
 /// What somebody must bring back in other ways after all servers were lost.
@@ -50,7 +53,7 @@ pub(crate) struct RestoreArgs {
 /// Restores nodes and groups, and with all of them the settings.
 pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8, Failure> {
     let path = args.file.display();
-    let backup = Backup::read(&cx.read_bytes(&args.file, BACKUP_BYTES_MAX)?).map_err(|what| {
+    let backup = Backup::read(&cx.read_bytes(&args.file, DATABASE_BYTES_MAX)?).map_err(|what| {
         let hint = "name a file that `collective backup` wrote; nothing was changed";
         refuse(ErrorCode::BadData, format!("{path}: {what}"), hint)
     })?;
@@ -105,7 +108,7 @@ fn send(
         Done { message: "nothing changed".to_owned(), dry_run, ..Done::default() }
     } else {
         let request = backup.restore(noderange, dry_run)?;
-        let Response::Done(done) = cx.ask(&request, LONG_TIMEOUT)? else { return Err(unexpected()) };
+        let Response::Done(done) = cx.ask(&request, RESTORE_TIMEOUT)? else { return Err(unexpected()) };
         done
     };
     for request in settings {

@@ -140,8 +140,9 @@ impl Writer<'_> {
             return Some(Known { json, is_other: true });
         };
         // In Confluent, an empty value that masks an inherited one becomes `false`, and so does `no`.
-        let is_other =
-            is_boolean && !matches!(text.as_str(), "true" | "false") || Expression::literal(text.clone()) != typed;
+        let is_other = is_boolean && !matches!(text.as_str(), "true" | "false")
+            || attribute == INDEX && text.parse::<u32>().is_ok_and(|number| number.to_string() != text)
+            || Expression::literal(text.clone()) != typed;
         Some(Known { json: plain(attribute, is_boolean, &text), is_other })
     }
 
