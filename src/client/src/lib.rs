@@ -3,7 +3,8 @@
 pub mod people;
 pub mod transport;
 
-use std::io;
+use std::io::{self, Read};
+use std::os::fd::AsFd;
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use collective_api::{ErrorCode, Refusal, Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper_util::rt::TokioIo;
@@ -18,16 +20,21 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::transport::{
-    ADMIN_SOCKET, COMMAND_HEADER, DEADLINE_HEADER, SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER,
-    USERS_SOCKET,
+    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, RESTORE_HEADER, SERVER_PREFIX,
+    SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER, USERS_SOCKET,
 };
 
-/// Bytes in the largest answer. Even a dump of a database far beyond its limits fits.
-const RESPONSE_BYTES_MAX: usize = 1 << 30;
+/// How long an idle connection is reused. The daemon closes it after 10 s, and a request must not cross that moment: its
+/// outcome would be unknown, so it could not be repeated.
+const REUSE_WITHIN: Duration = Duration::from_secs(5);
+/// The pause before a request is repeated that a busy daemon did not process.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// How much longer than the daemon the client waits, so that the daemon's own timeout error arrives.
 const GRACE: Duration = Duration::from_millis(200);
 /// How long to wait for a place in the daemon's queue of clients.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Message = hyper::Request<Full<Bytes>>;
 
 /// Why there is no answer. After [`Timeout`](Self::Timeout) and [`Broken`](Self::Broken), it is unknown whether
 /// something changed. In all other cases, nothing did.
@@ -117,7 +124,8 @@ impl From<ClientError> for Refusal {
     }
 }
 
-/// One connection to a daemon.
+/// A client of a daemon. It may stay idle for any time, and reconnects when necessary. It never repeats a request that the
+/// daemon may have processed.
 #[derive(Debug)]
 pub struct Client {
     path: PathBuf,
@@ -127,7 +135,39 @@ pub struct Client {
     command: Option<HeaderValue>,
     /// The person for whom root asks.
     user: Option<HeaderValue>,
+    /// The connection between two requests; `None` after a request that failed or was cancelled.
+    connection: Option<Connection>,
+}
+
+/// An HTTP connection to a daemon.
+#[derive(Debug)]
+struct Connection {
     sender: SendRequest<Full<Bytes>>,
+    /// A second handle of the socket. The task that drives `sender` notices a closed socket only while its runtime runs.
+    socket: std::os::unix::net::UnixStream,
+    idle_since: Instant,
+}
+
+impl Connection {
+    /// Connects as [`Client::connect`] describes. Also returns whether the socket is read-only.
+    async fn open(path: &Path) -> Result<(Self, bool), ClientError> {
+        let (stream, read_only) = match dial(path).await {
+            Ok(stream) => (stream, false),
+            Err(ClientError::Permission(denied)) => socket_beside(path, denied).await?,
+            Err(error) => return Err(error),
+        };
+        let socket = stream.as_fd().try_clone_to_owned().map_err(|error| explain(path, error))?.into();
+        let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| foreign(path, &error))?;
+        // This task ends when the sender is dropped or the daemon closes the connection. A request reports the error.
+        tokio::spawn(connection);
+        Ok((Self { sender, socket, idle_since: Instant::now() }, read_only))
+    }
+
+    /// Returns whether another request can be sent. An open, idle socket has nothing to read.
+    fn is_usable(&self) -> bool {
+        self.idle_since.elapsed() < REUSE_WITHIN
+            && (&self.socket).read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
 }
 
 impl Client {
@@ -137,20 +177,8 @@ impl Client {
     /// # Errors
     /// [`ClientError`]. No request was sent.
     pub async fn connect(path: &Path) -> Result<Self, ClientError> {
-        let (stream, read_only) = match dial(path).await {
-            Ok(stream) => (stream, false),
-            Err(ClientError::Permission(denied)) => socket_beside(path, denied).await?,
-            Err(error) => return Err(error),
-        };
-        Self::over(path, stream, read_only).await
-    }
-
-    /// Starts HTTP on a connected socket.
-    async fn over(path: &Path, stream: UnixStream, read_only: bool) -> Result<Self, ClientError> {
-        let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| foreign(path, &error))?;
-        // This task ends when the sender is dropped or the daemon closes the connection. A request reports the error.
-        tokio::spawn(connection);
-        Ok(Self { path: path.to_owned(), read_only, command: None, user: None, sender })
+        let (connection, read_only) = Connection::open(path).await?;
+        Ok(Self { path: path.to_owned(), read_only, command: None, user: None, connection: Some(connection) })
     }
 
     /// Sets the command of further requests, which the history of their changes shows.
@@ -181,36 +209,54 @@ impl Client {
         for (name, value) in [(COMMAND_HEADER, &self.command), (USER_HEADER, &self.user)] {
             message.headers_mut().extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
         }
-        timeout(limit + GRACE, self.exchange(message)).await.unwrap_or(Err(ClientError::Timeout(limit)))
+        if matches!(request, Request::Import(import) if import.format.reading().is_restore()) {
+            message.headers_mut().insert(RESTORE_HEADER, HeaderValue::from_static("1"));
+        }
+        let retry_until = Instant::now() + QUEUE_TIMEOUT.min(limit / 2);
+        let exchange = self.exchange(&message, retry_until);
+        timeout(limit + GRACE, exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
     }
 
-    /// Sends one message. If the daemon closed the connection before anything was sent, this opens a new one.
-    async fn send(
-        &mut self,
-        message: hyper::Request<Full<Bytes>>,
-    ) -> Result<hyper::Response<hyper::body::Incoming>, ClientError> {
-        let unsent = match self.sender.ready().await {
-            Err(_) => message,
-            Ok(()) => match self.sender.try_send_request(message).await {
-                Ok(answer) => return Ok(answer),
-                Err(mut error) => match error.take_message() {
-                    Some(message) => message,
-                    None => return Err(foreign(&self.path, error.error())),
-                },
-            },
-        };
-        let fresh = Self::connect(&self.path).await?;
-        (self.sender, self.read_only) = (fresh.sender, fresh.read_only);
-        self.sender.send_request(unsent).await.map_err(|error| foreign(&self.path, &error))
+    /// Sends a message and reads its answer. Until `retry_until`, repeats it if the daemon reports that it did not process it.
+    async fn exchange(&mut self, message: &Message, retry_until: Instant) -> Result<Response, ClientError> {
+        loop {
+            let (connection, answer) = self.send(message).await?;
+            if answer.headers().contains_key(header::RETRY_AFTER) && Instant::now() < retry_until {
+                drop((connection, answer));
+                sleep(RETRY_PAUSE).await;
+                continue;
+            }
+            let response = self.read_answer(answer).await?;
+            self.connection = Some(Connection { idle_since: Instant::now(), ..connection });
+            return Ok(response);
+        }
     }
 
-    /// Sends one message and reads its answer.
-    async fn exchange(&mut self, message: hyper::Request<Full<Bytes>>) -> Result<Response, ClientError> {
-        let answer = self.send(message).await?;
+    /// Sends one message. If the connection has ended before anything was sent, this opens a new one.
+    async fn send(&mut self, message: &Message) -> Result<(Connection, hyper::Response<Incoming>), ClientError> {
+        if let Some(mut connection) = self.connection.take().filter(Connection::is_usable)
+            && connection.sender.ready().await.is_ok()
+        {
+            match connection.sender.try_send_request(message.clone()).await {
+                Ok(answer) => return Ok((connection, answer)),
+                Err(mut error) => {
+                    if error.take_message().is_none() {
+                        return Err(foreign(&self.path, error.error()));
+                    }
+                }
+            }
+        }
+        let (mut connection, read_only) = Connection::open(&self.path).await?;
+        self.read_only = read_only;
+        let answer = connection.sender.send_request(message.clone()).await;
+        Ok((connection, answer.map_err(|error| foreign(&self.path, &error))?))
+    }
+
+    async fn read_answer(&self, answer: hyper::Response<Incoming>) -> Result<Response, ClientError> {
         let server = answer.headers().get(header::SERVER).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let version = server.strip_prefix(SERVER_PREFIX).map(str::to_owned);
         let status = answer.status();
-        let mut body = Limited::new(answer.into_body(), RESPONSE_BYTES_MAX);
+        let mut body = Limited::new(answer.into_body(), usize::try_from(DATABASE_BYTES_MAX).unwrap_or(usize::MAX));
         let mut text = Vec::new();
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|error| ClientError::Broken(error.to_string()))?;
@@ -226,13 +272,15 @@ impl Client {
     }
 }
 
-/// Decodes an answer. That of a write, and those that grow with the number of nodes, are recognised by their first bytes. For
+/// Decodes an answer. Frequent ones, and those that grow with the number of nodes, are recognised by their first bytes. For
 /// the others, one kind after another is tried, which takes several times the memory of the answer.
 fn read(text: &[u8]) -> Result<Response, serde_json::Error> {
     let begins =
         |schema: &str| text.strip_prefix(br#"{"schema":""#).is_some_and(|rest| rest.starts_with(schema.as_bytes()));
     if begins("collective.done/1\"") {
         serde_json::from_slice(text).map(Response::Done)
+    } else if begins("collective.console/1\"") {
+        serde_json::from_slice(text).map(Response::Console)
     } else if begins("collective.attributes/1\"") {
         serde_json::from_slice(text).map(Response::Attributes)
     } else if begins("collective.managers/1\"") {
@@ -304,6 +352,11 @@ fn foreign(path: &Path, error: &hyper::Error) -> ClientError {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+    use std::os::unix::net::{UnixListener, UnixStream as StdStream};
+
+    use tokio::runtime::Runtime;
+
     use super::*;
 
     #[tokio::test]
@@ -314,8 +367,8 @@ mod tests {
         let denied = explain(&admin, io::ErrorKind::PermissionDenied.into());
         let ClientError::Permission(path) = denied else { panic!("{denied:?}") };
 
-        let (stream, read_only) = socket_beside(&admin, path).await.expect("listening");
-        let mut client = Client::over(&admin, stream, read_only).await.expect("open");
+        let (_stream, read_only) = socket_beside(&admin, path).await.expect("listening");
+        let mut client = Client { path: admin, read_only, command: None, user: None, connection: None };
         let refused = client.request(&Request::Leave, Duration::from_secs(1)).await;
 
         assert!(matches!(refused, Err(ClientError::ReadOnly { request: "leave", .. })), "{refused:?}");
@@ -333,19 +386,69 @@ mod tests {
         assert!(read(br#"{"schema":"collective.attributes/1","stale":true"#).is_err(), "it broke off");
     }
 
-    #[tokio::test]
-    async fn a_connection_that_idled_too_long_is_made_anew() {
+    /// Accepts a connection, reads a `leave` request, and sends a response with these headers unless there are none.
+    fn serve_one(listener: &UnixListener, headers: Option<&str>) -> StdStream {
+        let (mut stream, _) = listener.accept().expect("a client");
+        let mut request = Vec::new();
+        while !request.ends_with(br#""leave"}"#) {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).expect("a whole request");
+            request.extend(byte);
+        }
+        if let Some(headers) = headers {
+            let body = serde_json::to_string(&Response::done("done")).expect("JSON");
+            write!(stream, "HTTP/1.1 200 OK\r\n{headers}content-length: {}\r\n\r\n{body}", body.len()).expect("open");
+        }
+        stream
+    }
+
+    /// Returns a listener, and a client on a runtime that runs only during requests, as in the command line.
+    fn connected(dir: &Path) -> (UnixListener, Runtime, Client) {
+        let path = dir.join(ADMIN_SOCKET);
+        let listener = UnixListener::bind(&path).expect("free");
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let client = runtime.block_on(Client::connect(&path)).expect("listening");
+        (listener, runtime, client)
+    }
+
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    #[test]
+    fn reconnects_when_the_daemon_closed_the_connection_while_the_runtime_stood_still() {
         let dir = tempfile::tempdir().expect("writable");
-        let path = dir.path().join(ADMIN_SOCKET);
-        let listener = tokio::net::UnixListener::bind(&path).expect("free");
-        let mut client = Client::connect(&path).await.expect("listening");
-        drop(listener.accept().await.expect("a client"));
+        let (listener, runtime, mut client) = connected(dir.path());
+        let (close, answered) = std::sync::mpsc::channel();
+        let (closed, is_closed) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            for _ in 0..3 {
+                let stream = serve_one(&listener, Some(""));
+                answered.recv().expect("the test waits");
+                drop(stream);
+                closed.send(()).expect("the test waits");
+            }
+        });
+        for _ in 0..3 {
+            let answer = runtime.block_on(client.request(&Request::Leave, LIMIT));
+            assert!(matches!(answer, Ok(Response::Done(_))), "{answer:?}");
+            close.send(()).expect("the server waits");
+            is_closed.recv().expect("the server closes");
+        }
+    }
 
-        let request = client.request(&Request::Show, Duration::from_millis(50));
-        let (answer, second) = tokio::join!(request, timeout(Duration::from_secs(5), listener.accept()));
-
-        assert!(second.is_ok(), "nobody came back");
-        assert!(answer.is_err(), "nobody answered");
+    #[test]
+    fn repeats_a_request_only_if_the_daemon_did_not_process_it() {
+        let dir = tempfile::tempdir().expect("writable");
+        let (listener, runtime, mut client) = connected(dir.path());
+        let server = std::thread::spawn(move || {
+            serve_one(&listener, Some("retry-after: 1\r\n"));
+            serve_one(&listener, None);
+            listener
+        });
+        let answer = runtime.block_on(client.request(&Request::Leave, LIMIT));
+        assert!(matches!(answer, Err(ClientError::Broken(_))), "{answer:?}");
+        let listener = server.join().expect("both requests arrived");
+        listener.set_nonblocking(true).expect("a socket");
+        assert!(listener.accept().is_err(), "the unanswered request was repeated");
     }
 
     #[tokio::test]
