@@ -109,6 +109,21 @@ tests:
           - { labels: '{alertname="CollectiveDiskFills"}', value: 1 }
           - { labels: '{alertname="CollectiveActionsFail"}', value: 1 }
   - interval: 1m
+    name: actions that always fail, fail in one burst, mostly succeed, and rarely fail
+    input_series:
+      - { series: 'collective_actions_total{job="collective", instance="mgt1", action="power", result="failed"}', values: "0+2x30" }
+      - { series: 'collective_actions_total{job="collective", instance="mgt1", action="setboot", result="failed"}', values: "0x12 200x17" }
+      - { series: 'collective_actions_total{job="collective", instance="mgt1", action="setboot", result="ok"}', values: "0x30" }
+      - { series: 'collective_actions_total{job="collective", instance="mgt1", action="health", result="failed"}', values: "0+2x30" }
+      - { series: 'collective_actions_total{job="collective", instance="mgt2", action="health", result="ok"}', values: "0+3x30" }
+      - { series: 'collective_actions_total{job="collective", instance="mgt1", action="sensors", result="failed"}', values: "0x12 5x17" }
+    promql_expr_test:
+      - expr: count by (action) (ALERTS{alertname="CollectiveActionsFail", alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{action="power"}', value: 1 }
+          - { labels: '{action="setboot"}', value: 1 }
+  - interval: 1m
     name: one of two networks is down
     input_series:
       - { series: 'collective_finding{job="collective", code="network-down", severity="warning"}', values: "1x10" }

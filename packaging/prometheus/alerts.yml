@@ -112,7 +112,11 @@ groups:
           summary: The disk of {{ $labels.instance }} is nearly full
           action: Make room on the disk of /var/lib/collective there
       - alert: CollectiveActionsFail
-        expr: sum by (job, action) (increase(collective_actions_total{result="failed"}[15m])) > sum by (job, action) (increase(collective_actions_total{result="ok"}[15m])) and sum by (job, action) (increase(collective_actions_total{result="failed"}[15m])) > 10
+        # The series for "ok" may be missing: members of release 0.3 export it only after the first success.
+        expr: >-
+          sum by (job, action) (increase(collective_actions_total{result="failed"}[15m])) > 10
+          unless sum by (job, action) (increase(collective_actions_total{result="failed"}[15m]))
+          <= sum by (job, action) (increase(collective_actions_total{result="ok"}[15m]))
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -106,8 +106,24 @@ impl Counts {
     /// Counts an action that ended.
     pub fn action_ended(&self, action: &str, succeeded: bool) {
         self.actions_running.dec();
-        let result = if succeeded { "ok" } else { "failed" };
-        self.actions.get_or_create(&vec![("action", action.to_owned()), ("result", result.to_owned())]).inc();
+        self.count_action(action, u64::from(succeeded), u64::from(!succeeded));
+    }
+
+    /// Counts an action that could not start, because its definition or its program is broken on this member.
+    pub fn action_broken(&self, action: &str) {
+        self.count_action(action, 0, 1);
+    }
+
+    /// Exports the counters of an action before it first runs. Prometheus sees no increase in the first sample of a series.
+    pub fn action_defined(&self, action: &str) {
+        self.count_action(action, 0, 0);
+    }
+
+    fn count_action(&self, action: &str, ok: u64, failed: u64) {
+        for (result, count) in [("ok", ok), ("failed", failed)] {
+            let labels = vec![("action", action.to_owned()), ("result", result.to_owned())];
+            self.actions.get_or_create(&labels).inc_by(count);
+        }
     }
 
     /// Returns all of this in Prometheus' text format.
@@ -144,6 +160,7 @@ mod tests {
             "collective_writes_total{result=\"no_quorum\"} 1",
             "collective_write_seconds_bucket{le=\"0.005\"} 2",
             "collective_actions_total{action=\"power\",result=\"failed\"} 1",
+            "collective_actions_total{action=\"power\",result=\"ok\"} 0",
             "collective_actions_running 1",
             "collective_manager_changes_total{change=\"began\"} 1",
         ] {
