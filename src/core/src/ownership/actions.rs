@@ -105,6 +105,12 @@ impl Batch {
         self.lane == Lane::Consoles
     }
 
+    /// Returns whether it only waits for running actions, so that an update has nothing to do for it.
+    fn is_idle(&self, now: Instant) -> bool {
+        let has_work = !self.queue.is_empty() || !self.unlisted.is_empty() || self.strays.due().is_some();
+        !has_work && self.results.is_empty() && !self.open.is_empty() && now < self.until
+    }
+
     /// Returns the member on which the user asked.
     const fn asked_on(&self, cx: &Context) -> MemberId {
         if let Asker::Call(from, _) = self.asker { from } else { cx.me }
@@ -284,7 +290,9 @@ impl Actions {
         }
         self.lose_silent_managers(cx, parts);
         let batches = self.batches.len();
-        for key in self.batches.keys().copied().collect::<Vec<_>>() {
+        // Thousands of open consoles must not slow down every event.
+        let active = self.batches.iter().filter(|(_, batch)| !batch.is_idle(cx.now.boot));
+        for key in active.map(|(key, _)| *key).collect::<Vec<_>>() {
             if self.batches.get(&key).is_some_and(|batch| cx.now.boot >= batch.until) {
                 self.time_out(cx, key);
             } else {

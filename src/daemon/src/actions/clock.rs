@@ -6,8 +6,8 @@ use collective_types::time::Instant;
 use rustix::time::{ClockId, clock_gettime};
 
 const NANOS: u64 = 1_000_000_000;
-/// The longest step of a wait: how late a wait may end after the machine was suspended.
-const TICK: Duration = Duration::from_millis(20);
+/// The usual step of a wait: how late a wait may end after the machine was suspended.
+pub(super) const TICK: Duration = Duration::from_millis(20);
 
 /// Reads CLOCK_BOOTTIME.
 pub fn now() -> Instant {
@@ -19,10 +19,15 @@ pub fn now() -> Instant {
 ///
 /// tokio's timers stop while the machine is suspended, but a lease does not. So this waits in short steps.
 pub(super) async fn until(instant: Instant) {
+    until_in_steps(instant, TICK).await;
+}
+
+/// Waits as [`until`] does, in steps of another length.
+pub(super) async fn until_in_steps(instant: Instant, step: Duration) {
     loop {
         match instant.since(now()) {
             Duration::ZERO => return,
-            left => tokio::time::sleep(left.min(TICK)).await,
+            left => tokio::time::sleep(left.min(step)).await,
         }
     }
 }

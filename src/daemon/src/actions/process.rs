@@ -9,9 +9,11 @@ use std::time::Duration;
 use collective_types::time::Instant;
 use rustix::io::Errno;
 use rustix::process::{
-    Pid, Signal, WaitId, WaitIdOptions, getpriority_process, kill_process_group, setpriority_pgrp, waitid,
+    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, getpriority_process, kill_process_group, pidfd_open,
+    setpriority_pgrp, waitid,
 };
-use tokio::io::AsyncWriteExt;
+use tokio::io::unix::AsyncFd;
+use tokio::io::{AsyncWriteExt, Interest};
 use tokio::process::{Child, ChildStdin, Command};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
@@ -34,6 +36,9 @@ const NICER: i32 = 5;
 /// How long a start takes at most on a machine with processor time to spare, and the longest pause after a slower one.
 const QUICK_START: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// How often the job of a console checks whether the machine was suspended. Thousands may be open, and the guard kills them
+/// in time after a suspend.
+const CONSOLE_TICK: Duration = Duration::from_secs(1);
 /// The pause between two searches for processes that left the group.
 const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 
@@ -170,7 +175,7 @@ impl Running {
         // A start waits until the new process gets a processor. The thread that renews the leases must not.
         let (group, child) = spawn_blocking(move || spawn(command, &control)).await.map_err(io::Error::other)??;
         let pid = group.0.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
-        Ok(Self { group, exit: spawn_blocking(move || wait_for_end(pid)), child })
+        Ok(Self { group, exit: watch_exit(pid), child })
     }
 
     async fn follow(
@@ -186,6 +191,7 @@ impl Running {
         let mut input = Input::new(self.child.stdin.take(), job);
         let mut watchdog = Watchdog::new(clock::now(), job.timeout);
         let (mut open, mut sent_deadline) = (true, None);
+        let tick = if job.terminal.is_some() { CONSOLE_TICK } else { clock::TICK };
         let exited = loop {
             let current = *control.borrow_and_update();
             if sent_deadline != Some(current.deadline) {
@@ -201,7 +207,7 @@ impl Running {
             }
             tokio::select! {
                 biased;
-                () = clock::until(watchdog.next(current)) => {}
+                () = clock::until_in_steps(watchdog.next(current), tick) => {}
                 changed = control.changed(), if open => open = changed.is_ok(),
                 _ = &mut self.exit => break true,
                 length = stdout.read() => stdout.take(length, &mut output),
@@ -243,10 +249,18 @@ impl Running {
     }
 }
 
-/// Waits for the end of a process without reaping it.
-fn wait_for_end(pid: Pid) {
-    let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
-    while matches!(waitid(WaitId::Pid(pid), options), Err(Errno::INTR)) {}
+/// Returns a task that completes when a process has exited. The process is not reaped.
+#[expect(deprecated, reason = "the replacement is unsafe, and this is sound for an `OwnedFd`")]
+fn watch_exit(pid: Pid) -> JoinHandle<()> {
+    let handle = pidfd_open(pid, PidfdFlags::empty()).map_err(io::Error::from);
+    match handle.and_then(|handle| AsyncFd::with_interest(handle, Interest::READABLE)) {
+        Ok(handle) => tokio::spawn(async move { drop(handle.readable().await) }),
+        // Without pidfd (before Linux 5.3), each process occupies one of the runtime's 512 blocking threads.
+        Err(_) => spawn_blocking(move || {
+            let options = WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            while matches!(waitid(WaitId::Pid(pid), options), Err(Errno::INTR)) {}
+        }),
+    }
 }
 
 /// Kills the processes that left the group until none is found. Returns whether any was left at the deadline.

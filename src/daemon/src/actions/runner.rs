@@ -40,6 +40,8 @@ pub struct Runner(Arc<Inner>);
 struct Inner {
     usual: Lane,
     urgent: Lane,
+    /// Consoles stay open for hours and take no places. They only take turns to start.
+    consoles: Lane,
     /// The turns of the devices that have jobs.
     devices: Mutex<BTreeMap<Device, Arc<Semaphore>>>,
     jobs_max: usize,
@@ -96,6 +98,7 @@ impl Runner {
             guard,
             usual: Lane::new(permits),
             urgent: Lane::new(permits),
+            consoles: Lane::new(0),
             devices: Mutex::default(),
             jobs_max: concurrent.max(1) + queued,
             next: AtomicU64::new(0),
@@ -139,13 +142,12 @@ impl Runner {
                         Some(device) => device.acquire().await.ok(),
                         None => None,
                     };
-                    // Consoles stay open for hours.
-                    let share = match (&device, &job.terminal) {
-                        (_, Some(_)) => 0,
-                        (Some(_), None) => 1,
-                        (None, None) => CALLS_A_JOB,
-                    };
                     let lane = if job.is_urgent { &self.0.urgent } else { &self.0.usual };
+                    let (lane, share) = match (&device, &job.terminal) {
+                        (_, Some(_)) => (&self.0.consoles, 0),
+                        (Some(_), None) => (lane, 1),
+                        (None, None) => (lane, CALLS_A_JOB),
+                    };
                     (lane.enter(share).await, turn)
                 } => turn,
             };

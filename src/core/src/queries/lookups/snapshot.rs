@@ -60,7 +60,11 @@ impl ReadSnapshot {
     /// Returns whether answering a request takes no longer than handing it to another thread.
     pub fn is_quick(&self, request: &Request) -> bool {
         let is_node = |name| NodeName::new(name).is_ok_and(|node| self.values.entity(&Entity::Node(node)).is_some());
-        let is_of_one = matches!(request, Request::Attributes { target: Target::Nodes(name), .. } if is_node(name));
+        let is_of_one = match request {
+            Request::Attributes { target: Target::Nodes(name), .. }
+            | Request::Managers { nodes: Some(name), why: false } => is_node(name),
+            _ => false,
+        };
         self.past.is_none() && (is_of_one || self.values.nodes().count() <= FEW_NODES)
     }
 
