@@ -134,11 +134,14 @@ impl Guard {
 
 /// Writes the lines to the guard until the daemon or the guard ends.
 async fn write(mut pipe: ChildStdin, mut lines: mpsc::UnboundedReceiver<Line>) {
-    while let Some((line, tell)) = lines.recv().await {
-        if pipe.write_all(line.as_bytes()).await.is_err() {
+    let mut batch = Vec::new();
+    // A lease renewal extends all jobs at once. Written one by one, the last of thousands would arrive too late.
+    while lines.recv_many(&mut batch, usize::MAX).await > 0 {
+        let text: String = batch.iter().map(|(line, _)| line.as_str()).collect();
+        if pipe.write_all(text.as_bytes()).await.is_err() {
             return;
         }
-        if let Some(tell) = tell {
+        for tell in batch.drain(..).filter_map(|(_, tell)| tell) {
             let _ = tell.send(());
         }
     }
@@ -188,17 +191,7 @@ pub fn keep_watch(daemon: u32) {
             }
         }
         let now = clock::now();
-        let late: Vec<String> = watched
-            .jobs
-            .iter()
-            .filter(|(_, job): &(&String, &Watched)| now + KILL_BEFORE >= job.deadline)
-            .map(|(id, _)| id.clone())
-            .collect();
-        for id in late {
-            if let Some(job) = watched.jobs.remove(&id) {
-                kill(&id, job);
-            }
-        }
+        kill(watched.jobs.extract_if(.., |_, job| now + KILL_BEFORE >= job.deadline));
         watched.services.retain(|file, deadline| {
             let is_late = now >= *deadline + STOP_AFTER;
             stopping.extend(is_late.then(|| file.clone()).map(|file| std::thread::spawn(move || stops::stop(&file))));
@@ -206,22 +199,27 @@ pub fn keep_watch(daemon: u32) {
         });
         stopping.retain(|thread| !thread.is_finished());
     }
-    for (id, job) in watched.jobs {
-        kill(&id, job);
-    }
+    kill(watched.jobs.into_iter());
     // A job may have been started that the guard has not received yet.
     sweep::kill_marked_by(daemon);
     stops::stop_each(watched.services.into_keys());
     stopping.into_iter().for_each(|thread| drop(thread.join()));
 }
 
-fn kill(id: &str, job: Watched) {
-    // The kernel may have reused the id of a group that has ended. The group is still the job's if its first process
-    // carries the job's mark.
-    if let Some(group) = job.group.filter(|group| sweep::is_marked(*group, id)) {
-        let _ = kill_process_group(group, Signal::KILL);
+/// Kills the process groups of jobs, and then the processes that left them. That search is slow, so one serves all jobs.
+fn kill(jobs: impl Iterator<Item = (String, Watched)>) {
+    let mut ids = Vec::new();
+    for (id, job) in jobs {
+        // The kernel may have reused the id of a group that has ended. The group is still the job's if its first process
+        // carries the job's mark.
+        if let Some(group) = job.group.filter(|group| sweep::is_marked(*group, &id)) {
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+        ids.push(id);
     }
-    sweep::kill_marked(&[id.to_owned()]);
+    if !ids.is_empty() {
+        sweep::kill_marked(&ids);
+    }
 }
 
 /// Processes the complete lines at the start of the buffer and removes them.
