@@ -135,6 +135,24 @@ fn alerts_and_dashboard_use_metrics_that_there_are() {
 }
 
 #[test]
+fn actions_that_never_succeed_are_counted_from_zero() {
+    let site = Site::on_loopback("mgt1");
+    let has = |action: &str, result: &str, count: u32| {
+        let line = format!("collective_actions_total{{action=\"{action}\",result=\"{result}\"}} {count}\n");
+        get(&site, "/metrics").contains(&line)
+    };
+    site.ok(&["node", "define", "n1"]);
+    site.ok(&["wait", "--managed"]);
+    assert!(has("power", "failed", 0) && has("power", "ok", 0));
+    for (action, program) in [("failing", "/bin/false"), ("missing", "/no/such/program")] {
+        let file = site.home().join(format!("actions.d/{action}.toml"));
+        std::fs::write(file, format!("command = ['{program}']\n")).expect("a file");
+        assert_ne!(site.run(&["run", "n1", action]).code, 0);
+        assert!(has(action, "failed", 1) && has(action, "ok", 0), "{}", get(&site, "/metrics"));
+    }
+}
+
+#[test]
 fn the_page_says_what_status_says_and_finds_a_node() {
     let mut sites = three();
     sites[0].ok(&["node", "define", "n[1-4]", "custom.owner=Anna"]);

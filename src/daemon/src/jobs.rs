@@ -165,6 +165,9 @@ impl Jobs for Commands {
                 if is_monitor {
                     self.monitors.on_looked(&action, &job.node);
                 }
+                if matches!(error, ActionError::Broken(_) | ActionError::Program { .. }) {
+                    self.counts.action_broken(&action);
+                }
                 return done(refused(job, member, &error));
             }
         };
@@ -263,6 +266,9 @@ impl Jobs for Commands {
     fn share(&mut self, actions: &BTreeMap<&str, &str>, hooks: &BTreeMap<&str, &str>) {
         self.shared = actions.iter().map(|(name, text)| ((*name).to_owned(), (*text).to_owned())).collect();
         self.hooks.share(hooks);
+        for action in Actions::load(&self.actions_dir, &self.shared).list() {
+            self.counts.action_defined(&action.name);
+        }
     }
 
     fn note_roster(&mut self, roster: &Roster) {
