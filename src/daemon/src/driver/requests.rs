@@ -128,14 +128,18 @@ impl Driver {
     }
 
     /// Answers about a console outside the loop: text may take a while to come.
-    fn look_at_console(&self, request: Request, answer: oneshot::Sender<Answer>) {
+    fn look_at_console(&self, request: Request, mut answer: oneshot::Sender<Answer>) {
         let Some(consoles) = self.jobs.consoles() else {
             let refusal = Refusal::new(ErrorCode::NotFound, "this member has no consoles", "collective members");
             return drop(answer.send(refusal.into()));
         };
         tokio::spawn(async move {
             let response = match request {
-                Request::Console(ask) => Some(consoles.attend(ask).await),
+                Request::Console(ask) => tokio::select! {
+                    biased;
+                    response = consoles.attend(ask) => Some(response),
+                    () = answer.closed() => return,
+                },
                 Request::ConsoleLog { node, since, last } => {
                     tokio::task::spawn_blocking(move || consoles.log(&node, &since, last)).await.ok()
                 }
