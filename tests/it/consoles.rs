@@ -1,11 +1,16 @@
 //! Consoles of nodes: reached from any member, shared, recorded, and followed to the next manager.
 
 use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 use std::process::{Child, ChildStdin, Stdio};
 use std::sync::{Arc, Mutex};
 use std::thread::spawn;
 
-use crate::site::{PATIENCE, Site, three, wait_until};
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use serde_json::json;
+
+use crate::site::{PATIENCE, Plan, Site, three, wait_until};
+use crate::streams::posted;
 
 /// A machine that greets with the member that speaks to it, and answers each line.
 const MACHINE: &str = "script = '''\n#!/bin/sh\necho \"$COLLECTIVE_MEMBER is connected\"\n\
@@ -118,4 +123,95 @@ fn without_a_terminal_what_is_typed_is_answered_and_the_command_ends() {
     site.ok(&["attrib", "n1", "console.logging=full"]);
     wait_until("the console is opened", PATIENCE, || greetings() == 2);
     assert!(site.ok(&["jobs"]).contains("console on n1"));
+}
+
+fn define_action(site: &Site, name: &str, definition: &str) {
+    std::fs::write(site.home().join(format!("actions.d/{name}.toml")), definition).expect("our own directory");
+}
+
+/// Starts a member that manages these nodes. Their consoles print one line, and the action `daemon` prints the daemon's PID.
+fn member_with_consoles(nodes: &str) -> Site {
+    let site = Plan::new("mgt1").wan().start();
+    define_action(&site, "console", "command = ['/bin/sh', '-c', 'echo login:; exec cat']\nterminal = true\n");
+    define_action(&site, "daemon", "command = ['/bin/sh', '-c', 'echo $PPID']\n");
+    site.ok(&["node", "define", nodes]);
+    site.ok(&["wait", "--managed"]);
+    site
+}
+
+/// Keeps the consoles of these nodes open until the connection is dropped.
+fn hold_consoles(site: &Site, nodes: &str) -> UnixStream {
+    let mut stream = UnixStream::connect(site.socket()).expect("listening");
+    let request = posted(&json!({"request": "run", "nodes": nodes, "action": "console"}));
+    let request = request.replacen("\r\n", "\r\ncollective-deadline-ms: 3600000\r\n", 1);
+    stream.write_all(request.as_bytes()).expect("room");
+    stream
+}
+
+fn recorded_consoles(site: &Site) -> usize {
+    std::fs::read_dir(site.state_dir().join("consoles")).map_or(0, Iterator::count)
+}
+
+#[test]
+fn hundreds_of_open_consoles_block_neither_requests_nor_actions() {
+    // More than the daemon's runtime has blocking threads.
+    let site = member_with_consoles("n[1-540]");
+    let mut held: Vec<_> = (1..=100).map(|number| hold_consoles(&site, &format!("n{number}"))).collect();
+    held.push(hold_consoles(&site, "n[101-540]"));
+    wait_until("all consoles are open", PATIENCE * 10, || recorded_consoles(&site) == 540);
+
+    site.ok(&["attrib", "n1", "info.note=x"]);
+    site.ok(&["run", "n1", "daemon"]);
+    Visitor::enter(&site, &["n540"]).sees("login:");
+}
+
+#[test]
+fn a_console_past_the_open_file_limit_gets_a_clear_error_and_actions_still_run() {
+    let site = member_with_consoles("n[1-41]");
+    let pid = site.ok(&["run", "n1", "daemon"]).trim().trim_start_matches("n1: ").parse().ok().and_then(Pid::from_raw);
+    let limit = Rlimit { current: Some(256), maximum: Some(256) };
+    prlimit(Some(pid.expect("a PID")), Resource::Nofile, limit).expect("our own child");
+    let held = hold_consoles(&site, "n[1-40]");
+    wait_until("a console is refused", PATIENCE, || site.ok(&["log"]).contains("too many open consoles"));
+
+    let error = site.refuses(&["console", "n41"], 75);
+    assert!(error.contains("too many open consoles for the daemon's limit of 256 open files"), "{error}");
+    site.ok(&["attrib", "n1", "info.note=x"]);
+    site.ok(&["run", "n1", "daemon"]);
+
+    drop(held);
+    wait_until("a console opens again", PATIENCE, || site.run(&["console", "n41"]).stdout.contains("login:"));
+}
+
+#[test]
+fn the_keyboard_passes_on_when_its_holder_is_killed() {
+    let site = member_with_consoles("n1");
+    let mut first = Visitor::enter(&site, &["n1"]);
+    first.type_line("first");
+    first.sees("first");
+    assert_eq!(site.run_with(&["console", "n1"], "second\n").code, 75);
+    drop(first);
+    wait_until("another user can type", PATIENCE, || {
+        site.run_with(&["console", "n1"], "second\n").stdout.contains("second")
+    });
+}
+
+#[test]
+fn the_log_of_a_silent_console_gives_the_reason() {
+    let site = member_with_consoles("n[1-3]");
+    let note = |node: &str| site.run(&["console", "--log", node]).stderr;
+    assert!(note("n1").contains("recorded while it is open"), "{}", note("n1"));
+    site.ok(&["attrib", "n1", "console.logging=none"]);
+    assert!(note("n1").contains("disabled by console.logging=none"), "{}", note("n1"));
+
+    define_action(&site, "console", "command = ['/bin/echo', 'login:']\nterminal = true\n");
+    site.ok(&["console", "--watch", "n2"]);
+    wait_until("the session ends", PATIENCE, || site.json(&["log", "n2"])["entries"][0]["end"]["status"] == 0);
+    assert_eq!(note("n2"), "");
+    define_action(&site, "console", "command = ['/bin/sh', '-c', 'echo SOL is off >&2; exit 1']\nterminal = true\n");
+    for (node, start) in [("n2", "recent output may be missing"), ("n3", "nothing was recorded")] {
+        assert_eq!(site.run(&["console", "--watch", node]).code, 1);
+        wait_until("the failure is named", PATIENCE, || note(node).contains("SOL is off"));
+        assert!(note(node).starts_with(start), "{}", note(node));
+    }
 }

@@ -1,14 +1,15 @@
-//! Programs that keep a connection to the admin socket, and send one request after the other without waiting.
+//! Connections that stay open: pipelined requests, event streams, idle clients and unanswered confirmations.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
+use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::site::{PATIENCE, Site, three, wait_until};
+use crate::site::{COLLECTIVE, PATIENCE, Site, clean, collective, three, wait_until};
 
-fn posted(request: &Value) -> String {
+pub(crate) fn posted(request: &Value) -> String {
     let body = request.to_string();
     format!("POST /v1/requests HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
@@ -56,4 +57,69 @@ fn the_log_counts_the_writes_of_a_connection_that_stays_open() {
         told().iter().sum::<u64>() == 50
     });
     assert!(told().len() < 50, "not a line for each: {:?}", told());
+}
+
+#[test]
+fn a_confirmation_may_come_after_the_daemon_has_closed_the_connection() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["group", "define", "rack1"]);
+    site.ok(&["node", "define", "n[1-3]", "groups=rack1"]);
+    let line = format!("{COLLECTIVE} --socket {} node remove rack1", site.socket().display());
+    let mut terminal = clean("script");
+    terminal.args(["-qec", &line, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut terminal = terminal.spawn().expect("util-linux");
+    let mut screen = BufReader::new(terminal.stdout.take().expect("piped"));
+    let mut question = Vec::new();
+    while !question.ends_with(b"[y/N]") {
+        assert!(screen.read_until(b']', &mut question).expect("a terminal") > 0, "no question");
+    }
+
+    // The daemon closes this younger idle connection after that of the command.
+    let mut idle = UnixStream::connect(site.socket()).expect("listening");
+    assert_eq!(idle.read(&mut [0]).expect("closed"), 0);
+    let mut keyboard = terminal.stdin.take().expect("piped");
+    keyboard.write_all(b"y\n").expect("the command waits");
+
+    let rest = std::io::read_to_string(screen).expect("text");
+    assert!(terminal.wait().expect("it ran").success(), "{rest}");
+    assert_eq!(site.ok(&["node", "list"]), "");
+}
+
+#[test]
+fn event_streams_do_not_block_requests() {
+    let site = Site::on_loopback("mgt1");
+    let follow = |_| {
+        let mut stream = UnixStream::connect(site.status_socket()).expect("listening");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+        stream.write_all(b"GET /v1/events/stream?kind=manager-changed HTTP/1.1\r\nhost: x\r\n\r\n").expect("room");
+        let mut lines = BufReader::new(stream).lines().map(|line| line.expect("an open stream"));
+        assert_eq!(lines.next().as_deref(), Some("HTTP/1.1 200 OK"));
+        lines
+    };
+    // More than one user may have connections for requests.
+    let followers: Vec<_> = (0..260).map(follow).collect();
+
+    collective(&["-s", &site.status_socket().to_string_lossy(), "show"]).good();
+    site.ok(&["node", "define", "n1"]);
+    for mut lines in followers {
+        assert!(lines.any(|line| line.contains(r#""node":"n1""#)));
+    }
+}
+
+#[test]
+fn idle_connections_of_a_user_get_a_clear_error_past_the_limit() {
+    let site = Site::on_loopback("mgt1");
+    let users = site.socket().with_file_name("users.sock");
+    let connect = || UnixStream::connect(&users).expect("listening");
+    // Idle connections time out, so a slow machine may need another try.
+    wait_until("the limit is reached", PATIENCE, || {
+        let _idle: Vec<_> = (0..256).map(|_| connect()).collect();
+        let mut surplus = connect();
+        let _ = surplus.write_all(b"GET /livez HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
+        let mut answer = String::new();
+        let _ = surplus.read_to_string(&mut answer);
+        site.ok(&["show"]);
+        answer.starts_with("HTTP/1.1 503 ") && answer.contains("too many connections: the limit is 256 for each user")
+    });
+    collective(&["-s", &users.to_string_lossy(), "show"]).good();
 }

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 /// The action that connects a manager with the console of a node.
 pub const CONSOLE_ACTION: &str = "console";
+/// The start of the error message when a limit on open consoles is reached.
+pub const TOO_MANY_CONSOLES: &str = "too many open consoles";
 
 /// What somebody at a console types and has seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

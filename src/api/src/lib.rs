@@ -31,7 +31,7 @@ pub use balance::{
     Balance, BalanceSchema, Forecast, ForecastSchema, MemberLoad, NodeMoves, StayingNodes, StrandedNodes,
 };
 pub use consoles::whole_characters;
-pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText};
+pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText, TOO_MANY_CONSOLES};
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
 pub use node_states::*;
 pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused, http_status};

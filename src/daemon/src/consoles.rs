@@ -9,16 +9,21 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use collective_api::{ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, Refusal, Response, whole_characters};
+use collective_api::{
+    ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, Refusal, Response, TOO_MANY_CONSOLES, whole_characters,
+};
 use collective_store::{ConsoleWriter, read_console};
 use collective_types::name::NodeName;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::actions::{self, Busy, Outcome, Runner, Status, Stream, Terminal};
+use crate::admin::FileReservation;
 
+/// How many consoles a manager has open at once.
+const SESSIONS_MAX: usize = 2_048;
 /// How much of what was printed is kept for those who come later.
 const RECENT_BYTES: usize = 256 << 10;
 /// How many lines somebody who comes sees at first.
@@ -30,11 +35,16 @@ const LINGER: Duration = Duration::from_secs(2);
 /// How long its process may take to end by itself.
 const ENDS_WITHIN: Duration = Duration::from_secs(3);
 /// The longest time to wait for text.
-const WAIT_MAX: Duration = Duration::from_secs(3);
+const WAIT_MAX: Duration = Duration::from_secs(30);
+/// How often a waiting request renews the hold of its client on the keyboard.
+const RENEW_EVERY: Duration = Duration::from_secs(2);
 /// After which time without a question somebody else may type.
 const AWAY_AFTER: Duration = Duration::from_secs(5);
 /// How many texts may wait for a console that does not read.
 const TYPED_MAX: usize = 64;
+
+/// Limits concurrent writes of console logs, which would otherwise occupy all blocking threads when many nodes boot.
+static LOG_WRITERS: Semaphore = Semaphore::const_new(4);
 
 /// The consoles that are open on this member.
 #[derive(Debug)]
@@ -109,7 +119,10 @@ impl Consoles {
         unwanted: impl Future<Output = ()>,
         mut on_line: impl FnMut(Stream, &str),
     ) -> Result<Outcome, Busy> {
-        let holder = self.enter(runner, node, command, is_recorded);
+        let holder = match self.enter(runner, node, command, is_recorded) {
+            Ok(holder) => holder,
+            Err(reason) => return Ok(not_started(reason)),
+        };
         let mut ended = holder.0.ended.subscribe();
         let left = Outcome { status: Status::Exited(0), stopped: None, truncated: false, survived: false };
         tokio::select! {
@@ -125,18 +138,23 @@ impl Consoles {
         }
     }
 
+    /// Joins the session of a node, or starts it. The error names the limit that a new session would exceed.
     fn enter(
         self: &Arc<Self>,
         runner: &Runner,
         node: &NodeName,
         mut command: actions::Job,
         is_recorded: bool,
-    ) -> Holder {
+    ) -> Result<Holder, String> {
         let mut open = self.open();
         if let Some(console) = open.get(node).filter(|console| console.ended.borrow().is_none()) {
             console.holders.send_modify(|holders| *holders += 1);
-            return Holder(console.clone());
+            return Ok(Holder(console.clone()));
         }
+        if open.len() >= SESSIONS_MAX {
+            return Err(format!("{TOO_MANY_CONSOLES}: the limit is {SESSIONS_MAX} nodes for each manager"));
+        }
+        let files = FileReservation::for_console().map_err(|refusal| refusal.message)?;
         let (typed, keys) = mpsc::channel(TYPED_MAX);
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let console = Arc::new(Console {
@@ -161,18 +179,16 @@ impl Consoles {
                     let _ = relay.await;
                     outcome
                 }
-                Err(error) => {
-                    let status = Status::NotStarted(error.to_string());
-                    Ok(Outcome { status, stopped: None, truncated: false, survived: false })
-                }
+                Err(error) => Ok(not_started(error.to_string())),
             };
+            drop(files);
             let mut open = here.open();
             if open.get(&node).is_some_and(|present| Arc::ptr_eq(present, &console)) {
                 open.remove(&node);
             }
             console.ended.send_replace(Some(Ended { outcome, errors }));
         });
-        holder
+        Ok(holder)
     }
 
     /// Answers somebody who looks at a console of this member.
@@ -197,6 +213,10 @@ impl Consoles {
             }
         }
     }
+}
+
+const fn not_started(reason: String) -> Outcome {
+    Outcome { status: Status::NotStarted(reason), stopped: None, truncated: false, survived: false }
 }
 
 /// Connects a job with the returned stream.
@@ -323,7 +343,7 @@ impl Console {
                 biased;
                 _ = printed.changed() => {}
                 _ = ended.changed() => {}
-                () = sleep_until(until) => {}
+                () = sleep_until(until.min(Instant::now() + RENEW_EVERY)) => self.screen().renew(ask.viewer),
             }
         }
     }
@@ -332,6 +352,7 @@ impl Console {
 /// Records what was printed, or the last line if nothing follows. Returns the log unless it failed.
 async fn record(log: Option<ConsoleWriter>, text: Option<Vec<u8>>) -> Option<ConsoleWriter> {
     let mut log = log?;
+    let _permit = LOG_WRITERS.acquire().await;
     let written = tokio::task::spawn_blocking(move || {
         let now = SystemTime::now();
         let written = match text {
@@ -357,6 +378,13 @@ impl Screen {
             self.writer.take_if(|writer| writer.viewer == ask.viewer);
         } else if is_free || ask.take || self.may_type(ask.viewer) {
             self.writer = Some(Writer { viewer: ask.viewer, name: ask.name.clone(), seen: Instant::now() });
+        }
+    }
+
+    /// Notes that a viewer is still there, if it has the keyboard.
+    fn renew(&mut self, viewer: u64) {
+        if let Some(writer) = self.writer.as_mut().filter(|writer| writer.viewer == viewer) {
+            writer.seen = Instant::now();
         }
     }
 

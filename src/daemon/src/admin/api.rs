@@ -6,15 +6,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use collective_api::{ErrorCode, MachineSummary, Refusal, Request, Response, Right};
 use collective_core::core::Answer;
-use tokio::sync::Semaphore;
+use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
 use super::Counts;
 use super::caller::{Caller, RequestOrigin};
+use super::limits::Kind;
 
-/// How many event streams one socket serves at once: fewer than clients, so that streams never block requests.
-pub(super) const STREAMS_MAX: usize = 32;
+/// How long event streams share one lookup of the latest event.
+const LATEST_EVENT_TTL: Duration = Duration::from_millis(50);
 /// How much longer than its client's limit a request may run, since a late answer is more useful than none.
 const GRACE: Duration = Duration::from_millis(100);
 
@@ -44,14 +45,21 @@ pub enum Access {
 pub(super) struct Api {
     handler: Arc<dyn Handler>,
     pub(super) access: Access,
-    pub(super) streams: Arc<Semaphore>,
+    latest_event: Arc<Mutex<LatestEvent>>,
     pub(super) counts: Arc<Counts>,
     pub(super) latest_log: Arc<super::dashboard::log::LatestLog>,
 }
 
+/// The cached sequence number of the latest event; 0 if there is none.
+#[derive(Default)]
+struct LatestEvent {
+    seq: u64,
+    read_at: Option<Instant>,
+}
+
 impl Api {
     pub(super) fn new(handler: Arc<dyn Handler>, access: Access, counts: Arc<Counts>) -> Self {
-        Self { handler, access, streams: Arc::new(Semaphore::new(STREAMS_MAX)), counts, latest_log: Arc::default() }
+        Self { handler, access, latest_event: Arc::default(), counts, latest_log: Arc::default() }
     }
 
     /// Answers a request of the page itself, whoever looks at it. The page decides what it may show of the answer.
@@ -62,16 +70,31 @@ impl Api {
 
     /// Answers a request in a task of its own, so that a client that disconnects does not interrupt a change halfway.
     pub(super) async fn ask(&self, request: Request, caller: &Caller) -> Answer {
-        let is_run = matches!(request, Request::Run { .. });
+        let ends_with_client =
+            matches!(Kind::of(&request), Some(Kind::ConsoleOutput)) || matches!(request, Request::Run { .. });
         let (api, caller) = (self.clone(), caller.clone());
         let work = tokio::spawn(async move { api.ask_in_place(request, &caller).await });
-        // Actions take long, so they end when their client disconnects.
-        let _ends_with_client = is_run.then(|| AbortOnDrop(work.abort_handle()));
+        // Actions and polls of consoles take long, so they end when their client disconnects.
+        let _abort = ends_with_client.then(|| AbortOnDrop(work.abort_handle()));
         work.await.unwrap_or_else(|error| {
             tracing::error!(%error, "answering a request failed");
             let hint = "see the daemon's log and report it";
             Refusal::new(ErrorCode::Internal, "the daemon failed while answering", hint).into()
         })
+    }
+
+    /// Returns the sequence number of the latest event, or `None` if the daemon does not answer. It is cached, so that a
+    /// thousand idle event streams cost the daemon's loop no more than a few.
+    pub(super) async fn latest_event(&self, within: Duration) -> Option<u64> {
+        let mut latest = self.latest_event.lock().await;
+        if latest.read_at.is_none_or(|at| at.elapsed() >= LATEST_EVENT_TTL) {
+            // The known event is included, so that a restart of the numbering is noticed.
+            let request = Request::Events { after: latest.seq.checked_sub(1), kinds: Vec::new(), limit: Some(1) };
+            let Response::Events(found) = self.ask_as_daemon(request, within).await? else { return None };
+            let seq = found.events.last().map_or(0, |event| event.seq);
+            *latest = LatestEvent { seq, read_at: Some(Instant::now()) };
+        }
+        Some(latest.seq)
     }
 
     /// Returns the states and reservations of all machines.

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use super::api::{AbortOnDrop, Api};
 use super::caller::{Caller, Process};
 use super::json_stream::json;
+use super::limits::Connection;
 use super::server::Stream;
 use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, status_of};
 
@@ -36,6 +37,7 @@ const UNUSUAL: [&str; 3] = ["transfer-encoding", "expect", "upgrade"];
 struct Unanswered {
     bytes: BytesMut,
     process: Arc<Process>,
+    connection: Arc<Connection>,
 }
 
 /// What these bytes begin with.
@@ -53,9 +55,10 @@ pub(super) async fn serve(
     mut stream: UnixStream,
     api: Api,
     process: Arc<Process>,
+    connection: Arc<Connection>,
     runtime: &Handle,
 ) -> Option<Box<dyn Stream>> {
-    let mut unanswered = Unanswered { bytes: BytesMut::new(), process };
+    let mut unanswered = Unanswered { bytes: BytesMut::new(), process, connection };
     if let first @ Next::Plain(..) = unanswered.next(&mut stream).await? {
         // A socket wakes the thread that it was made on.
         let socket = stream.into_std().ok()?;
@@ -83,7 +86,12 @@ impl Unanswered {
                 Answer::Whole(response) => response,
             };
             self.bytes.advance(length);
-            timeout(UNREAD_TIMEOUT, stream.write_all(&as_http(&response))).await.ok()?.ok()?;
+            let stays_open = self.connection.end_request();
+            let bytes = as_http(&response, if stays_open { "" } else { "connection: close\r\n" });
+            timeout(UNREAD_TIMEOUT, stream.write_all(&bytes)).await.ok()?.ok()?;
+            if !stays_open {
+                return None;
+            }
             next = self.next(stream).await?;
         }
         Some(())
@@ -138,15 +146,15 @@ fn is_plain(request: &Request) -> bool {
     }
 }
 
-/// Returns an answer as the web server would write it.
-fn as_http(response: &Response) -> Vec<u8> {
+/// Returns an answer as the web server would write it. Each line of `headers` ends with CRLF.
+pub(super) fn as_http(response: &Response, headers: &str) -> Vec<u8> {
     let (status, body) = (status_of(response), json(response));
     let (length, date) = (body.len() + 1, httpdate::HttpDate::from(SystemTime::now()));
     let mut bytes = Vec::with_capacity(160 + length);
     // Writing to memory cannot fail.
     let _ = write!(
         bytes,
-        "HTTP/1.1 {status}\r\ncontent-type: application/json\r\nserver: {SERVER}\r\ncontent-length: {length}\r\ndate: {date}\r\n\r\n"
+        "HTTP/1.1 {status}\r\ncontent-type: application/json\r\nserver: {SERVER}\r\n{headers}content-length: {length}\r\ndate: {date}\r\n\r\n"
     );
     bytes.extend_from_slice(&body);
     bytes.push(b'\n');

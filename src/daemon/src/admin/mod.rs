@@ -9,6 +9,7 @@ mod caller;
 mod dashboard;
 mod fast_path;
 mod json_stream;
+mod limits;
 mod metrics;
 pub mod server;
 mod sockets;
@@ -25,6 +26,7 @@ pub use collective_api::http_status;
 
 pub use api::{Access, Handler};
 pub use caller::{PeerCredentials, RequestOrigin};
+pub(crate) use limits::FileReservation;
 pub use metrics::Counts;
 pub use server::{router, serve};
 pub use sockets::{AdminSockets, BindError};

@@ -4,41 +4,42 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, HttpBody};
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Query, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::{get, post};
+use axum::{Extension, Router};
 use bytes::Bytes;
-use collective_api::{ErrorCode, EventKind, Refusal, Refused, Request, Response, Standing, Status};
+use collective_api::{ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, Status};
+use collective_client::transport::{DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_core::core::Answer;
 use futures_util::stream;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use serde::Deserialize;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::runtime::Handle;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_io_timeout::TimeoutStream;
 
-use super::api::{Access, Api, Handler, STREAMS_MAX};
+use super::api::{Access, Api, Handler};
 use super::caller::{Caller, PeerCredentials, Process};
 use super::json_stream::{Pieces, json};
+use super::limits::{Connection, Kind, Limits, Peer, Slot};
 use super::sockets::AdminSockets;
 use super::{FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, dashboard, fast_path, metrics, status_of};
 
-/// How many clients one socket serves at once. The next one waits in the kernel's queue.
-const CLIENTS_MAX: usize = 64;
+/// How long a refused client gets to send its request, and then to read the error.
+const REFUSAL_LINGER: Duration = Duration::from_secs(1);
 /// Bytes in the largest request that is no import.
-const REQUEST_BYTES_MAX: usize = 1 << 20;
-/// Bytes in the largest import.
-const IMPORT_BYTES_MAX: usize = 64 << 20;
+const REQUEST_BYTES_MAX: u64 = 1 << 20;
+/// Bytes in the largest import that is not a restore.
+const IMPORT_BYTES_MAX: u64 = 64 << 20;
 /// Bytes in the largest head of a request.
 const HEAD_BYTES_MAX: usize = 16 << 10;
 /// How often a stream checks for new events.
@@ -50,24 +51,31 @@ const STREAM_KEEP_ALIVE: Duration = Duration::from_secs(15);
 pub async fn serve(sockets: AdminSockets, handler: Arc<dyn Handler>) {
     let api = |access| Api::new(Arc::clone(&handler), access, Arc::clone(&sockets.counts));
     let (full, read_only) = (api(Access::Full), api(Access::ReadOnly));
-    let plain = Some((full.clone(), sockets.plain.unwrap_or_else(Handle::current)));
-    let admin = UnixListener::from_std(sockets.admin).map(|listener| Endpoint::Local(listener, plain));
-    let users = UnixListener::from_std(sockets.users).map(|listener| Endpoint::Local(listener, None));
-    let status = UnixListener::from_std(sockets.status).map(|listener| Endpoint::Local(listener, None));
+    let limits = Limits::default();
+    let runtime = sockets.plain.unwrap_or_else(Handle::current);
+    let admin = UnixListener::from_std(sockets.admin).map(|listener| Listener::Admin(listener, full.clone(), runtime));
+    let users = UnixListener::from_std(sockets.users).map(Listener::Public);
+    let status = UnixListener::from_std(sockets.status).map(Listener::Public);
     let http = async {
         if let Some(listener) = sockets.http {
             let router = watching().with_state(api(Access::ReadOnly));
-            serve_socket(TcpListener::from_std(listener).map(Endpoint::Network), router).await;
+            serve_socket(TcpListener::from_std(listener).map(Listener::Network), router, &limits).await;
         }
     };
-    let users = serve_socket(users, routes(api(Access::Rights)));
-    tokio::join!(serve_socket(admin, routes(full)), users, serve_socket(status, routes(read_only)), http);
+    tokio::join!(
+        serve_socket(admin, routes(full), &limits),
+        serve_socket(users, routes(api(Access::Rights)), &limits),
+        serve_socket(status, routes(read_only), &limits),
+        http
+    );
 }
 
 /// A socket that accepts clients.
-enum Endpoint {
-    /// With what answers plain requests, and where.
-    Local(UnixListener, Option<(Api, Handle)>),
+enum Listener {
+    /// The admin socket, with the API and the runtime that serve plain requests.
+    Admin(UnixListener, Api, Handle),
+    /// A unix socket that is open to all users.
+    Public(UnixListener),
     Network(TcpListener),
 }
 
@@ -76,54 +84,67 @@ pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-impl Endpoint {
-    /// Waits for the next client, and serves it in a task that keeps its place.
-    async fn admit(&self, router: Router, place: OwnedSemaphorePermit, tasks: &mut JoinSet<()>) -> io::Result<()> {
-        match self {
+impl Listener {
+    /// Waits for the next client, and spawns a task that serves or refuses it.
+    async fn accept(&self, router: Router, limits: &Limits, tasks: &mut JoinSet<()>) -> io::Result<()> {
+        let (listener, plain) = match self {
+            Self::Admin(listener, api, runtime) => (listener, Some((api.clone(), runtime.clone()))),
+            Self::Public(listener) => (listener, None),
             Self::Network(listener) => {
-                let (stream, _) = listener.accept().await?;
-                tasks.spawn(serve_client(Box::new(stream), Arc::default(), router, place));
-            }
-            Self::Local(listener, plain) => {
-                let (stream, _) = listener.accept().await?;
-                let peer = stream.peer_cred().map_or_else(
-                    |_| PeerCredentials::default(),
-                    |found| PeerCredentials { uid: Some(found.uid()), gid: Some(found.gid()), pid: found.pid() },
-                );
-                let (process, plain) = (Arc::new(Process::new(peer)), plain.clone());
-                tasks.spawn(async move {
-                    let rest = match plain {
-                        Some((api, runtime)) => fast_path::serve(stream, api, Arc::clone(&process), &runtime).await,
-                        None => Some(Box::new(stream) as _),
-                    };
-                    if let Some(rest) = rest {
-                        serve_client(rest, process, router, place).await;
+                let (stream, address) = listener.accept().await?;
+                let peer = Peer::Address(address.ip());
+                match limits.admit(peer) {
+                    Ok(connection) => tasks.spawn(serve_client(Box::new(stream), Arc::default(), router, connection)),
+                    Err(refusal) => {
+                        tasks.spawn(refuse(Box::new(stream), refusal, limits.occupy(peer, Kind::Refused).ok()))
                     }
-                });
+                };
+                return Ok(());
             }
-        }
+        };
+        let (stream, _) = listener.accept().await?;
+        let credentials = stream.peer_cred().map_or_else(
+            |_| PeerCredentials::default(),
+            |found| PeerCredentials { uid: Some(found.uid()), gid: Some(found.gid()), pid: found.pid() },
+        );
+        let peer = if plain.is_some() { Peer::Admin } else { Peer::User(credentials.uid) };
+        let process = Arc::new(Process::new(credentials));
+        match limits.admit(peer) {
+            Ok(connection) => tasks.spawn(async move {
+                let rest = match plain {
+                    Some((api, runtime)) => {
+                        fast_path::serve(stream, api, Arc::clone(&process), Arc::clone(&connection), &runtime).await
+                    }
+                    None => Some(Box::new(stream) as _),
+                };
+                if let Some(rest) = rest {
+                    serve_client(rest, process, router, connection).await;
+                }
+            }),
+            Err(refusal) => tasks.spawn(refuse(Box::new(stream), refusal, limits.occupy(peer, Kind::Refused).ok())),
+        };
         Ok(())
     }
 }
 
 /// Accepts clients on one socket forever.
-async fn serve_socket(door: io::Result<Endpoint>, router: Router) {
-    let door = match door {
-        Ok(door) => door,
+async fn serve_socket(listener: io::Result<Listener>, router: Router, limits: &Limits) {
+    let listener = match listener {
+        Ok(listener) => listener,
         Err(error) => {
             tracing::error!(%error, "the local API cannot be served");
             return;
         }
     };
-    let clients = Arc::new(Semaphore::new(CLIENTS_MAX));
     let mut connections = JoinSet::new();
     let mut pause = Duration::from_millis(10);
     loop {
-        let Ok(place) = Arc::clone(&clients).acquire_owned().await else { return };
-        match door.admit(router.clone(), place, &mut connections).await {
+        match listener.accept(router.clone(), limits, &mut connections).await {
             Ok(()) => {
                 pause = Duration::from_millis(10);
                 while connections.try_join_next().is_some() {}
+                // Clients that were accepted go first, so that a burst waits in the kernel's queue instead of being refused.
+                tokio::task::yield_now().await;
             }
             Err(error) => {
                 // Errors such as EMFILE end when other files are closed. An immediate retry would only waste time.
@@ -135,17 +156,46 @@ async fn serve_socket(door: io::Result<Endpoint>, router: Router) {
     }
 }
 
+/// Sends an error to a client that exceeds a limit, without processing its request. `Retry-After` says that it is safe to repeat.
+///
+/// Most clients do not read the response if sending fails. So the connection stays open for a moment, if there is a slot for that.
+async fn refuse(mut stream: Box<dyn Stream>, refusal: Refusal, slot: Option<Slot>) {
+    if slot.is_some() {
+        let _ = timeout(REFUSAL_LINGER, stream.read_u8()).await;
+    }
+    let response = fast_path::as_http(&refusal.into(), "connection: close\r\nretry-after: 1\r\n");
+    let send = async {
+        stream.write_all(&response).await?;
+        stream.shutdown().await?;
+        if slot.is_some() {
+            tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
+        }
+        io::Result::Ok(())
+    };
+    let _ = timeout(REFUSAL_LINGER, send).await;
+}
+
 /// Serves one client until it is done, fails, idles or stops reading.
 pub(super) async fn serve_client(
     stream: Box<dyn Stream>,
     process: Arc<Process>,
     router: Router,
-    _place: OwnedSemaphorePermit,
+    connection: Arc<Connection>,
 ) {
     let (inner, peer) = (TowerToHyperService::new(router), process.peer);
     let service = service_fn(move |mut request: hyper::Request<hyper::body::Incoming>| {
         request.extensions_mut().insert(Arc::clone(&process));
-        inner.call(request)
+        request.extensions_mut().insert(Arc::clone(&connection));
+        let inner = inner.clone();
+        let connection = Arc::clone(&connection);
+        async move {
+            connection.begin_request().await;
+            let mut response = inner.call(request).await?;
+            if !connection.end_request() {
+                response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok::<_, std::convert::Infallible>(response)
+        }
     });
     let mut stream = TimeoutStream::new(stream);
     stream.set_write_timeout(Some(UNREAD_TIMEOUT));
@@ -160,14 +210,19 @@ pub(super) async fn serve_client(
     }
 }
 
+/// The connection of a request. It is missing if another server than [`serve`] runs the [`router`].
+type ClientConnection = Option<Extension<Arc<Connection>>>;
+
 /// Creates the routes for people and programs that watch over the member, which anybody may read who reaches them.
 fn watching() -> Router<Api> {
+    let livez = || async { "ok\n" };
+    // Load balancers such as HAProxy send OPTIONS by default, and to `/` unless a path is configured.
     Router::new()
-        .route("/", get(dashboard::page))
+        .route("/", get(dashboard::page).options(livez))
         .route("/page.css", get(dashboard::style))
         .route("/page.js", get(dashboard::script))
-        .route("/livez", get(|| async { "ok\n" }))
-        .route("/readyz", get(readyz))
+        .route("/livez", get(livez).options(livez))
+        .route("/readyz", get(readyz).options(readyz))
         .route("/metrics", get(metrics))
 }
 
@@ -247,35 +302,67 @@ fn read_filter(filter: Result<Query<Filter>, QueryRejection>) -> Result<Filter, 
 }
 
 /// `POST /v1/requests`: handles any request.
-async fn requests(State(api): State<Api>, caller: Caller, body: Body) -> HttpResponse {
-    let may_be_large = body.size_hint().upper().is_none_or(|bytes| bytes > REQUEST_BYTES_MAX as u64);
-    let limit = if may_be_large && api.may_import(&caller).await { IMPORT_BYTES_MAX } else { REQUEST_BYTES_MAX };
-    match read_request(body, limit).await {
-        Ok(request) => answer(api.ask(request, &caller).await),
+async fn requests(
+    State(api): State<Api>,
+    caller: Caller,
+    connection: ClientConnection,
+    headers: HeaderMap,
+    body: Body,
+) -> HttpResponse {
+    let may_be_large = body.size_hint().upper().is_none_or(|bytes| bytes > REQUEST_BYTES_MAX);
+    let limit = if !may_be_large || !api.may_import(&caller).await {
+        REQUEST_BYTES_MAX
+    } else if headers.contains_key(RESTORE_HEADER) {
+        DATABASE_BYTES_MAX
+    } else {
+        IMPORT_BYTES_MAX
+    };
+    let request = match read_request(body, limit).await {
+        Ok(request) => request,
         Err(refusal) => {
             let mut response = answer(refusal);
             // The unread rest of the body must not be taken for the next request.
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
-            response
+            return response;
         }
+    };
+    if let Some((connection, kind)) = connection.zip(Kind::of(&request))
+        && let Err(refusal) = connection.change_kind(kind)
+    {
+        return answer(refusal);
     }
+    answer(api.ask(request, &caller).await)
 }
 
 /// Reads a request within limits of size and time.
-async fn read_request(body: Body, limit: usize) -> Result<Request, Refusal> {
+async fn read_request(body: Body, limit: u64) -> Result<Request, Refusal> {
     let bytes = read_body(body, limit).await?;
-    let request: Request = serde_json::from_slice(&bytes).map_err(|error| {
+    if bytes.len() as u64 <= REQUEST_BYTES_MAX {
+        return parse_request(&bytes);
+    }
+    // Parsing a large request takes seconds, during which this thread must serve other clients.
+    let parsed = tokio::task::spawn_blocking(move || parse_request(&bytes)).await;
+    parsed.unwrap_or_else(|error| Err(Refusal::new(ErrorCode::Internal, error.to_string(), "nothing was changed")))
+}
+
+fn parse_request(bytes: &[u8]) -> Result<Request, Refusal> {
+    let request: Request = serde_json::from_slice(bytes).map_err(|error| {
         let hint = "POST /v1/requests takes a document such as {\"request\":\"status\"}";
         Refusal::new(ErrorCode::Usage, format!("the request cannot be read: {error}"), hint)
     })?;
-    if bytes.len() > REQUEST_BYTES_MAX && !matches!(request, Request::Import(_)) {
-        return Err(too_large(REQUEST_BYTES_MAX));
+    let limit = match &request {
+        Request::Import(import) if import.format.reading().is_restore() => DATABASE_BYTES_MAX,
+        Request::Import(_) => IMPORT_BYTES_MAX,
+        _ => REQUEST_BYTES_MAX,
+    };
+    if bytes.len() as u64 > limit {
+        return Err(too_large(limit));
     }
     Ok(request)
 }
 
 /// Collects a body of at most `limit` bytes, from a client that sends fast enough.
-async fn read_body(body: Body, limit: usize) -> Result<Vec<u8>, Refusal> {
+async fn read_body(body: Body, limit: u64) -> Result<Vec<u8>, Refusal> {
     use http_body_util::BodyExt;
     let mut body = body;
     let mut bytes = Vec::new();
@@ -285,7 +372,7 @@ async fn read_body(body: Body, limit: usize) -> Result<Vec<u8>, Refusal> {
         let Some(frame) = frame else { return Ok(bytes) };
         let broken = |_| Refusal::new(ErrorCode::Usage, "the request broke off", "");
         let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
-        if bytes.len() + data.len() > limit {
+        if (bytes.len() + data.len()) as u64 > limit {
             return Err(too_large(limit));
         }
         bytes.extend_from_slice(&data);
@@ -297,7 +384,7 @@ async fn read_body(body: Body, limit: usize) -> Result<Vec<u8>, Refusal> {
     Err(Refusal::new(ErrorCode::TimedOut, "the request came too slowly", ""))
 }
 
-fn too_large(limit: usize) -> Refusal {
+fn too_large(limit: u64) -> Refusal {
     let message = format!("the request is larger than {} MiB", limit >> 20);
     Refusal::new(ErrorCode::BadData, message, "send it in smaller parts")
 }
@@ -402,6 +489,7 @@ async fn readyz(State(api): State<Api>, caller: Caller, uri: Uri) -> HttpRespons
 async fn event_stream(
     State(api): State<Api>,
     caller: Caller,
+    connection: ClientConnection,
     headers: HeaderMap,
     filter: Result<Query<Filter>, QueryRejection>,
 ) -> HttpResponse {
@@ -410,13 +498,14 @@ async fn event_stream(
         Ok(_) => (None, Vec::new()),
         Err(refusal) => return answer(refusal),
     };
-    let Ok(permit) = Arc::clone(&api.streams).try_acquire_owned() else {
-        let message = format!("{STREAMS_MAX} clients follow events already");
-        return answer(Refusal::new(ErrorCode::TryAgain, message, "try again when one of them ended"));
-    };
+    if let Some(connection) = connection
+        && let Err(refusal) = connection.change_kind(Kind::Events)
+    {
+        return answer(refusal);
+    }
     let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let lines = accept.contains("ndjson") || accept.contains("jsonl");
-    let follower = Follower { api, caller, after, kinds, lines, spoke: Instant::now(), _permit: permit };
+    let follower = Follower { api, caller, after, kinds, lines, spoke: Instant::now(), caught_up_to: None };
     let content = if lines { "application/x-ndjson" } else { "text/event-stream" };
     let headers = [(header::CONTENT_TYPE, content), (header::CACHE_CONTROL, "no-store"), (header::SERVER, SERVER)];
     (headers, Body::from_stream(stream::unfold(follower, Follower::next))).into_response()
@@ -430,17 +519,28 @@ struct Follower {
     kinds: Vec<EventKind>,
     lines: bool,
     spoke: Instant,
-    _permit: OwnedSemaphorePermit,
+    /// The latest event of any kind at the last query for this client.
+    caught_up_to: Option<u64>,
 }
 
 impl Follower {
+    /// Returns the events that the client has not received yet, or `None` if the daemon does not answer.
+    async fn new_events(&mut self) -> Option<Vec<LoggedEvent>> {
+        let latest = self.api.latest_event(self.caller.deadline).await?;
+        if self.caught_up_to == Some(latest) {
+            return Some(Vec::new());
+        }
+        let request = Request::Events { after: self.after, kinds: self.kinds.clone(), limit: None };
+        let Response::Events(found) = self.api.ask(request, &self.caller).await.whole() else { return None };
+        self.caught_up_to = Some(latest);
+        Some(found.events)
+    }
+
     /// Waits for the next piece of the stream; `None` ends the stream.
     async fn next(mut self) -> Option<(Result<Bytes, std::convert::Infallible>, Self)> {
         loop {
-            let request = Request::Events { after: self.after, kinds: self.kinds.clone(), limit: None };
-            let Response::Events(found) = self.api.ask(request, &self.caller).await.whole() else { return None };
             let mut text = String::new();
-            for event in &found.events {
+            for event in &self.new_events().await? {
                 self.after = Some(event.seq);
                 let data = serde_json::to_string(event).unwrap_or_default();
                 if self.lines {

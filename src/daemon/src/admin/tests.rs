@@ -15,7 +15,6 @@ use collective_core::core::Answer;
 use tempfile::TempDir;
 use tokio::net::UnixStream;
 use tokio::runtime::Runtime;
-use tokio::sync::Semaphore;
 
 use super::*;
 use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
@@ -257,22 +256,28 @@ fn only_an_import_on_the_admin_socket_may_be_large() {
 }
 
 #[test]
-fn silent_clients_keep_nobody_out_and_a_full_house_only_waits() {
+fn health_checks_answer_options_like_get() {
     let server = Server::start();
-    let mut silent: Vec<_> = (0..63).map(|_| server.dial(ADMIN_SOCKET)).collect();
-    assert!(server.still_answers());
-    // All places are taken. The next client waits, and gets a place as soon as another one leaves.
-    silent.extend([server.dial(ADMIN_SOCKET), server.dial(ADMIN_SOCKET)]);
-    let path = server.dir.path().join(ADMIN_SOCKET);
-    let limit = Duration::from_millis(100);
-    let crowded = server
-        .runtime
-        .block_on(async { Client::connect(&path).await.expect("queued").request(&Request::Show, limit).await });
-    assert!(matches!(crowded, Err(ClientError::Timeout(_))), "{crowded:?}");
-    silent.truncate(10);
-    assert!(server.still_answers());
-    // The status socket has places of its own.
-    assert!(server.get(STATUS_SOCKET, "/livez").ends_with("ok\n"));
+    for (path, status) in [("/", 200), ("/livez", 200), ("/readyz", 503)] {
+        let answer = server.exchange(STATUS_SOCKET, format!("OPTIONS {path} HTTP/1.0\r\n\r\n").as_bytes());
+        assert!(answer.starts_with(&format!("HTTP/1.0 {status} ")), "{path}: {answer}");
+    }
+}
+
+#[test]
+fn only_an_announced_restore_may_be_larger_than_an_import() {
+    let server = Server::start();
+    let document = "x".repeat(65 << 20);
+    for (replace, header, expected) in [
+        ("all", "collective-restore: 1\r\n", "HTTP/1.1 200 "),
+        ("all", "", "larger than 64 MiB"),
+        ("nothing", "collective-restore: 1\r\n", "larger than 64 MiB"),
+    ] {
+        let body =
+            format!(r#"{{"request":"import","format":"confluent","replace":"{replace}","document":"{document}"}}"#);
+        let answer = server.exchange(ADMIN_SOCKET, kept(&body, &format!("{header}connection: close\r\n")).as_bytes());
+        assert!(answer.contains(expected), "{replace} {header}: {answer}");
+    }
 }
 
 #[test]
@@ -301,8 +306,8 @@ async fn a_client_that_reads_no_more_is_cut_off() {
     let mut client = client.into_std().expect("a socket");
     client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").expect("room for a line");
     let router = Router::new().route("/", get(|| async { "x".repeat(ANSWER_BYTES) }));
-    let permit = Arc::new(Semaphore::new(1)).acquire_owned().await.expect("a place");
-    server::serve_client(Box::new(server), Arc::default(), router, permit).await;
+    let connection = limits::Limits::default().admit(limits::Peer::Admin).expect("a slot");
+    server::serve_client(Box::new(server), Arc::default(), router, connection).await;
     let mut answer = Vec::new();
     client.set_nonblocking(false).expect("a socket");
     client.read_to_end(&mut answer).expect("the server hung up");

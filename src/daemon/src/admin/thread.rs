@@ -6,6 +6,7 @@ use std::thread::{Builder, JoinHandle};
 
 use tokio::sync::oneshot;
 
+use super::limits::raise_open_file_limit;
 use super::{AdminSockets, Handler, serve};
 
 /// A thread that serves both sockets. Dropping it closes all connections and waits for the thread.
@@ -16,11 +17,12 @@ pub struct ServerThread {
 }
 
 impl ServerThread {
-    /// Starts the thread.
+    /// Starts the thread, and raises the soft limit of the process on open files to make room for its clients.
     ///
     /// # Errors
     /// When the system cannot start a thread or open files.
     pub fn start(sockets: AdminSockets, handler: Arc<dyn Handler>) -> io::Result<Self> {
+        raise_open_file_limit();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = Builder::new().name("admin".to_owned()).spawn(move || {

@@ -1,6 +1,7 @@
 //! `console`: connects this terminal with the serial console of a node, through whichever member manages it.
 
 mod keyboard;
+mod log;
 
 use std::cell::{Cell, RefCell};
 use std::io::Write;
@@ -8,31 +9,36 @@ use std::time::Duration;
 
 use clap::Args;
 use collective_api::{
-    CONSOLE_ACTION, ConsoleAsk, ConsoleLog, ConsoleText, ErrorCode, MemberStatus, Ran, Refusal, Refused, Request,
-    Response,
+    CONSOLE_ACTION, ConsoleAsk, ConsoleText, ErrorCode, Ran, Refusal, Refused, Request, Response, TOO_MANY_CONSOLES,
 };
 use collective_client::Client;
 use collective_types::name::{MemberName, NodeName};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::keyboard::{Key, Keys, RawTerminal};
-use crate::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, moment, one_node, refuse, unexpected};
-use crate::options::Format;
-use crate::render::Form;
+use crate::context::{ANSWER_TIMEOUT, Context, Dialer, Failure, one_node, refuse, unexpected};
 use crate::shared::own_number;
 
 /// How long one request keeps a console open. Another one follows.
 const HOLD: Duration = Duration::from_secs(3_000);
 /// How long one request waits for text.
 const WAIT: Duration = Duration::from_secs(2);
+/// The same if this member is the manager, which notices by itself when the client or the node is gone. A thousand idle
+/// consoles then cause few requests.
+const LOCAL_WAIT: Duration = Duration::from_secs(30);
 /// How long to wait for text that was printed before the session ended.
 const LAST_TEXT: Duration = Duration::from_millis(500);
 /// How often to look for a manager, and how long at first. After a change it takes a moment.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
 const FOUND_WITHIN: Duration = Duration::from_secs(10);
-/// How often to look whether the node has another manager.
-const MANAGER_EVERY: Duration = Duration::from_secs(1);
+/// How long the lookup of the manager may take. conserver starts all of its consoles at once.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often to check for a failover while the manager does not answer.
+const MANAGER_EVERY: Duration = Duration::from_millis(500);
+/// The first and the longest pause between polls of a console that is not open yet.
+const OPENING_PAUSE: Duration = Duration::from_millis(25);
+const OPENING_PAUSE_MAX: Duration = Duration::from_secs(3);
 /// A session that ended earlier did not succeed, and how many may fail in a row.
 const SUCCEEDS_AFTER: Duration = Duration::from_secs(5);
 const FAILURES_MAX: u32 = 20;
@@ -77,7 +83,7 @@ pub(crate) struct ConsoleArgs {
 pub(crate) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8, Failure> {
     let node = one_node(&args.node)?;
     if args.log {
-        return print_log(cx, node, args.since.as_deref(), args.limit);
+        return log::print_log(cx, node, args.since.as_deref(), args.limit);
     }
     let user = ["USER", "LOGNAME"].iter().find_map(|name| cx.environment.get(*name)).filter(|name| !name.is_empty());
     let (viewer, name) = (own_number(), user.map_or("somebody", String::as_str).to_owned());
@@ -164,9 +170,14 @@ impl Visit<'_> {
             let manager = self.find_manager().await?;
             self.place.borrow_mut().manager = Some(manager.clone());
             let began = Instant::now();
+            let was_open = self.place.borrow().seen.is_some();
             match self.attend(&manager, output).await? {
                 Next::Leave => return Ok(0),
                 Next::Fail(refusal) => return Err(refusal.into()),
+                // Only a console that was open before waits for a free slot.
+                Next::Again(refusal) if is_over_limit(&refusal) && !was_open => {
+                    return Err(refuse(ErrorCode::TryAgain, refusal.message, refusal.hint));
+                }
                 Next::Again(refusal) => {
                     failures = if began.elapsed() >= SUCCEEDS_AFTER { 0 } else { failures + 1 };
                     if failures > FAILURES_MAX {
@@ -189,7 +200,7 @@ impl Visit<'_> {
         loop {
             let request = Request::Managers { nodes: Some(self.node.to_string()), why: false };
             let answer = match self.connect().await {
-                Ok(mut client) => client.request(&request, ANSWER_TIMEOUT).await.map_err(Refusal::from),
+                Ok(mut client) => client.request(&request, LOOKUP_TIMEOUT).await.map_err(Refusal::from),
                 Err(refusal) => Err(refusal),
             };
             let refusal = match answer {
@@ -209,6 +220,7 @@ impl Visit<'_> {
                     };
                     Refusal::new(ErrorCode::TryAgain, message, hint)
                 }
+                Ok(Response::Error(Refused { error })) if error.code == ErrorCode::TryAgain => error,
                 // The node does not exist.
                 Ok(Response::Error(Refused { error })) => return Err(error.into()),
                 Ok(_) => return Err(unexpected()),
@@ -235,15 +247,25 @@ impl Visit<'_> {
         let request = Request::run(nodes, action, Vec::new());
         let mut open = std::pin::pin!(holder.request(&request, HOLD));
         let mut moved = std::pin::pin!(self.moves_from(manager));
+        let mut has_answer = false;
+        let mut is_local = None;
+        let mut pause = OPENING_PAUSE;
         loop {
-            let ask = self.question(String::new(), WAIT);
+            if has_answer && is_local.is_none() {
+                is_local = Some(self.is_session_local(&mut client).await);
+            }
+            // Only a poll gets the keyboard once its holder has gone.
+            let awaits_keyboard = !self.is_silent.get() && self.place.borrow().may_type != Some(true);
+            let wait = if is_local == Some(true) && !awaits_keyboard { LOCAL_WAIT } else { WAIT };
+            let ask = self.question(String::new(), wait);
             let question = Request::At { member: manager.clone(), question: Box::new(Request::Console(ask)) };
-            let mut text = std::pin::pin!(client.request(&question, WAIT + ANSWER_TIMEOUT));
+            let mut text = std::pin::pin!(client.request(&question, wait + ANSWER_TIMEOUT));
             let ended = tokio::select! {
                 biased;
                 answer = &mut text => match answer {
                     Ok(Response::Console(text)) => {
                         self.print(manager, &text, output)?;
+                        has_answer = true;
                         continue;
                     }
                     Ok(Response::Error(Refused { error }))
@@ -251,16 +273,18 @@ impl Visit<'_> {
                     {
                         return Ok(Next::Fail(error));
                     }
+                    Ok(Response::Error(Refused { error })) if is_over_limit(&error) => return Ok(Next::Again(error)),
                     // It is about to open.
                     Ok(_) => {
-                        sleep(Duration::from_millis(50)).await;
+                        sleep(pause).await;
+                        pause = (pause * 5 / 4).min(OPENING_PAUSE_MAX);
                         continue;
                     }
                     Err(error) => return Ok(Next::Again(error.into())),
                 },
                 ended = &mut open => ended,
                 // A lost member is noticed later on its connections.
-                refusal = &mut moved => return Ok(Next::Again(refusal)),
+                refusal = &mut moved, if is_local == Some(false) => return Ok(Next::Again(refusal)),
             };
             if let Ok(Ok(Response::Console(text))) = timeout(LAST_TEXT, text).await {
                 self.print(manager, &text, output)?;
@@ -274,26 +298,32 @@ impl Visit<'_> {
         }
     }
 
+    /// Returns whether the session runs on the member that this command is connected to.
+    async fn is_session_local(&self, client: &mut Client) -> bool {
+        let request = Request::Console(self.question(String::new(), Duration::ZERO));
+        let answer = client.request(&request, ANSWER_TIMEOUT).await;
+        matches!(answer, Ok(Response::Console(text)) if Some(text.session) == self.place.borrow().session)
+    }
+
     /// Waits until another member manages the node, or none does.
+    ///
+    /// A manager that still answers ends the session itself when it loses the node. So this polls only while an answer is overdue.
     async fn moves_from(&self, manager: &MemberName) -> Refusal {
         let request = Request::Managers { nodes: Some(self.node.to_string()), why: false };
-        let mut client = None;
         loop {
+            let overdue_at = self.place.borrow().seen.unwrap_or_else(Instant::now) + WAIT + MANAGER_EVERY;
+            if Instant::now() < overdue_at {
+                sleep_until(overdue_at).await;
+                continue;
+            }
+            if let Ok(mut client) = self.connect().await
+                && let Ok(Response::Managers(found)) = client.request(&request, ANSWER_TIMEOUT).await
+                && found.nodes.iter().any(|node| node.manager.as_ref() != Some(manager))
+            {
+                let message = format!("{manager} does not manage {} any more", self.node);
+                return Refusal::new(ErrorCode::TryAgain, message, "collective managers");
+            }
             sleep(MANAGER_EVERY).await;
-            if client.is_none() {
-                client = self.connect().await.ok();
-            }
-            let Some(open) = &mut client else { continue };
-            match open.request(&request, ANSWER_TIMEOUT).await {
-                Ok(Response::Managers(found))
-                    if found.nodes.iter().any(|node| node.manager.as_ref() != Some(manager)) =>
-                {
-                    let message = format!("{manager} does not manage {} any more", self.node);
-                    return Refusal::new(ErrorCode::TryAgain, message, "collective managers");
-                }
-                Ok(_) => {}
-                Err(_) => client = None,
-            }
         }
     }
 
@@ -494,6 +524,11 @@ fn after(error: Refusal) -> Next {
     }
 }
 
+/// Returns whether this member or the manager has reached a limit on open consoles.
+fn is_over_limit(refusal: &Refusal) -> bool {
+    refusal.message.contains(TOO_MANY_CONSOLES)
+}
+
 /// Returns what comes from standard input. It is read without the lock that the command line holds.
 fn typed() -> mpsc::Receiver<Vec<u8>> {
     let (sender, receiver) = mpsc::channel(16);
@@ -520,57 +555,4 @@ async fn signalled() {
 
 fn is_group(name: &NodeName) -> Failure {
     refuse(ErrorCode::BadData, format!("{name} is a group"), "name one node, such as n1")
-}
-
-/// Prints what all members have recorded, in order.
-fn print_log(cx: &mut Context<'_, '_>, node: NodeName, since: Option<&str>, last: usize) -> Result<u8, Failure> {
-    let since = since.map(|text| moment(text, "--since")).transpose()?;
-    let since = since.map(|since| humantime::format_rfc3339_millis(since).to_string()).unwrap_or_default();
-    let mut log = ConsoleLog::default();
-    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
-        return Err(unexpected());
-    };
-    if !found.quorum {
-        cx.note_stale(None, "this is what the members within reach have recorded")?;
-    }
-    for MemberStatus { name: member, state, .. } in found.members {
-        if state != "alive" {
-            cx.note(&format!("{member} does not answer; what only it recorded is missing"))?;
-            log.silent.push(member);
-            continue;
-        }
-        let question = Request::ConsoleLog { node: node.clone(), since: since.clone(), last };
-        let question = Request::At { member: member.clone(), question: Box::new(question) };
-        match cx.ask(&question, ANSWER_TIMEOUT) {
-            Ok(Response::ConsoleLog(found)) => log.lines.extend(found.lines.into_iter().map(|mut line| {
-                line.member = Some(member.clone());
-                line
-            })),
-            Ok(_) => return Err(unexpected()),
-            Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
-                cx.note(&format!("{member}: {}; what only it recorded is missing", refusal.message))?;
-                log.silent.push(member);
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-    // Lines of one member with the same time keep their order.
-    log.lines.sort_by(|a, b| a.at.cmp(&b.at));
-    let surplus = log.lines.len().saturating_sub(last);
-    log.lines.drain(..surplus);
-    if log.lines.is_empty() {
-        // A node that was removed may have lines, and another one should exist.
-        let request = Request::Expand { expression: node.to_string(), stale: true };
-        let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
-        if !found.nodes.contains(&node) {
-            return Err(is_group(&node));
-        }
-    }
-    if log.lines.is_empty() && log.silent.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
-        cx.note(&format!(
-            "nothing was recorded; a console is recorded while somebody has it open: collective console {node}"
-        ))?;
-    }
-    cx.print(&Response::ConsoleLog(log), Form::Plain)?;
-    Ok(0)
 }

@@ -13,7 +13,7 @@ use futures_util::{StreamExt, stream};
 use super::{Order, RUN_TIMEOUT, Run, failover};
 use crate::context::{Context, Failure, refuse};
 
-/// How many requests are under way at once. The daemon's socket serves 64 clients, and others need it, too.
+/// How many requests are under way at once. The daemon limits the connections of each user.
 const REQUESTS_MAX: usize = 24;
 /// How many nodes one request names.
 const NODES_A_REQUEST: usize = 1_000;

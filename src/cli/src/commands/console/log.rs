@@ -1,0 +1,135 @@
+//! `console --log`: prints what the members have recorded of a console, and explains why output is missing.
+
+use std::time::{Duration, SystemTime};
+
+use collective_api::{
+    CONSOLE_ACTION, ConsoleLog, ErrorCode, LogEntry, LogFilter, MemberStatus, Request, Response, Target,
+};
+use collective_types::name::NodeName;
+
+use super::is_group;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, moment, unexpected};
+use crate::options::Format;
+use crate::render::Form;
+
+/// The attribute that controls recording.
+const LOGGING: &str = "console.logging";
+/// How many audit records are searched for the latest sessions.
+const AUDIT_RECORDS: usize = 100;
+/// A session that has not ended after this time has connected to its BMC.
+const CONNECTED_AFTER: Duration = Duration::from_secs(60);
+
+/// Prints what all members have recorded, in order.
+pub(super) fn print_log(
+    cx: &mut Context<'_, '_>,
+    node: NodeName,
+    since: Option<&str>,
+    last: usize,
+) -> Result<u8, Failure> {
+    let since = since.map(|text| moment(text, "--since")).transpose()?;
+    let since = since.map(|since| humantime::format_rfc3339_millis(since).to_string()).unwrap_or_default();
+    let mut log = ConsoleLog::default();
+    let Response::Members(found) = cx.ask(&Request::Members { expression: None }, ANSWER_TIMEOUT)? else {
+        return Err(unexpected());
+    };
+    if !found.quorum {
+        cx.note_stale(None, "this is what the members within reach have recorded")?;
+    }
+    for MemberStatus { name: member, state, .. } in found.members {
+        if state != "alive" {
+            cx.note(&format!("{member} does not answer; what only it recorded is missing"))?;
+            log.silent.push(member);
+            continue;
+        }
+        let question = Request::ConsoleLog { node: node.clone(), since: since.clone(), last };
+        let question = Request::At { member: member.clone(), question: Box::new(question) };
+        match cx.ask(&question, ANSWER_TIMEOUT) {
+            Ok(Response::ConsoleLog(found)) => log.lines.extend(found.lines.into_iter().map(|mut line| {
+                line.member = Some(member.clone());
+                line
+            })),
+            Ok(_) => return Err(unexpected()),
+            Err(Failure::Refused(refusal)) if refusal.code != ErrorCode::Permission => {
+                cx.note(&format!("{member}: {}; what only it recorded is missing", refusal.message))?;
+                log.silent.push(member);
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    // Lines of one member with the same time keep their order.
+    log.lines.sort_by(|a, b| a.at.cmp(&b.at));
+    let surplus = log.lines.len().saturating_sub(last);
+    log.lines.drain(..surplus);
+    if log.lines.is_empty() {
+        // A node that was removed may have lines, and another one should exist.
+        let request = Request::Expand { expression: node.to_string(), stale: true };
+        let Response::Nodes(found) = cx.ask(&request, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+        if !found.nodes.contains(&node) {
+            return Err(is_group(&node));
+        }
+    }
+    if matches!(cx.format, Format::Table | Format::Wide) {
+        let mode = logging_mode(cx, &node);
+        let sessions = sessions(cx, &node);
+        let obstacle = obstacle(&node, &mode, &sessions);
+        if log.lines.is_empty() && log.silent.is_empty() && last > 0 {
+            let period = if since.is_empty() { String::new() } else { format!(" since {since}") };
+            let reason = obstacle.unwrap_or_else(|| reason_for_silence(&node, &mode, sessions.last()));
+            cx.note(&format!("nothing was recorded{period}; {reason}"))?;
+        } else if let Some(obstacle) = obstacle {
+            cx.note(&format!("recent output may be missing; {obstacle}"))?;
+        }
+    }
+    cx.print(&Response::ConsoleLog(log), Form::Plain)?;
+    Ok(0)
+}
+
+/// Returns the value of `console.logging`, or an empty string if it is not set or cannot be read.
+fn logging_mode(cx: &mut Context<'_, '_>, node: &NodeName) -> String {
+    let target = Target::Nodes(node.to_string());
+    let request = Request::Attributes { target, names: vec![LOGGING.to_owned()], blame: false, stale: true };
+    let Some(Response::Attributes(found)) = cx.ask_besides(&request, ANSWER_TIMEOUT) else { return String::new() };
+    found.nodes.first().and_then(|node| node.attributes.values().next()?.value.clone()).unwrap_or_default()
+}
+
+/// Returns the latest console sessions of a node from the audit log, the oldest first.
+fn sessions(cx: &mut Context<'_, '_>, node: &NodeName) -> Vec<LogEntry> {
+    let filter = LogFilter { words: vec![CONSOLE_ACTION.to_owned()], ..LogFilter::default() };
+    let request = Request::Log { nodes: Some(node.to_string()), since_ms: 0, last: Some(AUDIT_RECORDS), filter };
+    let Some(Response::Log(log)) = cx.ask_besides(&request, ANSWER_TIMEOUT) else { return Vec::new() };
+    log.entries.into_iter().filter(|entry| entry.action == CONSOLE_ACTION).collect()
+}
+
+/// Returns why the console is not being recorded, if recording is disabled or the latest session failed.
+fn obstacle(node: &NodeName, mode: &str, sessions: &[LogEntry]) -> Option<String> {
+    if matches!(mode, "none" | "memory") {
+        return Some(format!("recording is disabled by {LOGGING}={mode}"));
+    }
+    let age = |session: &LogEntry| SystemTime::now().duration_since(humantime::parse_rfc3339(&session.time).ok()?).ok();
+    let latest = sessions.last()?;
+    if latest.end.is_none() && age(latest).is_some_and(|age| age >= CONNECTED_AFTER) {
+        return None;
+    }
+    let (session, end) = sessions.iter().rev().find_map(|session| Some((session, session.end.as_ref()?)))?;
+    if end.status == Some(0) {
+        return None;
+    }
+    let error = end.error.as_deref().unwrap_or("no error message");
+    let retry = if latest.end.is_none() { format!("; it was opened again at {}", latest.time) } else { String::new() };
+    Some(format!("the console session of {} failed: {error}{retry}; details: collective log {node}", session.time))
+}
+
+/// Returns why a console has no output although nothing keeps it from being recorded.
+fn reason_for_silence(node: &NodeName, mode: &str, latest: Option<&LogEntry>) -> String {
+    match latest {
+        Some(session) if session.end.is_none() => {
+            format!("the console has been open since {}, but the node is silent", session.time)
+        }
+        _ if mode == "full" => {
+            format!("{LOGGING} is full, but no manager has the console open: collective managers {node} --why")
+        }
+        _ => {
+            format!("a console is recorded while it is open (collective console {node}), or always with {LOGGING}=full")
+        }
+    }
+}
