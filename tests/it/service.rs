@@ -99,6 +99,23 @@ fn a_silent_name_server_does_not_hold_up_the_end() {
     assert_eq!(daemon.ends(Duration::from_secs(4)), Some(0));
 }
 
+#[test]
+fn a_missing_file_system_is_noticed_inside_the_sandbox_of_the_unit() {
+    if !can_unshare() {
+        return;
+    }
+    let home = tempfile::tempdir().expect("a temporary directory");
+    // For `StateDirectory=`, systemd bind-mounts the directory onto itself.
+    let script = r#"cd "$2" && mkdir -p -m 700 state && echo "tmpfs $PWD/state tmpfs mode=700 0 0" >fstab &&
+        mount --bind fstab /etc/fstab && $3 && mount --bind state state && exec "$1" -s none init --state-dir state"#;
+    let init = |mount: &str| {
+        run(clean("unshare").args(["--mount", "sh", "-c", script, "sh", COLLECTIVE]).arg(home.path()).arg(mount))
+    };
+    let refused = init("true");
+    assert!(refused.code != 0 && refused.stderr.contains("state is not mounted"), "{refused:?}");
+    init("mount -t tmpfs -o mode=700 tmpfs state").good();
+}
+
 /// A daemon that a test starts with its own command.
 struct Daemon(Child);
 
