@@ -26,7 +26,7 @@ const PEOPLE: [(u32, &str); 5] = [
 ];
 
 /// Commands, and for each of [`PEOPLE`] whether it is allowed.
-const COMMANDS: [(&str, &str); 27] = [
+const COMMANDS: [(&str, &str); 29] = [
     ("attrib n1 bmc", "+++++"),
     ("rights", "+++++"),
     ("power n1,n3 status", "+--+-"),
@@ -52,6 +52,8 @@ const COMMANDS: [(&str, &str); 27] = [
     ("attrib n1 bmcpass --reveal", "---+-"),
     ("invite mgt9", "-----"),
     ("drain mgt2", "-----"),
+    ("timing", "+++++"),
+    ("timing lan", "-----"),
     ("action remove fans", "-----"),
     ("rights grant 61005 all", "-----"),
 ];

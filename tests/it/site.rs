@@ -130,7 +130,7 @@ pub(crate) fn wait_until(what: &str, within: Duration, mut condition: impl FnMut
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     name: String,
-    profile: &'static str,
+    profile: Option<&'static str>,
     listen: String,
     namespace: Option<String>,
     /// Members that it joins by itself, and the file with the token.
@@ -143,7 +143,7 @@ impl Plan {
     pub(crate) fn new(name: &str) -> Self {
         Self {
             name: name.into(),
-            profile: "local",
+            profile: Some("local"),
             listen: "127.0.0.1:0".into(),
             namespace: None,
             seeds: None,
@@ -153,13 +153,13 @@ impl Plan {
 
     /// Uses the default timing.
     pub(crate) fn lan(mut self) -> Self {
-        self.profile = "lan";
+        self.profile = Some("lan");
         self
     }
 
     /// Uses the longest leases, which outlast a busy machine.
     pub(crate) fn wan(mut self) -> Self {
-        self.profile = "wan";
+        self.profile = Some("wan");
         self
     }
 
@@ -257,7 +257,8 @@ impl Site {
         };
         let home = self.home();
         command
-            .args(["--name", &self.plan.name, "--profile", self.plan.profile, "--listen", &self.plan.listen])
+            .args(["--name", &self.plan.name, "--listen", &self.plan.listen])
+            .args(self.plan.profile.iter().flat_map(|profile| ["--profile", profile]))
             .arg("--state-dir")
             .arg(home.join("state"))
             .arg("--runtime-dir")
@@ -279,6 +280,14 @@ impl Site {
     pub(crate) fn moved_to(mut self, listen: &str) -> Self {
         self.plan.listen = listen.into();
         self
+    }
+
+    /// Restarts the daemon with this `profile` setting, or without one.
+    #[track_caller]
+    pub(crate) fn restart_with_profile(&mut self, profile: Option<&'static str>) {
+        assert_eq!(self.stop(), 0);
+        self.plan.profile = profile;
+        self.start();
     }
 
     /// Starts the daemon on another port than it had.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub use collective_types::quorum::Standing;
+use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
 
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
@@ -122,6 +123,12 @@ pub struct Status {
     /// The length of a lease, in milliseconds; 0 from an older release.
     #[serde(default)]
     pub lease_ms: u32,
+    /// The timing profile in force: `local`, `lan` or `wan`; none from an older release.
+    #[serde(default)]
+    pub profile: Option<String>,
+    /// The length of longer leases that may still be in use after a change of the timing, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_lease_ms: Option<u32>,
     /// The live voter with the lowest name; none without quorum.
     pub leader: Option<MemberName>,
     /// How long quorum has been lost, in milliseconds; none while it is held.
@@ -159,6 +166,11 @@ pub struct ViewSummary {
 }
 
 impl Status {
+    /// Returns the timing in force, if it is that of a known profile.
+    pub fn timing(&self) -> Option<Timing> {
+        Timing::PROFILES.into_iter().map(|(_, timing)| timing).find(|timing| timing.lease_ms == self.lease_ms)
+    }
+
     /// Returns whether the member has all that a majority had, so that nobody needs its former databases.
     pub fn has_all_data(&self) -> bool {
         self.standing == Standing::Seated && self.health.iter().all(|finding| finding.code != "refilling")

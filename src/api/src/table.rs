@@ -73,6 +73,7 @@ impl Request {
             Self::Leave => Row("leave", Seat, Order, Admin),
             Self::Delete { .. } => Row("delete", Seat, Order, Admin),
             Self::SetRole { .. } => Row("set-role", Seat, Order, Admin),
+            Self::SetTiming { .. } => Row("set-timing", Seat, Order, Admin),
             Self::RenameMember { .. } => Row("rename-member", Seat, Order, Admin),
             Self::SetAddresses { .. } => Row("set-addresses", Nothing, Order, Admin),
             Self::Drain { .. } => Row("drain", Seat, Order, Admin),

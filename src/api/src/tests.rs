@@ -69,6 +69,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"leave"}
 {"request":"delete","member":"mgt2"}
 {"request":"set-role","member":"mgt2","role":"witness"}
+{"request":"set-timing","profile":"wan"}
 {"request":"rename-member","member":"mgt2","to":"mgt3"}
 {"request":"set-addresses","member":"mgt2","addresses":[]}
 {"request":"drain","member":"mgt2","drain":true}

@@ -240,6 +240,9 @@ fn status(status: &Status, style: Style) -> String {
         }
     }
     text.line(line);
+    if let Some(timing) = status.timing() {
+        text.line(format!("Timing    {timing}"));
+    }
     let data = &status.data;
     let converged = if data.converged { "converged" } else { "not converged" };
     let (nodes, groups) = (count(data.nodes, "node"), count(data.groups, "group"));

@@ -45,6 +45,11 @@ pub enum Profile {
 }
 
 impl Profile {
+    /// Returns the profile with these durations, if any.
+    pub fn of(timing: Timing) -> Option<Self> {
+        Self::value_variants().iter().copied().find(|profile| profile.timing() == timing)
+    }
+
     /// Returns the durations of this profile.
     pub const fn timing(self) -> Timing {
         match self {
@@ -57,11 +62,7 @@ impl Profile {
 
 impl fmt::Display for Profile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Local => "local",
-            Self::Lan => "lan",
-            Self::Wan => "wan",
-        })
+        f.write_str(self.timing().name())
     }
 }
 
@@ -252,8 +253,11 @@ pub struct Config {
     pub runtime_dir: PathBuf,
     /// The TCP address of the metrics, the health check and the web page. If none, they are not served.
     pub http: Option<SocketAddr>,
-    /// The kind of network. It is used only for a new collective.
+    /// The timing profile of a new collective.
     pub profile: Profile,
+    /// Whether `profile` was set, rather than being the default.
+    #[serde(skip)]
+    pub is_profile_set: bool,
     /// The file with the token for joining a collective.
     pub token_file: Option<PathBuf>,
     /// The directory of hooks.
@@ -279,6 +283,7 @@ impl From<Layer> for Config {
             runtime_dir: layer.runtime_dir.unwrap_or_else(|| RUNTIME_DIR.into()),
             http: layer.http,
             profile: layer.profile.unwrap_or(Profile::Lan),
+            is_profile_set: layer.profile.is_some(),
             token_file: layer.token_file,
             hooks_dir: layer.hooks_dir.unwrap_or_else(|| "/etc/collective/hooks.d".into()),
             actions_dir: layer.actions_dir.unwrap_or_else(|| "/etc/collective/actions.d".into()),
@@ -325,6 +330,11 @@ impl Config {
         variables.over(&mut merged, &mut origins, |_, variable| Origin::Variable(variable.to_owned()));
         overrides.flags.over(&mut merged, &mut origins, |key, _| Origin::Flag(flag_of(key)));
         Ok((merged.into(), origins))
+    }
+
+    /// Returns the timing that the configuration sets; none if it leaves `profile` at its default.
+    pub fn timing(&self) -> Option<Timing> {
+        self.is_profile_set.then(|| self.profile.timing())
     }
 
     /// Returns the member's name: the configured one, or one derived from the host name. There always is one.
@@ -427,7 +437,7 @@ pub struct DaemonArgs {
     /// Never become a voter
     #[arg(long)]
     pub no_volunteer: bool,
-    /// The kind of network; counts for a new collective only
+    /// Timing profile of a new collective; change it later with `collective timing`
     #[arg(long)]
     pub profile: Option<Profile>,
     /// Directory of hooks

@@ -9,6 +9,7 @@ mod network;
 mod requests;
 mod rights;
 mod saves;
+mod timing;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -35,6 +36,7 @@ use collective_protocols::message::{Channel, Delivery, Hello};
 use collective_store::{Report, Saver, Store, StoreError, StoredRecord};
 use collective_types::identity::{Fingerprint, InviteId, SessionId};
 use collective_types::name::MemberName;
+use collective_types::roster::Timing;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use self::batching::Batching;
@@ -134,8 +136,10 @@ pub(super) struct Driver {
     past: Option<ReadHistory>,
     /// Copies old changes that this member lacks.
     past_watch: HistoryWatch,
-    /// The configuration in force, for those who ask.
-    configuration: Vec<String>,
+    /// The configuration with which the daemon started.
+    config: Config,
+    /// The timing that the network and gossip use.
+    timing: Timing,
     /// Why this member has not joined the collective of its seeds.
     joining: Joining,
     /// What the core knows about trouble with this machine.
@@ -181,8 +185,8 @@ impl Driver {
 
         let fingerprint = identity.fingerprint();
         let cluster = roster.cluster;
-        let interval = Duration::from_millis(u64::from(roster.timing.gossip_interval_ms));
-        let lease = roster.timing.lease();
+        let timing = roster.timing;
+        let interval = timing.gossip_interval();
         let initial = InitialState {
             me,
             session: SessionId(random(machine.as_ref())?),
@@ -202,7 +206,7 @@ impl Driver {
             decoy: state::decoy(&identity),
             member_key: MemberKey::new(&kept.member_secret.context("a store without a key for secrets")?),
             actor: Actor::new(me, random(machine.as_ref())?),
-            intent: Intent { ideal_voters: config.ideal_voters, volunteer: config.volunteer },
+            intent: Intent { ideal_voters: config.ideal_voters, volunteer: config.volunteer, timing: config.timing() },
         };
         let now = machine.now();
         let (core, effects) = Core::start(initial, now);
@@ -213,7 +217,7 @@ impl Driver {
         let (net_in, net_events) = mpsc::channel(QUEUE_MAX);
         let resolver = network.resolver.clone();
         let net = Arc::new(Net::start(network, net_in)?);
-        net.set_lease(lease);
+        net.set_lease(timing.lease());
         net.look_at(config.seeds.iter().filter_map(|seed| facts::host_port(seed, facts::PORT)).collect());
         let may_move = config.advertise.is_some() || address.ip().is_unspecified();
         let address_watch = may_move.then(|| {
@@ -274,7 +278,8 @@ impl Driver {
             own_name: config.member_name().ok(),
             past,
             past_watch: HistoryWatch::new(),
-            configuration: config.lines(),
+            config: config.clone(),
+            timing,
             joining,
             trouble: MachineTrouble::default(),
             listen: address,
@@ -287,6 +292,7 @@ impl Driver {
             halted: false,
             fatal: None,
         };
+        driver.warn_of_differing_profile();
         driver.perform(effects);
         Ok(driver)
     }
@@ -349,6 +355,7 @@ impl Driver {
                 tokio::task::yield_now().await;
             }
             self.answer_pending_join();
+            self.follow_timing();
             self.start_gossip_again().await;
             if let Some(error) = self.fatal.take() {
                 return Err(error.into());

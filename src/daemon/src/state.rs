@@ -103,6 +103,7 @@ impl State {
                 kept.roster = Some(roster);
             }
         }
+        adopt_configured_timing(config, store.as_mut(), &mut kept)?;
         keep_secret(store.as_mut(), &mut kept, machine)?;
         Ok(Self::new(home, store, kept, identity))
     }
@@ -175,6 +176,19 @@ fn begin_session(
         store.commit(&[StoredRecord::Incarnation(kept.incarnation)])?;
     }
     Ok(kept)
+}
+
+/// Gives the first roster the configured timing. The packages start the daemon before it can be configured.
+///
+/// No other member has seen that roster, unless a vote on its successor has begun: then it must keep its hash.
+fn adopt_configured_timing(config: &Config, store: &mut dyn Store, kept: &mut persist::Restored) -> anyhow::Result<()> {
+    let (Some(timing), Some(roster), None) = (config.timing(), &mut kept.roster, &kept.acceptor) else { return Ok(()) };
+    if roster.version.epoch == 1 && roster.timing != timing {
+        roster.timing = timing;
+        store.commit(&persist::encode(Record::Roster(Box::new(roster.clone()))))?;
+        tracing::info!("this new member now uses the configured timing profile, {timing}");
+    }
+    Ok(())
 }
 
 /// Makes sure that this member has its own key for secrets. If it is new, the leader seals the data keys for it.

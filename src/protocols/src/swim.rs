@@ -227,6 +227,13 @@ impl Swim {
         swim
     }
 
+    /// Changes the timing. Probes and suspicions that have begun keep their deadlines.
+    pub fn set_timing(&mut self, timing: Timing, now: Instant) {
+        self.timing = timing;
+        self.next_period = self.next_period.min(now + self.period());
+        self.next_scan = now;
+    }
+
     /// Sets the members of the roster. All others are forgotten and ignored.
     ///
     /// A new member is a suspect until there is evidence that it is alive. It is probed at the next tick, or a period

@@ -96,6 +96,10 @@ bugs! {
     LaterWriteHidden = "R14-news",
     /// R15: a new manager starts services without leaving the former one time to stop them.
     ServicesOverlap = "R15-services",
+    /// R16: a shorter lease shortens the quiet start at once, although longer leases are still in use.
+    ShortWaitsAtOnce = "R16-longest-lease",
+    /// R16: the roster drops the former timing before its leases have expired.
+    FormerTimingDroppedEarly = "R16-dropped-early",
     /// A manager begins an action without fetching the reservations that a majority has.
     ReservationUnheard = "reservation-unheard",
     /// An action that changes a machine begins while another one is under way.

@@ -5,3 +5,9 @@
 pub fn is_earlier(software: &str) -> bool {
     ["0.1.", "0.2."].iter().any(|release| software.starts_with(release))
 }
+
+/// Returns whether a member can follow a change of the timing. Releases before 0.4 read parts of it only at their start,
+/// and compute another hash for a roster with a former timing.
+pub fn follows_timing(software: &str) -> bool {
+    !is_earlier(software) && !software.starts_with("0.3.")
+}

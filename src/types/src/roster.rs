@@ -28,6 +28,8 @@ use super::identity::{ClusterId, Fingerprint, InviteId, MemberId, RosterHash, Ro
 use super::time::WallTime;
 use crate::name::MemberName;
 
+use crate::safeguards::LONGEST_LEASE;
+
 /// The maximum number of members.
 pub const MEMBERS_MAX: usize = 1_000;
 /// The maximum number of removed members that a roster remembers. The oldest are forgotten first.
@@ -110,6 +112,11 @@ pub struct Roster {
     /// Members that were removed.
     #[n(6)]
     removed: BTreeMap<MemberId, Removed>,
+    /// A replaced timing with longer leases, some of which may still be in use. R16.
+    ///
+    /// It is not encoded when absent, so version 0.3 computes the same hash for such a roster.
+    #[n(7)]
+    former_timing: Option<Timing>,
     #[cbor(skip)]
     derived: Derived,
 }
@@ -181,6 +188,7 @@ impl Roster {
             members: BTreeMap::from([(founder.id, founder)]),
             consumed: BTreeMap::new(),
             removed: BTreeMap::new(),
+            former_timing: None,
             derived: Derived::default(),
         }
     }
@@ -320,6 +328,16 @@ impl Roster {
         self.consumed.get(&invite).map_or(0, |consumed| consumed.uses)
     }
 
+    /// Returns the replaced timing whose longer leases may still be in use, if any. R16.
+    pub const fn former_timing(&self) -> Option<Timing> {
+        self.former_timing
+    }
+
+    /// Returns the timing of the longest lease that may be in use. R16: every wait for leases to expire uses this.
+    pub fn longest_timing(&self) -> Timing {
+        LONGEST_LEASE.prefers(self.former_timing.unwrap_or(self.timing), || self.timing)
+    }
+
     /// Returns whether both rosters have the same voters. R2, R7: only a change of voters needs a wait.
     pub fn same_voters(&self, other: &Self) -> bool {
         self.voters() == other.voters()
@@ -346,6 +364,8 @@ impl Roster {
         ensure(self.members.len() <= MEMBERS_MAX, "too many members")?;
         ensure(self.removed.len() <= REMOVED_MAX, "too many removed members")?;
         ensure(self.timing.is_sound(), "a duration is out of range")?;
+        let is_longer = |former: Timing| former.is_sound() && former.quiet() > self.timing.quiet();
+        ensure(self.former_timing.is_none_or(is_longer), "the former lease is not longer than the current one")?;
         for (id, member) in &self.members {
             ensure(*id == member.id, "a member is stored under another id")?;
             ensure(names.insert(&member.name), "two members have one name")?;

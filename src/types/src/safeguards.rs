@@ -80,6 +80,10 @@ safeguards! {
     NEWS_COUNTS = LaterWriteHidden,
     /// R15: a new manager starts services when the former one has stopped them, or has had its time for that.
     SERVICES_STOP_FIRST = ServicesOverlap,
+    /// R16: after the lease was shortened, waits for leases to expire use the former length.
+    LONGEST_LEASE = ShortWaitsAtOnce,
+    /// R16: the roster keeps the former timing until its leases have expired and their services have stopped.
+    FORMER_LEASES_EXPIRE = FormerTimingDroppedEarly,
     /// I10: a manager knows every reservation that was acknowledged before an action was asked for.
     RESERVATIONS_ARE_KNOWN = ReservationUnheard,
     /// I10: one action at a time changes a machine.

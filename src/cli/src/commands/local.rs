@@ -8,12 +8,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, CommandFactory};
 use collective_api::{ErrorCode, Request};
-use collective_config::{Config, ConfigError, DaemonArgs, KEYS, Origins, Overrides};
+use collective_config::{Config, ConfigError, DaemonArgs, KEYS, Origin, Origins, Overrides, Profile};
 use collective_types::subnet::Subnet;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::help;
+use super::{help, timing};
 use crate::args::{Cli, ConfigAction, GenAction};
 use crate::context::{Context, Failure, refuse};
 use crate::format::table;
@@ -37,7 +37,7 @@ pub(crate) fn load(cx: &Context<'_, '_>, file: Option<PathBuf>) -> Result<(Confi
 pub(crate) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, Failure> {
     match action {
         ConfigAction::Check { file } => {
-            let (config, _) = load(cx, file.clone())?;
+            let (config, origins) = load(cx, file.clone())?;
             config.member_name()?;
             let file = file.or_else(|| cx.environment.get("COLLECTIVE_CONFIG").map(PathBuf::from));
             if let [first, ..] = &collective_config::unreadable(file.as_deref())[..] {
@@ -49,6 +49,9 @@ pub(crate) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u
                     let message = format!("the advertised network {entry:?} is not valid: {why}");
                     return Err(refuse(ErrorCode::Configuration, message, "write it as 10.1.0.0/24"));
                 }
+            }
+            if config.is_profile_set {
+                compare_profile(cx, &config, &origins)?;
             }
             let document = BTreeMap::from([("schema", "collective.config-check/1"), ("state", "ok")]);
             cx.print_document(&document, "the configuration is valid\n")?;
@@ -64,6 +67,15 @@ pub(crate) fn config(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u
     Ok(0)
 }
 
+/// Returns the profile in force if a daemon answers, and warns if the configuration sets another one.
+fn compare_profile(cx: &mut Context<'_, '_>, config: &Config, origins: &Origins) -> Result<Option<Profile>, Failure> {
+    let in_force = timing::profile_in_force(cx);
+    if let Some(origin) = origins.get("profile").filter(|origin| **origin != Origin::Default) {
+        timing::warn_if_differs(cx, config.profile, &origin.to_string(), in_force)?;
+    }
+    Ok(in_force)
+}
+
 #[derive(Serialize)]
 struct ShownConfig {
     schema: &'static str,
@@ -74,19 +86,30 @@ struct ShownConfig {
 struct ShownValue {
     value: Value,
     origin: String,
+    /// The value that the configuration sets, if the collective overrides it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    configured: Option<Profile>,
 }
 
-/// Prints the keys in the format of a configuration file.
+/// Prints the keys in the format of a configuration file, with the profile that is in force.
 fn show_config(cx: &mut Context<'_, '_>, config: &Config, origins: &Origins, origin: bool) -> Result<(), Failure> {
     let failed = |error: serde_json::Error| refuse(ErrorCode::Internal, error.to_string(), "");
-    let all = serde_json::to_value(config).map_err(failed)?;
+    let profile = compare_profile(cx, config, origins)?.unwrap_or(config.profile);
+    let in_force = Config { profile, ..config.clone() };
+    let all = serde_json::to_value(&in_force).map_err(failed)?;
     let mut values = BTreeMap::new();
     let mut rows = Vec::new();
-    for (key, line) in KEYS.iter().zip(config.lines()) {
+    for (key, line) in KEYS.iter().zip(in_force.lines()) {
         let value = all.get(key).cloned().unwrap_or_default();
-        let from = origins.get(key).cloned().unwrap_or_default().to_string();
+        let is_overridden = *key == "profile" && profile != config.profile;
+        let from = if is_overridden {
+            "the collective".to_owned()
+        } else {
+            origins.get(key).cloned().unwrap_or_default().to_string()
+        };
+        let configured = (is_overridden && config.is_profile_set).then_some(config.profile);
         rows.push(if origin { vec![line, format!("# {from}")] } else { vec![line] });
-        values.insert(*key, ShownValue { value, origin: from });
+        values.insert(*key, ShownValue { value, origin: from, configured });
     }
     cx.print_document(&ShownConfig { schema: "collective.config/1", values }, &table(None, rows))
 }

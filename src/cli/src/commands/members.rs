@@ -8,6 +8,7 @@ use collective_types::count::count;
 use collective_types::invite_token::{InviteToken, TokenError};
 use collective_types::roster::Role;
 
+use super::timing;
 use super::what_if::note_stranded;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse, unexpected};
 use crate::offline::{InitArgs, RecoverArgs};
@@ -15,10 +16,10 @@ use crate::options::{Format, duration};
 use crate::render::Form;
 
 /// How long a change of the roster may take: two epochs, with the pause between them, on the slowest profile.
-const EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a member may take to store a roster that is decided, and how often this is checked.
-const STORED_WITHIN: Duration = Duration::from_secs(5);
-const STORED_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const STORED_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const STORED_INTERVAL: Duration = Duration::from_millis(10);
 /// How long joining may take, besides the wait for the data and the vote: others may join at the same time.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a member may take to find another one, and then the others through it, and how often this is checked.
@@ -83,7 +84,14 @@ pub(crate) fn init(cx: &mut Context<'_, '_>, args: InitArgs) -> Result<u8, Failu
                 response => cx.print_change(&response),
             }
         }
-        answer => cx.print_change(&answer?),
+        answer => {
+            let code = cx.print_change(&answer?)?;
+            if let Some(profile) = args.profile {
+                let in_force = timing::profile_in_force(cx);
+                timing::warn_if_differs(cx, profile, "--profile", in_force)?;
+            }
+            Ok(code)
+        }
     }
 }
 

@@ -229,6 +229,7 @@ fn sample_status() -> Status {
         time: "2026-11-21T09:15:44.123Z".to_owned(),
         standing: Standing::Seated,
         quorum: Votes { quorate: true, votes: 2, expected: 3, needed: 2, failure_tolerance: 0 },
+        lease_ms: 6_000,
         leader: Some(name("mgt1")),
         view: ViewSummary {
             hash: "77".to_owned(),

@@ -41,6 +41,7 @@ fn status_says_the_state_in_words() {
 collective hpc-prod   as seen by mgt1   2026-11-21 09:15:44Z
 Quorum    YES   2 of 3 votes, 2 needed, can lose 0 more   ! one more failure stops writes
 View      agreed by mgt[1-2]; mgt3 silent for 4m12s
+Timing    wan (6s leases)
 Data      converged, 412 nodes, 3 groups
 Managers  412 of 412 nodes managed
 MEMBER  STATE  SINCE  VOTE  MANAGES  RTT    LAG  VERSION  ADDRESS

@@ -21,7 +21,12 @@ impl Core {
         let voters_changed = !roster.same_voters(&self.cx.roster);
         let before = std::mem::replace(&mut self.cx.roster, roster);
         if self.leases.standing != Standing::Isolated {
-            self.leases.changing_over = Some(self.cx.now.boot + self.cx.roster.timing.lease() / 2);
+            self.leases.changing_over = Some(self.cx.now.boot + self.cx.roster.longest_timing().lease() / 2);
+        }
+        self.leases.voter.set_timing(self.cx.roster.longest_timing());
+        if self.cx.roster.timing != before.timing {
+            self.leases.holder.on_timing_change(&before, self.cx.now.boot);
+            self.peers.swim.set_timing(self.cx.roster.timing, self.cx.now.boot);
         }
         self.leases.tenure.on_roster(&before, &self.cx.roster);
         self.membership.acceptor.on_roster(&self.cx.roster);

@@ -130,6 +130,9 @@ impl Core {
             Request::Leave => self.ask_leave(id),
             Request::Delete { member, force, dry_run } => self.ask_delete(id, &member, force, dry_run),
             Request::SetRole { member, role } => self.ask_role(id, &member, role, within),
+            Request::SetTiming { profile, force } => {
+                self.membership.change_timing(&self.cx, &self.peers, id, &profile, force).map(|()| None)
+            }
             Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
             Request::SetAddresses { member, addresses } => {
                 let id = self.parts().member_named(&member);

@@ -9,6 +9,7 @@ mod maintenance;
 mod repeats;
 mod rosters;
 mod secrets;
+mod timing;
 mod tokens;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -18,6 +19,7 @@ use std::time::Duration;
 use collective_api::{ActionResult, ErrorCode, ImportFormat, Request, Response, Standing, Target, Wait};
 use collective_db::{Actor, Documents, Entity, Put, SHARDS};
 use collective_nodes::secrets::MemberKey;
+use collective_protocols::invite::JoinAnswer;
 use collective_protocols::lease::Stamp;
 use collective_protocols::record::Record;
 use collective_types::identity::{ClusterId, Fingerprint, InviteId, MemberId, SessionId};
@@ -51,6 +53,7 @@ struct Lone {
     needs_receipts: bool,
     /// Keys that the member asked to switch to.
     switched_to: Vec<Fingerprint>,
+    join_answers: Vec<JoinAnswer>,
 }
 
 /// Returns the bytes of changes in a save.
@@ -118,6 +121,7 @@ impl Lone {
             duties: Vec::new(),
             needs_receipts: false,
             switched_to: Vec::new(),
+            join_answers: Vec::new(),
         };
         lone.perform(effects);
         lone.finish_saves();
@@ -155,6 +159,7 @@ impl Lone {
                 }
                 Effect::Extend { id, until } if until <= self.now => self.ended.push(id),
                 Effect::SwitchIdentity { fingerprint } => self.switched_to.push(fingerprint),
+                Effect::AnswerJoin { answer, .. } => self.join_answers.push(*answer),
                 Effect::Reply { response, .. } => self.replies.push(response),
                 _ => {}
             }

@@ -67,7 +67,7 @@ impl Leases {
         // R6 may be skipped if this collective cannot have another session: the first epoch has only one member.
         let alone = roster.version.epoch == 1 && roster.len() == 1;
         let mut holder = Holder::new(me, session);
-        let mut voter = Voter::new(session, now, roster.timing, alone);
+        let mut voter = Voter::new(session, now, roster.longest_timing(), alone);
         for (id, record) in peers {
             let stamp = Stamp { incarnation: record.incarnation, sequence: record.sequence };
             voter.remember(*id, stamp);

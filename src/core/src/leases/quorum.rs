@@ -127,7 +127,7 @@ impl Leases {
     }
 
     pub(crate) fn ready_at(&self, cx: &Context, id: MemberId) -> Option<Instant> {
-        self.seated.get(&id).map(|since| *since + cx.roster.timing.quiet())
+        self.seated.get(&id).map(|since| *since + cx.roster.longest_timing().quiet())
     }
 }
 

@@ -18,8 +18,8 @@ use crate::context::{About, AfterSave, Context};
 use crate::data::Data;
 use crate::event::{JoinId, RequestId};
 use crate::leases::Leases;
-use crate::membership::Membership;
 use crate::membership::joining::JoinOutcome;
+use crate::membership::{Membership, timing};
 use crate::peers::Peers;
 
 /// How long a requested change may wait to be decided.
@@ -205,6 +205,13 @@ impl Membership {
                 }
                 continue;
             }
+            if let Err(refusal) = self.check_releases(cx, peers, pending) {
+                if let Some(pending) = self.pending_changes.pop_front() {
+                    let outcome = JoinOutcome::Busy(refusal.message.clone());
+                    self.refuse_origin(cx, peers, leases, pending.origin, refusal, outcome);
+                }
+                continue;
+            }
             let change = pending.change.clone();
             if !data.is_handed_over(cx, leases, &change) {
                 return;
@@ -225,6 +232,21 @@ impl Membership {
                 // This is tried again when the current proposal has ended.
                 Err(_) => return,
             }
+        }
+    }
+
+    /// R16: checks that no member of an older release would meet a change of the timing.
+    ///
+    /// This runs against the roster on which the change is proposed, so a concurrent join cannot bypass it.
+    fn check_releases(&self, cx: &Context, peers: &Peers, pending: &PendingChange) -> Result<(), Refusal> {
+        match (&pending.change, &pending.origin) {
+            (Change::SetTiming { timing }, _) if *timing != cx.roster.timing => timing::check_releases(cx, peers),
+            (_, Origin::Join(id)) if cx.roster.former_timing().is_some() && !self.joiner_follows_timing(*id) => {
+                let message = "the timing of the collective is changing, which this server's release cannot follow; \
+                               try again in 10 s";
+                Err(Refusal::new(ErrorCode::TryAgain, message, ""))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -353,6 +375,11 @@ impl Membership {
         error: RosterError,
     ) {
         self.forget_renaming(&pending);
+        if let (Change::SetTiming { timing }, Origin::Request(id, _), RosterError::NoChange) =
+            (&pending.change, &pending.origin, &error)
+        {
+            return cx.reply(*id, timing::unchanged(*timing));
+        }
         let refusal = refuse_change(&pending.change, &error);
         self.refuse_origin(cx, peers, leases, pending.origin, refusal, JoinOutcome::Impossible(error));
     }
@@ -420,6 +447,10 @@ impl Membership {
                 let message = format!("{} was taken off the roster", member.name);
                 cx.log(EventKind::MemberDeleted, About::member(member.name.clone()), message);
             }
+        }
+        if after.timing != before.timing {
+            let message = format!("the timing profile changed from {} to {}", before.timing, after.timing);
+            cx.log(EventKind::EpochDecided, About::nothing(), message);
         }
         let (members, voters) = (count(after.len(), "member"), count(after.voters().len(), "voter"));
         let message = format!("roster {} is in force: {members}, {voters}", after.version);

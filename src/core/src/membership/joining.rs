@@ -10,6 +10,7 @@ use collective_protocols::invite::{
 use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
 use collective_types::identity::{Fingerprint, InviteId, MemberId};
 use collective_types::name::MemberName;
+use collective_types::release::follows_timing;
 use collective_types::roster::{Change, Role, Roster, RosterError};
 use collective_types::time::Instant;
 
@@ -60,6 +61,8 @@ struct Proven {
     key: Fingerprint,
     /// Its addresses, the best first.
     addresses: Vec<SocketAddr>,
+    /// Its software version.
+    software: String,
 }
 
 /// The outcome of the epoch that would add a joiner.
@@ -67,6 +70,8 @@ struct Proven {
 pub(crate) enum JoinOutcome {
     Decided(Box<Roster>),
     Impossible(RosterError),
+    /// The joiner must try again later, for this reason.
+    Busy(String),
     Late,
 }
 
@@ -128,7 +133,7 @@ impl Membership {
         }
         if let Some(joining) = self.joins.get_mut(&id) {
             let addresses = std::iter::once(address).chain(proof.addresses).collect();
-            joining.proven = Some(Proven { invite, key: peer, addresses });
+            joining.proven = Some(Proven { invite, key: peer, addresses, software: proof.software });
             joining.until = cx.now.boot + ENTER_WITHIN;
         }
         self.add_joiner(cx, peers, leases, id);
@@ -137,7 +142,7 @@ impl Membership {
     /// Queues the change that adds a joiner with a proven invitation, unless its name is taken.
     fn add_joiner(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, id: JoinId) {
         let Some(joining) = self.joins.get(&id) else { return };
-        let Some(Proven { invite, key, addresses }) = joining.proven.clone() else { return };
+        let Some(Proven { invite, key, addresses, .. }) = joining.proven.clone() else { return };
         let name = invite.name_for(&cx.roster, &joining.name, joining.invited.as_ref());
         if let Some(namesake) = cx.roster.namesake(&name) {
             self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&namesake.name));
@@ -162,6 +167,12 @@ impl Membership {
         let change = invite.change(&cx.roster, name, key, present);
         peers.learn_addresses(cx, change.subject(), &addresses);
         self.want_change(cx, change, Origin::Join(id));
+    }
+
+    /// Returns whether a joiner runs a release that follows a change of the timing.
+    pub(super) fn joiner_follows_timing(&self, id: JoinId) -> bool {
+        let proven = self.joins.get(&id).and_then(|joining| joining.proven.as_ref());
+        proven.is_some_and(|proven| follows_timing(&proven.software))
     }
 
     /// Returns whether a member was admitted a moment ago. It may not have started yet.
@@ -204,6 +215,7 @@ impl Membership {
                 self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&name));
             }
             JoinOutcome::Impossible(error) => self.refuse_join(cx, id, error.into()),
+            JoinOutcome::Busy(message) => self.turn_away_as(cx, id, JoinRefusal::Busy, message),
             JoinOutcome::Late => self.refuse_join(cx, id, JoinRefusal::Undecided),
         }
     }

@@ -4,6 +4,7 @@ pub(crate) mod changes;
 pub(crate) mod invitations;
 pub(crate) mod joining;
 mod rotation;
+pub(crate) mod timing;
 pub(crate) mod voters;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -13,7 +14,7 @@ use collective_protocols::epoch::{Acceptor, Proposer};
 use collective_protocols::invite::{Invite, Invites};
 use collective_types::identity::{Fingerprint, InviteId, MemberId};
 use collective_types::name::MemberName;
-use collective_types::roster::Version;
+use collective_types::roster::{Change, Version};
 use collective_types::time::Instant;
 
 use crate::context::{About, Context};
@@ -22,7 +23,7 @@ use crate::event::{Intent, JoinId};
 use crate::leases::Leases;
 use crate::membership::changes::Renaming;
 use crate::peers::Peers;
-use changes::PendingChange;
+use changes::{Origin, PendingChange};
 use joining::Joining;
 use voters::Voters;
 
@@ -103,7 +104,8 @@ impl Membership {
         }
     }
 
-    /// Does the housekeeping: the leader gives and takes votes, and each member finishes its own key rotation.
+    /// Does the housekeeping: the leader gives and takes votes and completes a change of the timing, and each member
+    /// finishes its own key rotation.
     pub(crate) fn housekeep(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, data: &mut Data) {
         if leases.standing != Standing::Seated || self.is_changing() || cx.stopping.is_some() {
             return;
@@ -114,7 +116,13 @@ impl Membership {
             return;
         }
         self.write_intent(cx, data);
-        if !self.rotate_identity(cx, peers) && self.leader == cx.name {
+        if self.rotate_identity(cx, peers) || self.leader != cx.name {
+            return;
+        }
+        if timing::may_drop_former(cx, leases) {
+            self.want_change(cx, Change::DropFormerTiming, Origin::Housekeeping);
+            self.update_changes(cx, peers, leases, data);
+        } else {
             self.update_voters(cx, peers, leases, data);
         }
     }

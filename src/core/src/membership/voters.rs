@@ -28,7 +28,7 @@ const VOTERS_UNASKED_MAX: usize = 9;
 /// This member's progress with voters.
 #[derive(Debug)]
 pub(crate) struct Voters {
-    intent: Intent,
+    pub(crate) intent: Intent,
     /// Whether the configuration was published since this member was last seated.
     is_published: bool,
     look_at: Instant,
@@ -122,7 +122,7 @@ impl Membership {
         if std::mem::replace(&mut self.voter_set.is_published, true) {
             return;
         }
-        let Intent { ideal_voters, volunteer } = self.voter_set.intent;
+        let Intent { ideal_voters, volunteer, .. } = self.voter_set.intent;
         let stay_out = format!("{NONVOLUNTEER_PREFIX}{}", cx.me);
         let mut puts = Vec::new();
         if VoterSettings(&data.documents).stays_out(cx.me) == volunteer {

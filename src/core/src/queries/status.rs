@@ -89,6 +89,8 @@ impl CoreView<'_> {
             quorum: self.votes(),
             tolerance: self.tolerance(self.votes(), &BTreeSet::new()).map(|(tolerance, _)| tolerance),
             lease_ms: self.cx.roster.timing.lease_ms,
+            profile: Some(self.cx.roster.timing.name().to_owned()),
+            former_lease_ms: self.cx.roster.former_timing().map(|former| former.lease_ms),
             leader: self.membership.leader.clone(),
             no_quorum_for_ms: self.leases.isolated_since.map(|since| millis(self.cx.now.boot.since(since))),
             view: self.view_summary(),

@@ -91,7 +91,7 @@ impl Driver {
             },
             Request::Actions => drop(answer.send(Response::Actions(self.jobs.actions()).into())),
             Request::Configuration => {
-                let done = Done { changes: self.configuration.clone(), ..Done::default() };
+                let done = Done { changes: self.configuration_in_force(), ..Done::default() };
                 let _ = answer.send(Response::Done(done).into());
             }
             Request::Console(_) | Request::ConsoleLog { .. } => self.look_at_console(request, answer),

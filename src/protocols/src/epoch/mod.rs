@@ -29,7 +29,7 @@ use std::cmp::Ordering;
 use collective_types::identity::{MemberId, RosterHash};
 use collective_types::quorum::majority;
 use collective_types::roster::{Change, Roster, RosterError, Version};
-use collective_types::safeguards::{EPOCH_BY_MAJORITY, VOTES_MOVE_SLOWLY};
+use collective_types::safeguards::{EPOCH_BY_MAJORITY, FORMER_LEASES_EXPIRE, VOTES_MOVE_SLOWLY};
 use collective_types::time::{Instant, WallTime};
 use minicbor::{Decode, Encode};
 
@@ -194,8 +194,8 @@ pub enum NotYet {
     /// The proposer has no quorum under the present roster.
     #[error("there is no quorum")]
     NoQuorum,
-    /// The voters changed recently. Try again at that instant. R2.
-    #[error("the voters changed a moment ago")]
+    /// The voters or the timing changed recently. Try again at that instant. R2, R16.
+    #[error("the voters or the timing changed a moment ago")]
     Wait {
         /// When the change may be proposed, unless something changes before.
         until: Instant,
@@ -205,7 +205,7 @@ pub enum NotYet {
     Roster(#[from] RosterError),
 }
 
-/// Since when a member has had quorum under the present voters, for [`may_propose`].
+/// Since when a member has had quorum under the present voters and timing, for [`may_propose`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tenure {
     since: Option<Instant>,
@@ -219,9 +219,9 @@ impl Tenure {
 
     /// Notes that `after` was adopted in place of `before`.
     ///
-    /// The start time is kept only if no other set of voters can have been in force between the two.
+    /// The start time is kept only if no other voters and no other timing can have been in force between the two.
     pub fn on_roster(&mut self, before: &Roster, after: &Roster) {
-        if !(after.follows(before) && after.same_voters(before)) {
+        if !(after.follows(before) && after.same_voters(before) && after.timing == before.timing) {
             self.since = None;
         }
     }
@@ -250,6 +250,9 @@ impl Tenure {
 /// that proposes needs no wait. It was in every majority of the previous epoch and is in every majority of the next
 /// one, so its grant to itself excludes any other holder.
 ///
+/// R16: T is the longest lease that may be in use. By the same argument, all leases of a former timing have expired
+/// T(1+2rho) after the first quorum under the present one. It is dropped T/2 later, when their services have stopped.
+///
 /// # Errors
 /// [`NotYet`] contains the reason and when to try again.
 pub fn may_propose(
@@ -264,10 +267,15 @@ pub fn may_propose(
     if !has_quorum {
         return Err(NotYet::NoQuorum);
     }
+    let longest = current.longest_timing();
+    if *change == Change::DropFormerTiming {
+        let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet() + longest.stop_time();
+        return if FORMER_LEASES_EXPIRE.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) };
+    }
     if next.same_voters(current) || current.voters().iter().eq([&me]) {
         return Ok(());
     }
-    let until = tenure.since.ok_or(NotYet::NoQuorum)? + current.timing.quiet();
+    let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet();
     if VOTES_MOVE_SLOWLY.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) }
 }
 
@@ -357,6 +365,42 @@ mod tests {
         assert_eq!(ask(&add_m9(), NOW), Ok(()), "a learner has no vote");
         let unknown = may_propose(id(1), &roster, &remove(3), true, Tenure::default(), until);
         assert_eq!(unknown, Err(NotYet::NoQuorum));
+    }
+
+    #[test]
+    fn a_shortened_lease_counts_until_it_has_expired() {
+        // R16.
+        let set = |roster: &Roster, timing| after(roster, &Change::SetTiming { timing });
+        let wan = set(&voters(3), Timing::WAN);
+        assert_eq!(wan.former_timing(), None, "a longer lease covers the earlier ones");
+        let lan = set(&wan, Timing::LAN);
+        let local = set(&lan, Timing::LOCAL);
+        assert_eq!([lan.longest_timing(), local.longest_timing()], [Timing::WAN; 2]);
+        assert_eq!(set(&local, Timing::LAN).former_timing(), Some(Timing::WAN));
+        assert_eq!(set(&local, Timing::WAN).former_timing(), None);
+
+        let ask = |change: &Change, now| may_propose(id(1), &local, change, true, quorate_since(NOW), now);
+        assert_eq!(ask(&remove(3), NOW), Err(NotYet::Wait { until: NOW + Duration::from_millis(6_300) }));
+        let until = NOW + Duration::from_millis(9_300);
+        assert_eq!(ask(&Change::DropFormerTiming, NOW), Err(NotYet::Wait { until }));
+        assert_eq!(ask(&Change::DropFormerTiming, until), Ok(()));
+        assert_eq!(after(&local, &Change::DropFormerTiming).longest_timing(), Timing::LOCAL);
+
+        let mut tenure = quorate_since(NOW);
+        tenure.on_roster(&lan, &local);
+        assert_eq!(tenure.since(), None, "each change restarts the wait");
+    }
+
+    #[test]
+    fn a_roster_without_a_former_timing_has_the_fields_of_version_0_3() {
+        let fields = |roster: &Roster| {
+            let bytes = minicbor::to_vec(roster).expect("encodes");
+            assert_eq!(minicbor::decode::<Roster>(&bytes).expect("decodes"), *roster);
+            minicbor::Decoder::new(&bytes).map().expect("a map")
+        };
+        let shortened = after(&voters(3), &Change::SetTiming { timing: Timing::LOCAL });
+        assert_eq!(fields(&shortened), Some(8));
+        assert_eq!(fields(&after(&shortened, &Change::DropFormerTiming)), Some(7));
     }
 
     #[test]

@@ -77,6 +77,8 @@ pub struct Holder {
     seq: u64,
     /// When a request to every voter is due ahead of its round, because there are changes to send.
     renew_all_at: Instant,
+    /// The interval between rounds under the previous timing, and when its last grants expire.
+    former_renewal: Option<(Duration, Instant)>,
     peers: BTreeMap<MemberId, Peer>,
     cache: Cache,
     stamps: Stamps,
@@ -158,6 +160,7 @@ impl Holder {
             pending: BTreeMap::new(),
             seq: 0,
             renew_all_at: Instant::ZERO,
+            former_renewal: None,
             peers: BTreeMap::new(),
             cache: Cache::default(),
             stamps: Stamps::default(),
@@ -240,6 +243,22 @@ impl Holder {
         }
     }
 
+    /// Notes that the timing of the roster `before` was replaced.
+    ///
+    /// Rounds stay at least as frequent until its grants have expired. A voter that has not stored the new roster yet
+    /// grants nothing, and the next round of a much longer lease would come too late.
+    pub fn on_timing_change(&mut self, before: &Roster, now: Instant) {
+        self.former_renewal = Some((self.renewal(before, now), now + before.timing.lease()));
+    }
+
+    /// Returns the interval between rounds.
+    fn renewal(&self, roster: &Roster, now: Instant) -> Duration {
+        match self.former_renewal {
+            Some((former, until)) if now < until => former.min(roster.timing.renewal()),
+            _ => roster.timing.renewal(),
+        }
+    }
+
     /// Returns when [`Holder::tick`] next has something to send; an instant in the past when it is due already.
     pub fn next_due(&self, roster: &Roster) -> Instant {
         let (of, due) = *self.cache.asked_at.get_or_init(|| (roster.version, self.first_asked_at(roster)));
@@ -264,8 +283,8 @@ impl Holder {
     /// Notes that this member is about to answer a voter's request. If its own request to that voter is due within half
     /// a round, it is sent now, in the same packet. From then on both send at the same instant, though neither waits.
     pub fn send_along(&mut self, voter: MemberId, roster: &Roster, now: Instant) {
-        if let Some(peer) = self.peers.get_mut(&voter).filter(|peer| peer.round_at < now + roster.timing.renewal() / 2)
-        {
+        let renewal = self.renewal(roster, now);
+        if let Some(peer) = self.peers.get_mut(&voter).filter(|peer| peer.round_at < now + renewal / 2) {
             peer.round_at = peer.round_at.min(now);
             self.cache.forget_due_time();
         }
@@ -301,16 +320,17 @@ impl Holder {
         }
         self.drop_releases();
         let mark = roster.mark();
+        let renewal = self.renewal(roster, now);
         let mut requests = Vec::new();
         for (id, peer) in &mut self.peers {
-            let pace = pace(self.me, *id, roster);
+            let pace = pace(self.me, *id, renewal);
             let is_due = peer.due_at().is_some_and(|due| due <= now);
             let is_streaming = peer.stream_until.is_some_and(|until| until > now);
             // Requests to all voters that this member asks early go out together: one wake-up a round.
-            let early = roster.timing.renewal() - pace;
+            let early = renewal - pace;
             // A busy voter answers late. If its answers were forgotten by then, this member would lose quorum although all
             // are there. What has changed goes out with the next answer, or with the next round.
-            let may_hurry = peer.unanswered(now, roster.timing.renewal()) < HURRIED_MAX;
+            let may_hurry = peer.unanswered(now, renewal) < HURRIED_MAX;
             let is_round = is_hurried && may_hurry || peer.round_at <= now + early;
             if is_round || is_due {
                 peer.round_at = now + pace;
@@ -331,7 +351,7 @@ impl Holder {
             }
             if !is_small && peer.has_credit {
                 peer.has_credit = false;
-                peer.stream_until = Some(now + roster.timing.renewal() * 2);
+                peer.stream_until = Some(now + renewal * 2);
             }
             requests.push((*id, request));
         }
@@ -498,7 +518,7 @@ impl Holder {
     /// Returns whether a voter has just started, and its leases do not carry yet.
     pub fn is_starting(&self, roster: &Roster, voter: MemberId, now: Instant) -> bool {
         let run = self.voting(roster).find(|(id, _)| *id == voter).map(|(_, peer)| peer.run);
-        run.is_some_and(|run| run.is_new(roster.timing, now)) && !self.carrying(roster, now).contains(&voter)
+        run.is_some_and(|run| run.is_new(roster.longest_timing(), now)) && !self.carrying(roster, now).contains(&voter)
     }
 
     fn refuses(&self, voter: MemberId, node: &NodeName, number: u64) -> bool {
@@ -545,8 +565,7 @@ impl Holder {
 ///
 /// Of two voters that send requests to each other, one is slightly early, so that the other's request can travel with
 /// its answer. At the same pace their requests would always cross.
-fn pace(me: MemberId, voter: MemberId, roster: &Roster) -> Duration {
-    let renewal = roster.timing.renewal();
+fn pace(me: MemberId, voter: MemberId, renewal: Duration) -> Duration {
     if me <= voter { renewal - renewal / EARLY } else { renewal }
 }
 

@@ -30,6 +30,7 @@ pub struct Recorded {
 #[derive(Clone, Debug)]
 pub struct Voter {
     session: SessionId,
+    /// The timing of the longest lease that may be in use. R16.
     timing: Timing,
     /// R6: nothing is granted before this time.
     quiet_until: Instant,
@@ -170,6 +171,11 @@ impl Voter {
             session.seq = u64::MAX; // A request still under way must not revive the session.
             self.forget_claims(from);
         }
+    }
+
+    /// Sets the timing of the longest lease that may be in use. Existing grants keep their expiry. R16.
+    pub fn set_timing(&mut self, longest: Timing) {
+        self.timing = longest;
     }
 
     /// Notes that a new roster was adopted.

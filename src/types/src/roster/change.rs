@@ -2,7 +2,7 @@
 
 use minicbor::{Decode, Encode};
 
-use super::{CONSUMED_KEPT, Consumed, Derived, MEMBERS_MAX, Member, REMOVED_MAX, Removed, Role, Roster};
+use super::{CONSUMED_KEPT, Consumed, Derived, MEMBERS_MAX, Member, REMOVED_MAX, Removed, Role, Roster, Timing};
 use crate::identity::{Fingerprint, InviteId, MemberId};
 use crate::name::MemberName;
 use crate::time::WallTime;
@@ -99,10 +99,20 @@ pub enum Change {
         #[n(1)]
         name: MemberName,
     },
+    /// Changes the timing. If leases become shorter, the roster records the former timing. R16.
+    #[n(8)]
+    SetTiming {
+        /// The new timing.
+        #[n(0)]
+        timing: Timing,
+    },
+    /// Drops the former timing once its leases have expired. R16.
+    #[n(9)]
+    DropFormerTiming,
 }
 
 impl Change {
-    /// Returns the member that the change is about.
+    /// Returns the member that the change is about, or the all-zero ID if it is about the timing.
     pub const fn subject(&self) -> MemberId {
         match self {
             Self::Add { member, .. } | Self::Replace { member, .. } => member.id,
@@ -112,6 +122,7 @@ impl Change {
             | Self::AddFingerprint { id, .. }
             | Self::KeepFingerprint { id, .. }
             | Self::Rename { id, .. } => *id,
+            Self::SetTiming { .. } | Self::DropFormerTiming => MemberId([0; 16]),
         }
     }
 
@@ -130,6 +141,8 @@ impl Change {
             Self::KeepFingerprint { fingerprint, .. } => {
                 subject.is_some_and(|member| member.fingerprints == [*fingerprint])
             }
+            Self::SetTiming { timing } => roster.timing == *timing,
+            Self::DropFormerTiming => roster.former_timing.is_none(),
         }
     }
 }
@@ -226,6 +239,10 @@ impl Roster {
                 }
                 member.fingerprints = vec![*fingerprint];
             }
+            Change::SetTiming { timing } => next.set_timing(*timing)?,
+            Change::DropFormerTiming => {
+                next.former_timing.take().ok_or(RosterError::NoChange)?;
+            }
         }
         if next.voters().is_empty() {
             return Err(RosterError::LastVoter);
@@ -314,6 +331,16 @@ impl Roster {
         let had_vote = member.is_voter();
         member.role = role;
         member.learner = role.votes() && !had_vote;
+        Ok(())
+    }
+
+    fn set_timing(&mut self, timing: Timing) -> Result<(), RosterError> {
+        if self.timing == timing {
+            return Err(RosterError::NoChange);
+        }
+        let longest = self.former_timing.unwrap_or(self.timing);
+        self.former_timing = (longest.quiet() > timing.quiet()).then_some(longest);
+        self.timing = timing;
         Ok(())
     }
 

@@ -1,5 +1,6 @@
 //! The durations of a collective, as profiles or as configured.
 
+use std::fmt;
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
@@ -58,14 +59,17 @@ impl Timing {
         gossip_interval_ms: 1_000,
     };
 
+    /// The profiles by name, in ascending order of their lease length.
+    pub const PROFILES: [(&str, Self); 3] = [("local", Self::LOCAL), ("lan", Self::LAN), ("wan", Self::WAN)];
+
     /// Returns the profile of that name: `local`, `lan` or `wan`.
     pub fn profile(name: &str) -> Option<Self> {
-        match name {
-            "local" => Some(Self::LOCAL),
-            "lan" => Some(Self::LAN),
-            "wan" => Some(Self::WAN),
-            _ => None,
-        }
+        Self::PROFILES.into_iter().find(|(known, _)| *known == name).map(|(_, timing)| timing)
+    }
+
+    /// Returns the name of the profile with these durations. Only the simulator uses `custom` ones.
+    pub fn name(self) -> &'static str {
+        Self::PROFILES.into_iter().find(|(_, timing)| *timing == self).map_or("custom", |(name, _)| name)
     }
 
     /// Returns T.
@@ -88,6 +92,16 @@ impl Timing {
         Duration::from_micros(self.lease_ms as u64 * (1_000 + self.margin_permille as u64))
     }
 
+    /// Returns the gossip interval.
+    pub const fn gossip_interval(self) -> Duration {
+        Duration::from_millis(self.gossip_interval_ms as u64)
+    }
+
+    /// Returns T/2: the default time that a manager has to stop its services after its lease ends. R15.
+    pub const fn stop_time(self) -> Duration {
+        Duration::from_micros(self.lease_ms as u64 * 1_000 / 2)
+    }
+
     /// Returns whether these durations are valid: none is zero, and a probe ends within its period.
     pub(super) const fn is_sound(self) -> bool {
         self.lease_ms > 0
@@ -96,5 +110,12 @@ impl Timing {
             && self.probe_timeout_ms < self.probe_interval_ms
             && self.suspicion_mult > 0
             && self.gossip_interval_ms > 0
+    }
+}
+
+/// Formats the timing as in `wan (6s leases)`.
+impl fmt::Display for Timing {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} ({} leases)", self.name(), humantime::format_duration(self.lease()))
     }
 }

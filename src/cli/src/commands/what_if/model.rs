@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use collective_api::{MemberStatus, Request, Response};
-use collective_config::Profile;
 use collective_types::name::MemberName;
+use collective_types::roster::Timing;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, unexpected};
 
@@ -58,9 +58,7 @@ impl Model {
             let share = (count * NODES_MAX / all).max(candidates.len()).min(*count);
             nodes.extend(std::iter::repeat_n(kind, share));
         }
-        let profiles = [("local", Profile::Local), ("wan", Profile::Wan)];
-        let profile = profiles.into_iter().find(|(_, profile)| profile.timing().lease_ms == status.lease_ms);
-        let (profile, timing) = profile.unwrap_or(("lan", Profile::Lan));
+        let timing = status.timing().unwrap_or(Timing::LAN);
         Ok(Self {
             voters: voters.len(),
             members: [voters, others].concat(),
@@ -69,8 +67,8 @@ impl Model {
             kinds: kinds.into_iter().collect(),
             nodes,
             left_out,
-            profile,
-            lease_s: timing.timing().lease_ms.div_ceil(1_000) as usize,
+            profile: timing.name(),
+            lease_s: timing.lease_ms.div_ceil(1_000) as usize,
         })
     }
 

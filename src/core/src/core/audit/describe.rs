@@ -49,6 +49,7 @@ pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
         Request::Leave => (me.to_string(), Vec::new()),
         Request::Delete { member, force, .. } => (member.to_string(), flag(*force, "--force")),
         Request::SetRole { member, role } => (member.to_string(), vec![role.to_string()]),
+        Request::SetTiming { profile, force } => (profile.clone(), flag(*force, "--force")),
         Request::RenameMember { member, to } => (member.to_string(), vec![to.to_string()]),
         Request::SetAddresses { member, addresses } => (member.to_string(), addresses.clone()),
         Request::Drain { member, now, .. } => (member.to_string(), flag(*now, "--now")),

@@ -67,6 +67,7 @@ impl CoreView<'_> {
         if self.cx.out.disk_trouble.is_none() {
             health.extend(self.differing_data());
         }
+        health.extend(self.differing_profile());
         health.extend(self.uneven_spread());
         health.extend(self.other_files());
         // Nobody else could have it.
@@ -281,6 +282,20 @@ impl CoreView<'_> {
             finding("old-disk", WARNING, message, hint)
         };
         self.cx.roster.members().filter(is_old).map(report).collect()
+    }
+
+    /// Returns the finding that this member's configuration sets another timing profile than the one in force.
+    fn differing_profile(&self) -> Option<Health> {
+        let configured = self.membership.voter_set.intent.timing?.name();
+        let in_force = self.cx.roster.timing.name();
+        if configured == in_force {
+            return None;
+        }
+        let message =
+            format!("this member is configured with profile {configured}, but the collective uses {in_force}");
+        let hint =
+            format!("Set profile = \"{in_force}\" and restart collectived, or run: collective timing {configured}");
+        Some(finding("profile-differs", WARNING, message, hint))
     }
 
     /// Returns findings for learners, which have no vote yet.

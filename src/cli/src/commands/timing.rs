@@ -1,0 +1,113 @@
+//! `collective timing`: shows and changes the timing of the collective.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use collective_api::{ErrorCode, Request, Response};
+use collective_config::Profile;
+use collective_types::roster::Timing;
+use humantime::format_duration;
+use serde::Serialize;
+
+use crate::commands::members::{EPOCH_TIMEOUT, STORED_INTERVAL, STORED_WITHIN};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unexpected};
+use crate::format::table;
+
+/// How long commands that also work without a daemon wait for it to report the timing.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The arguments of `collective timing`.
+#[derive(Debug, Args)]
+pub(crate) struct TimingArgs {
+    /// The new profile; without it, the timing in force is shown
+    profile: Option<Profile>,
+    /// Shorten the lease even if the round-trip time to a member is too long for it
+    #[arg(long, requires = "profile")]
+    force: bool,
+}
+
+/// The JSON output of `collective timing`.
+#[derive(Serialize)]
+struct Shown {
+    schema: &'static str,
+    profile: &'static str,
+    #[serde(flatten)]
+    timing: Timing,
+    former_lease_ms: Option<u32>,
+}
+
+/// Shows or changes the timing.
+pub(crate) fn run(cx: &mut Context<'_, '_>, args: &TimingArgs) -> Result<u8, Failure> {
+    match args.profile {
+        Some(profile) => change(cx, profile, args.force),
+        None => show(cx),
+    }
+}
+
+fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+    let Response::Status(status) = cx.ask(&Request::Status, ANSWER_TIMEOUT)? else { return Err(unexpected()) };
+    let Some(timing) = status.timing() else {
+        let message = "the daemon does not report a timing profile that this version knows";
+        return Err(refuse(ErrorCode::VersionMismatch, message, "collective members -o wide"));
+    };
+    if !status.quorum.quorate {
+        cx.note_stale(status.no_quorum_for_ms, "the timing may have changed since")?;
+    }
+    let row =
+        |label: &str, ms: u32| vec![label.to_owned(), format_duration(Duration::from_millis(ms.into())).to_string()];
+    let mut rows = vec![vec!["profile".to_owned(), timing.name().to_owned()], row("lease", timing.lease_ms)];
+    rows.extend(status.former_lease_ms.map(|ms| row("former lease", ms)));
+    rows.extend([
+        row("lease renewal", timing.lease_ms / 6),
+        row("probe interval", timing.probe_interval_ms),
+        row("probe timeout", timing.probe_timeout_ms),
+        row("gossip interval", timing.gossip_interval_ms),
+    ]);
+    let shown = Shown {
+        schema: "collective.timing/1",
+        profile: timing.name(),
+        timing,
+        former_lease_ms: status.former_lease_ms,
+    };
+    cx.print_document(&shown, &table(None, rows))?;
+    Ok(0)
+}
+
+/// Changes the profile, and waits until this member has stored it, so that the next command shows it.
+fn change(cx: &mut Context<'_, '_>, profile: Profile, force: bool) -> Result<u8, Failure> {
+    let code = cx.change(&Request::SetTiming { profile: profile.to_string(), force }, EPOCH_TIMEOUT)?;
+    let until = Instant::now() + STORED_WITHIN;
+    while let Some(in_force) = profile_in_force(cx)
+        && in_force != profile
+    {
+        if Instant::now() >= until {
+            cx.note(&format!("! the change was decided, but this member shows {in_force}: collective timing"))?;
+            break;
+        }
+        std::thread::sleep(STORED_INTERVAL);
+    }
+    Ok(code)
+}
+
+/// Returns the profile that the daemon uses; none if no daemon answers.
+pub(crate) fn profile_in_force(cx: &mut Context<'_, '_>) -> Option<Profile> {
+    match cx.ask_besides(&Request::Status, QUERY_TIMEOUT)? {
+        Response::Status(status) => Profile::of(status.timing()?),
+        _ => None,
+    }
+}
+
+/// Prints a warning if the daemon uses another profile than `origin`, a file, variable or flag, sets.
+pub(crate) fn warn_if_differs(
+    cx: &mut Context<'_, '_>,
+    configured: Profile,
+    origin: &str,
+    in_force: Option<Profile>,
+) -> Result<(), Failure> {
+    match in_force {
+        Some(in_force) if in_force != configured => cx.note(&format!(
+            "! {origin} sets profile {configured}, but the collective uses {in_force}; to change it: collective timing {configured}"
+        )),
+        _ => Ok(()),
+    }
+}

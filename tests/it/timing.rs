@@ -1,0 +1,83 @@
+//! The timing of a collective: changing it, and its relation to the configuration.
+
+use serde_json::Value;
+
+use crate::site::{PATIENCE, Plan, Site, assemble, settle, wait_until};
+
+fn await_profile(site: &Site, profile: &str) {
+    let what = format!("{} uses {profile}", site.name());
+    wait_until(&what, PATIENCE, || site.status().is_some_and(|status| status["profile"] == profile));
+}
+
+fn reports_differing_profile(site: &Site) -> bool {
+    let status = site.json(&["status"]);
+    status["health"].as_array().expect("health checks").iter().any(|check| check["code"] == "profile-differs")
+}
+
+#[test]
+fn a_running_collective_changes_its_timing_in_both_directions() {
+    let mut sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&sites);
+    let [mgt1, mgt2, mgt3] = &mut sites;
+    mgt1.ok(&["node", "define", "n[1-6]"]);
+    assert!(!reports_differing_profile(mgt1));
+
+    mgt3.kill();
+    assert_eq!(mgt2.ok(&["timing", "wan"]), "the timing profile is now wan (6s leases)\n");
+    assert!(mgt2.ok(&["timing"]).starts_with("profile          wan\nlease            6s\n"));
+    assert_eq!(mgt2.ok(&["timing", "wan"]), "the timing profile is already wan (6s leases)\n");
+    mgt3.start();
+    await_profile(mgt3, "wan");
+    assert!(mgt3.ok(&["status"]).contains("Timing    wan (6s leases)\n"));
+    assert!(reports_differing_profile(mgt3));
+    wait_until("mgt3 warns", PATIENCE, || mgt3.log().contains("with profile lan, but the collective uses wan"));
+    assert!(mgt1.ok(&["@mgt3", "config", "show"]).contains("profile = \"wan\""));
+    wait_until("the change is in the audit log", PATIENCE, || mgt1.run(&["log"]).stdout.contains("timing wan"));
+    settle(&[mgt1, mgt2, mgt3]);
+
+    mgt1.ok(&["timing", "local", "--force"]);
+    for site in &sites {
+        await_profile(site, "local");
+        wait_until("gossip uses the new interval", PATIENCE, || site.log().contains("gossip restarted"));
+        wait_until("the long leases have expired", PATIENCE, || site.json(&["timing"])["former_lease_ms"].is_null());
+    }
+    settle(&sites.each_ref());
+    wait_until("all nodes are managed", PATIENCE, || sites[0].json(&["status"])["managed"] == 6);
+}
+
+#[test]
+fn a_new_member_follows_its_configuration_until_its_roster_changes() {
+    let mut site = Plan::new("mgt1").lan().start();
+    site.ok(&["node", "define", "n1"]);
+    site.restart_with_profile(Some("wan"));
+    assert_eq!(site.json(&["status"])["lease_ms"], 6_000);
+    assert_eq!(site.json(&["status"])["data"]["nodes"], 1);
+    site.restart_with_profile(None);
+    assert_eq!(site.json(&["timing"])["profile"], "wan", "the default does not replace a chosen profile");
+    assert!(!reports_differing_profile(&site));
+
+    site.ok(&["timing", "lan"]);
+    site.restart_with_profile(Some("wan"));
+    assert_eq!(site.json(&["timing"])["profile"], "lan");
+    assert!(reports_differing_profile(&site));
+}
+
+#[test]
+fn config_shows_the_profile_in_force_and_warns_if_the_file_differs() {
+    let site = Plan::new("mgt1").wan().start();
+    let path = site.home().join("collective.toml");
+    let file = path.to_str().expect("a UTF-8 path");
+    let shown = || -> Value { site.json(&["config", "show", file])["values"]["profile"].clone() };
+
+    std::fs::write(&path, "").expect("a writable directory");
+    assert_eq!(shown(), serde_json::json!({"value": "wan", "origin": "the collective"}));
+    assert_eq!(site.run(&["config", "check", file]).stderr, "");
+
+    std::fs::write(&path, "profile = \"lan\"\n").expect("a writable directory");
+    assert_eq!(shown(), serde_json::json!({"value": "wan", "origin": "the collective", "configured": "lan"}));
+    for words in [&["config", "check", file][..], &["config", "show", file], &["init", "--profile", "lan"]] {
+        let output = site.run(words);
+        assert!(output.stderr.contains("sets profile lan, but the collective uses wan"), "{output:?}");
+        assert_eq!(output.code, 0);
+    }
+}
