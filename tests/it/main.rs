@@ -41,6 +41,7 @@ mod streams;
 mod switching;
 mod takeover;
 mod templates;
+mod timing;
 mod tolerance;
 mod tools;
 mod traces;

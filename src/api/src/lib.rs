@@ -148,6 +148,14 @@ pub enum Request {
         /// The new role.
         role: Role,
     },
+    /// Changes the timing of the collective. Needs quorum.
+    SetTiming {
+        /// The profile: `local`, `lan` or `wan`.
+        profile: String,
+        /// Whether to shorten the lease even if the round-trip time to a member is too long for it.
+        #[serde(default)]
+        force: bool,
+    },
     /// Renames a member. Needs quorum.
     RenameMember {
         /// The member.

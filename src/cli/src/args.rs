@@ -148,6 +148,8 @@ pub(super) enum Command {
         #[arg(long, value_name = "TIME", value_parser = duration)]
         replace_after: Option<Duration>,
     },
+    /// Show the timing profile of the collective, or change it
+    Timing(crate::commands::timing::TimingArgs),
     /// Make a member hand over its nodes and take no new ones; waits for the actions under way there
     Drain {
         /// The member, or several as in `collective members`

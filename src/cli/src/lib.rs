@@ -34,7 +34,7 @@ use self::commands::attrib::args::AttribAction;
 use self::commands::hooks::HooksAction;
 use self::commands::{
     action, attrib, claim, console, data, export, find, hardware, help, history, hooks, import, local, log, members,
-    monitor, rebalance, renaming, reserve, rights, run, watch, what_if,
+    monitor, rebalance, renaming, reserve, rights, run, timing, watch, what_if,
 };
 use self::context::{Context, refuse};
 use self::options::Format;
@@ -206,6 +206,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Rename { member, to } => members::rename(cx, &member, &to),
         Command::Address { member, addresses } => members::address(cx, &member, addresses),
         Command::Voters { ideal, replace_after } => members::voters(cx, ideal, replace_after),
+        Command::Timing(args) => timing::run(cx, &args),
         Command::Drain { member, now } => members::each(cx, &member, |cx, name| members::drain(cx, name, now)),
         Command::Undrain { member } => members::each(cx, &member, members::undrain),
         Command::Attrib(args) => match args.action {

@@ -45,7 +45,7 @@ const SUBJECTS: [(&str, &str); 7] = [
     ),
     ("Inventory", "attrib node group range backup restore claim may-deploy"),
     ("Which server manages which node", "managers move rebalance drain undrain"),
-    ("Members", "invite invites join leave delete role voters rename address recover init gencert"),
+    ("Members", "invite invites join leave delete role voters timing rename address recover init gencert"),
     ("Setup and help", "rights action hooks config gen demo help"),
 ];
 

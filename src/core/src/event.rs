@@ -17,7 +17,7 @@ pub use collective_protocols::routes::{HeardAt, RouteReport, Routes};
 use collective_types::identity::{Fingerprint, MemberId, SessionId};
 use collective_types::invite_token::Seed;
 use collective_types::name::{MemberName, NodeName};
-use collective_types::roster::Roster;
+use collective_types::roster::{Roster, Timing};
 use collective_types::subnet::Subnet;
 use collective_types::time::Instant;
 
@@ -61,11 +61,13 @@ pub struct Intent {
     pub ideal_voters: Option<usize>,
     /// Whether this member may be given a vote.
     pub volunteer: bool,
+    /// The timing that the configuration sets, if any. The core only reports when the roster has another one.
+    pub timing: Option<Timing>,
 }
 
 impl Default for Intent {
     fn default() -> Self {
-        Self { ideal_voters: None, volunteer: true }
+        Self { ideal_voters: None, volunteer: true, timing: None }
     }
 }
 

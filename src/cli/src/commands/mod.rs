@@ -22,5 +22,6 @@ pub(crate) mod renaming;
 pub(crate) mod reserve;
 pub(crate) mod rights;
 pub(crate) mod run;
+pub(crate) mod timing;
 pub(crate) mod watch;
 pub(crate) mod what_if;

@@ -105,7 +105,8 @@ impl Ownership {
         let of_node = by_node.entry(node.clone()).or_default();
         if of_node.wanted.is_empty() && of_node.running.values().all(|running| running.until.is_none()) {
             let given = attributes::effective(&data.documents, node, SERVICE_TIMEOUT);
-            let wait = given.and_then(|given| schema::time(given.value)).unwrap_or(cx.roster.timing.lease() / 2);
+            let wait =
+                given.and_then(|given| schema::time(given.value)).unwrap_or(cx.roster.longest_timing().stop_time());
             // R15: the former manager may only begin to stop them now.
             of_node.free_at = *last_takeover + SERVICES_STOP_FIRST.prefers(wait, || Duration::ZERO);
         }

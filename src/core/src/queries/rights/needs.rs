@@ -115,6 +115,7 @@ impl Held<'_> {
             | Request::Leave
             | Request::Delete { .. }
             | Request::SetRole { .. }
+            | Request::SetTiming { .. }
             | Request::RenameMember { .. }
             | Request::SetAddresses { .. }
             | Request::Drain { .. }
