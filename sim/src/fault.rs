@@ -5,6 +5,7 @@ pub(crate) mod plan;
 
 use std::fmt;
 
+use collective_config::Profile;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use toml::Value;
 
@@ -135,6 +136,12 @@ pub(crate) enum Kind {
     },
     /// The member is restarted as the next release, and as today's release when the fault ends.
     Upgrade(#[serde(with = "As::<Member>")] usize),
+    /// An administrator changes the timing of the collective through the member. The request may fail.
+    Timing {
+        #[serde(with = "As::<Member>")]
+        via: usize,
+        profile: Profile,
+    },
 }
 
 /// The state of a machine's disk after a power cut.
@@ -185,7 +192,7 @@ impl Fate {
 pub(crate) fn words() -> impl Iterator<Item = &'static str> {
     "split isolate bridge ring deaf mute one-way link flap jam stall loss delay jitter reorder duplicate corrupt crash \
      power power-torn power-wiped power-stale stop pause freeze slow-cpu slow-disk disk-full fsync-error wall-clock \
-     restore clone rotate join-crash bandwidth mtu upgrade"
+     restore clone rotate join-crash bandwidth mtu upgrade timing"
         .split(' ')
 }
 
@@ -368,7 +375,7 @@ impl TryFrom<Written> for Fault {
         let until = match (length, forever, &kind) {
             (Some(_), true, _) => return Err("a fault is either `for` some time or `forever`".to_owned()),
             (Some(length), false, _) => Some(at + length),
-            (None, false, Kind::Rotate(_)) => Some(at),
+            (None, false, Kind::Rotate(_) | Kind::Timing { .. }) => Some(at),
             (None, false, _) => return Err("[[fault]] needs `for`, or `forever = true`".to_owned()),
             (None, true, Kind::Jam(..)) => return Err("a jam must end; a `link` can stay cut".to_owned()),
             (None, true, Kind::Stall(_)) => return Err("a stall must end; a `split` can stay".to_owned()),
@@ -465,6 +472,7 @@ impl fmt::Display for Kind {
             }
             Self::Restore { member, age_ms } => write!(f, " m{member}, {} old", tell_duration(age_ms * MS)),
             Self::Clone { member, on } => write!(f, " m{member} on m{on}"),
+            Self::Timing { via, profile } => write!(f, " {profile} via m{via}"),
             Self::Bandwidth(kbit) => write!(f, " {kbit} kbit/s"),
             Self::Mtu(bytes) => write!(f, " {bytes} bytes"),
             Self::JoinCrash { joiner, via, step } => write!(f, " of m{via}, letting m{joiner} in, at step {step}"),

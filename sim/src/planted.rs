@@ -128,7 +128,7 @@ pub(crate) fn of_name(name: &str) -> anyhow::Result<Scenario> {
 /// Scenarios for bugs that random faults find too rarely.
 const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
-    "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken"
+    "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease"
 };
 
 /// All bugs, and how to find each. `collective-sim selftest` tests them.
@@ -157,6 +157,8 @@ const TABLE: &[Find] = &[
     Find::new(Bug::VotesLeaveWritesBehind, "votes-and-writes", 0..10, 0),
     Find::new(Bug::LaterWriteHidden, "later-write-counts", 0..10, 1),
     Find::new(Bug::ServicesOverlap, "services", 0..10, 0),
+    Find::new(Bug::ShortWaitsAtOnce, "shortened-lease", 0..10, 0),
+    Find::new(Bug::FormerTimingDroppedEarly, "shortened-lease", 0..10, 0),
     Find::new(Bug::ReservationUnheard, "reservations", 0..10, 0),
     Find::new(Bug::ChangesOverlap, "reservations", 0..10, 0),
     Find::new(Bug::AckedOnOneDisk, "random", 0..10, 0),

@@ -226,7 +226,20 @@ impl Scenario {
 
     /// Returns the profile with this timing, which is all that a daemon can be configured with.
     pub(crate) fn profile(&self) -> Option<Profile> {
-        [Profile::Local, Profile::Lan, Profile::Wan].into_iter().find(|profile| profile.timing() == self.timing())
+        Profile::of(self.timing())
+    }
+
+    /// Returns the length of the longest lease that a run can have, in milliseconds.
+    fn longest_lease_ms(&self) -> u32 {
+        let of_steps = self.steps.iter().flat_map(|step| &step.act).filter_map(|act| match act.what {
+            What::Timing { profile } => Some(profile),
+            _ => None,
+        });
+        let of_faults = self.faults.iter().filter_map(|fault| match fault.kind {
+            crate::fault::Kind::Timing { profile, .. } => Some(profile),
+            _ => None,
+        });
+        of_steps.chain(of_faults).map(|profile| profile.timing().lease_ms).fold(self.timing().lease_ms, u32::max)
     }
 
     /// Returns the nodes, each with its candidates.
@@ -274,7 +287,7 @@ impl Scenario {
         let first = expanded.faults.len() as u64;
         // With missing connections, the members without permanent faults might not be able to form a quorum.
         let random = Random { forever: random.forever && self.mesh.unlinked.is_empty(), ..random.clone() };
-        let drawn = plan(Mix::new(seed), self.joined(), self.workload.window_ms, &random);
+        let drawn = plan(Mix::new(seed), self.joined(), self.workload.window_ms, &random, self.profile());
         // A clone needs a machine to run on.
         let is_clone = |fault: &Fault| matches!(fault.kind, crate::fault::Kind::Clone { .. });
         if drawn.iter().any(is_clone) {
@@ -333,7 +346,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "topology-redundant-hierarchy" "topology-segmented" "deaf-forever" "flapping" "jam" "votes-and-writes"
     "two-networks" "rough-network" "narrow-lines" "mtu-black-hole" "burnt-site" "two-part" "backup-takes-tokens" "cold-start" "thousands-power-cut" "thousands-one-by-one"
     "clean-stop" "rolling-upgrade" "pause" "slow-cpu" "wall-clock" "vm-freeze" "slow-disks" "torn-write" "disk-full"
-    "disk-full-manager" "reservations" "services"
+    "disk-full-manager" "reservations" "services" "timing-change"
     "fsync-error" "disk-lost" "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands"
@@ -363,7 +376,7 @@ impl Head {
             trace: FORMAT,
             scenario: scenario.name.clone(),
             seed,
-            lease: f64::from(scenario.timing().lease_ms) / 1e3,
+            lease: f64::from(scenario.expanded(seed).longest_lease_ms()) / 1e3,
             margin: f64::from(scenario.timing().margin_permille) / 1e3,
             drift: 0.025,
             members: (0..scenario.machines()).map(name).collect(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::{ErrorCode, Request, Response, Target, Wait};
+use collective_config::Profile;
 use collective_db::Requester;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Role;
@@ -58,6 +59,13 @@ pub(crate) enum Check {
         of: Vec<usize>,
         #[serde(with = "As::<Within<0, 1_000>>")]
         count: usize,
+    },
+    /// According to each member's roster, the longest lease that may be in use has this length.
+    LongestLease {
+        #[serde(with = "As::<Group>")]
+        of: Vec<usize>,
+        #[serde(rename = "is", with = "As::<Ms>")]
+        lease_ms: u64,
     },
     Managers(Managers),
     /// Each observation was made that often since the run began.
@@ -163,6 +171,10 @@ pub(crate) enum What {
         #[serde(with = "As::<Member>")]
         member: usize,
         role: Role,
+    },
+    /// Changes the timing of the collective.
+    Timing {
+        profile: Profile,
     },
     Move {
         node: String,
@@ -289,6 +301,7 @@ impl What {
             }
             Self::Leave {} => Request::Leave,
             Self::Role { member, role } => Request::SetRole { member: named(*member)?, role: *role },
+            Self::Timing { profile } => set_timing(*profile),
             Self::Move { node, to } => Request::Move { nodes: node.clone(), to: named(*to)?, dry_run: false },
             Self::Drain { member, drain } => Request::Drain { member: named(*member)?, drain: *drain, now: false },
             Self::Run { nodes } => run_action(nodes),
@@ -341,6 +354,11 @@ pub(crate) fn named(members: &[usize]) -> String {
 pub(crate) fn define(node: &str, candidates: &str) -> Request {
     let assignments = vec![format!("collective.managercandidates={candidates}")];
     Request::DefineNodes { nodes: node.to_owned(), assignments }
+}
+
+/// Returns a request that changes the timing.
+pub(crate) fn set_timing(profile: Profile) -> Request {
+    Request::SetTiming { profile: profile.to_string(), force: false }
 }
 
 /// Returns a request that defines groups.

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use collective_config::Profile;
 use serde::{Deserialize, Serialize};
 
-use super::{Drawn, FORBIDDEN, Fate, Fault, Kind, SECOND, words};
+use super::{Drawn, FORBIDDEN, Fate, Fault, Kind, MS, SECOND, words};
 use crate::mix::{Mix, Purpose};
 use crate::notation::form::As;
 use crate::notation::values::Counts;
@@ -14,6 +15,9 @@ const BEFORE_CLONE: u64 = 3 * SECOND;
 /// How long after the end of a clone no other fault may be active: until the original, which was refused votes, is
 /// reinstalled.
 const AFTER_CLONE: u64 = 8 * SECOND;
+
+/// The kind of fault that [`timing_changes`] draws.
+const TIMING: &str = "timing";
 
 /// The length of the window for which the usual number of random faults is meant, in milliseconds.
 const USUAL_WINDOW_MS: u64 = 60_000;
@@ -47,13 +51,11 @@ impl Default for Random {
 /// more faults.
 ///
 /// In one run of three, some faults are permanent, on less than half of the members. The others must work without these
-/// members.
-pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random) -> Vec<Fault> {
+/// members. `profile` is the scenario's timing profile; a custom timing is never changed.
+pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, profile: Option<Profile>) -> Vec<Fault> {
     let mix = mix.fork(Purpose::Faults, 0);
-    let allowed = random.kinds.iter().filter(|kind| **kind != FORBIDDEN);
-    // Swarm testing: each seed enables its own subset of the kinds, so that rare combinations are not diluted.
-    let draws = |kind: &&&str| !random.swarm || mix.chance(Purpose::Faults, 100 + index_of(kind), 450);
-    let enabled: Vec<&str> = allowed.filter(draws).copied().collect();
+    let allowed = random.kinds.iter().copied().filter(|kind| ![FORBIDDEN, TIMING].contains(kind));
+    let enabled: Vec<&str> = allowed.filter(|kind| is_enabled(mix, random, kind)).collect();
     let (least, most) = random.count;
     let times = (window_ms / USUAL_WINDOW_MS).max(1);
     let count = mix.range(Purpose::Faults, 1, least * times, most * times);
@@ -99,7 +101,51 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random) ->
             faults.push(Fault::forever(window_ms * 7 / 8, kind));
         }
     }
-    numbered(survivable(undisturbed(faults), members))
+    let mut faults = survivable(undisturbed(faults), members);
+    if let Some(usual) = profile {
+        faults.extend(timing_changes(mix, members, window_ms, random, usual, &faults));
+    }
+    numbered(faults)
+}
+
+/// Swarm testing: each seed enables its own subset of the kinds, so that rare combinations are not diluted.
+fn is_enabled(mix: Mix, random: &Random, kind: &str) -> bool {
+    random.kinds.contains(&kind) && (!random.swarm || mix.chance(Purpose::Faults, 100 + index_of(kind), 450))
+}
+
+/// Draws changes of the timing to add to a plan: twice a minute to a profile with a longer lease, and back to `usual`.
+///
+/// The scenario's network may be too slow for a shorter lease than its own. Runs with a clone get no changes, because
+/// the undisturbed time around it is too short for longer leases.
+fn timing_changes(
+    mix: Mix,
+    members: usize,
+    window_ms: u64,
+    random: &Random,
+    usual: Profile,
+    planned: &[Fault],
+) -> Vec<Fault> {
+    let longer: Vec<_> =
+        [Profile::Lan, Profile::Wan].into_iter().filter(|it| it.timing().lease() > usual.timing().lease()).collect();
+    let has_clone = planned.iter().any(|fault| matches!(fault.kind, Kind::Clone { .. }));
+    if longer.is_empty() || has_clone || !is_enabled(mix, random, TIMING) {
+        return Vec::new();
+    }
+    let mut changes = Vec::new();
+    for number in 0..2 * (window_ms / USUAL_WINDOW_MS).max(1) {
+        let mix = mix.fork(Purpose::Faults, 9_000 + number);
+        let pick = |index, count: usize| mix.bits(Purpose::Faults, index) as usize % count;
+        // A shorter lease is most dangerous just after a fault has begun, while its victim still holds a long one.
+        let back_ms = match planned.get(pick(0, planned.len() * 2 + 1)) {
+            Some(fault) => fault.at / MS + mix.range(Purpose::Faults, 1, 0, 500),
+            None => mix.range(Purpose::Faults, 1, 0, window_ms * 3 / 4),
+        };
+        let at_ms = back_ms.saturating_sub(mix.range(Purpose::Faults, 2, 10, 10_000));
+        let profile = longer[pick(3, longer.len())];
+        changes.push(Fault::new(at_ms, 0, Kind::Timing { via: pick(4, members), profile }));
+        changes.push(Fault::new(back_ms, 0, Kind::Timing { via: pick(5, members), profile: usual }));
+    }
+    changes
 }
 
 /// Removes other faults around a clone. Two processes with one identity break an assumption, because both vote. The
@@ -225,10 +271,10 @@ mod tests {
     #[test]
     fn what_stays_broken_for_ever_leaves_a_majority() {
         for seed in 0..300 {
-            for fault in plan(Mix::new(seed), 5, 60_000, &Random::default()) {
-                assert!(fault.until.is_none_or(|until| until > fault.at));
+            for fault in plan(Mix::new(seed), 5, 60_000, &Random::default(), Some(Profile::Lan)) {
+                assert!(fault.until.is_none_or(|until| until >= fault.at));
             }
-            let forever = plan(Mix::new(seed), 5, 60_000, &Random::default())
+            let forever = plan(Mix::new(seed), 5, 60_000, &Random::default(), Some(Profile::Lan))
                 .iter()
                 .filter(|fault| fault.until.is_none())
                 .count();
@@ -240,7 +286,7 @@ mod tests {
     fn nothing_else_goes_wrong_around_a_clone() {
         let mut clones = 0;
         for seed in 0..300 {
-            let faults = plan(Mix::new(seed), 5, 600_000, &Random::default());
+            let faults = plan(Mix::new(seed), 5, 600_000, &Random::default(), Some(Profile::Lan));
             for clone in faults.iter().filter(|fault| matches!(fault.kind, Kind::Clone { .. })) {
                 clones += 1;
                 let until = clone.until.expect("no clone stays") + AFTER_CLONE;
@@ -256,7 +302,7 @@ mod tests {
     #[test]
     fn every_kind_comes_up() {
         let seen: BTreeSet<_> = (0..300)
-            .flat_map(|seed| plan(Mix::new(seed), 5, 60_000, &Random::default()))
+            .flat_map(|seed| plan(Mix::new(seed), 5, 60_000, &Random::default(), Some(Profile::Lan)))
             .map(|fault| fault.kind.word())
             .collect();
         assert_eq!(seen.len(), words().count() - 1, "all but the frozen machine: {seen:?}");

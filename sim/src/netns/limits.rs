@@ -9,7 +9,7 @@ use crate::scenario::Scenario;
 use crate::step::What;
 
 /// The faults that need a simulated network, disk or clock, each with the reason.
-const MISSING: [(&str, &str); 9] = [
+const MISSING: [(&str, &str); 10] = [
     ("stall", "what a packet carries is encrypted, so the switch cannot tell documents from leases"),
     ("power-torn", "a killed process loses nothing that the kernel holds"),
     ("freeze", "the machine's own clock cannot be made to stand still"),
@@ -18,6 +18,7 @@ const MISSING: [(&str, &str); 9] = [
     ("slow-disk", "the disk is the one of this machine"),
     ("disk-full", "the disk is the one of this machine"),
     ("fsync-error", "the disk is the one of this machine"),
+    ("timing", "its checks assume a constant lease length"),
     ("join-crash", "the steps of a join are not seen from outside"),
 ];
 
@@ -96,6 +97,9 @@ pub(super) fn at_this_level(scenario: &Scenario, seed: u64, text: &str) -> anyho
             "{}level netns lets in one after the other; the other levels let in all at once",
             place(text, "invite-all")
         );
+    }
+    if asks(|what| matches!(what, What::Timing { .. })) {
+        bail!("{}level netns assumes a constant lease length; the other levels do not", place(text, "timing"));
     }
     if scenario.profile().is_none() {
         let key = if text.contains("lease") { "lease" } else { "margin" };

@@ -42,9 +42,10 @@ impl SimJobs {
     fn stop_at(&self, until: Instant, is_meant: impl Fn(JobId, &NodeName) -> bool) {
         let state = &mut *self.cluster.lock();
         let now = state.sites[self.member].clock.now(state.time()).boot;
+        let lease_ms = state.run.lease_ms(self.member);
         for (id, number) in &self.served {
             if let Some(served) = state.run.services.get_mut(number).filter(|served| is_meant(*id, &served.node)) {
-                served.stop_at(until, now);
+                served.stop_at(until, now, lease_ms);
             }
         }
     }

@@ -4,11 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use collective_api::{Request, Response};
+use collective_config::Profile;
 use tokio::task::JoinHandle;
 
 use super::{Platform, Runner, View};
 use crate::fault::{Fate, Fault, Kind, MS, SECOND};
 use crate::site::Death;
+use crate::step::set_timing;
 use crate::trace::Seen;
 
 /// How long a daemon may take to stop, in seconds.
@@ -86,6 +88,7 @@ impl<P: Platform> Runner<P> {
             Kind::DiskFull(member) | Kind::FsyncError(member) => self.update_disk(*member),
             Kind::WallClock { member, by_ms } => self.set_wall_clock(*member, *by_ms),
             Kind::Rotate(member) => self.rotate(*member),
+            Kind::Timing { via, profile } => self.change_timing(*via, *profile),
             Kind::Clone { member, on } => self.start_clone(*member, *on, number),
             Kind::JoinCrash { joiner, via, step } => {
                 self.reinstall(*joiner);
@@ -169,6 +172,12 @@ impl<P: Platform> Runner<P> {
                 runner.lock().count("key switched");
             }
         });
+    }
+
+    /// Asks a member to change the timing.
+    fn change_timing(&self, via: usize, profile: Profile) {
+        let runner = self.clone();
+        tokio::spawn(async move { runner.request(via, set_timing(profile), P::DECIDED_WITHIN).await });
     }
 
     pub(crate) fn bring_down(&self, members: &[usize], death: Death) {

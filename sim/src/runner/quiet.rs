@@ -49,7 +49,7 @@ impl Run {
     /// `now` reads the clock of each member.
     pub(super) fn ask_for_truth(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
         let parts = core.parts();
-        let timing = parts.roster().timing;
+        let timing = parts.roster().longest_timing();
         if std::mem::take(&mut self.quiet.is_disturbed) {
             self.quiet.told.clear();
             self.quiet.doubtful.clear();

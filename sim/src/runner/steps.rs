@@ -95,7 +95,7 @@ impl<P: Platform> Runner<P> {
             What::Renumber { told } => return self.renumber_all(via, &told).await,
             What::Recover { keep } => return self.go_on_with(via, &named(&keep)).await,
             What::Foresee { lose } => return self.foresee(via, &lose).await,
-            What::Delete { .. } | What::Leave {} | What::Role { .. } => P::DECIDED_WITHIN,
+            What::Delete { .. } | What::Leave {} | What::Role { .. } | What::Timing { .. } => P::DECIDED_WITHIN,
             _ => WITHIN,
         };
         let command = {

@@ -210,6 +210,11 @@ pub(crate) trait View: DerefMut<Target = Run> {
             Check::Voters { of, count } => {
                 each(of, &|at| self.voters_at(at) == *count, "sees another number of voters")
             }
+            Check::LongestLease { of, lease_ms } => {
+                let longest =
+                    |at: usize| self.watched[at].roster.as_ref().map(|roster| roster.longest_timing().lease_ms);
+                each(of, &|at| longest(at).map(u64::from) == Some(*lease_ms), "has another longest lease")
+            }
             Check::ManagedBy(members) => self.managed_by(members),
             Check::Down(members) => {
                 let others = (0..self.members()).filter(|at| !members.contains(at));

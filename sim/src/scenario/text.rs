@@ -27,8 +27,20 @@ const OF_FAULT: [&str; 7] = ["number", "at", "for", "forever", "disk", "age", "n
 const OF_STEP: [&str; 3] = ["at", "within", "for"];
 const OF_ACT: [&str; 3] = ["via", "answer", "within"];
 /// The checks of a step. For an unknown key, serde only lists the requests.
-const CHECKS: [&str; 11] =
-    ["quorate", "locked", "seated", "opens", "idle", "managing", "managed-by", "down", "voters", "managers", "seen"];
+const CHECKS: [&str; 12] = [
+    "quorate",
+    "locked",
+    "seated",
+    "opens",
+    "idle",
+    "managing",
+    "managed-by",
+    "down",
+    "voters",
+    "longest-lease",
+    "managers",
+    "seen",
+];
 /// The order in which keys are written. All others follow.
 const ORDER: [&str; 14] = [
     "name", "about", "number", "at", "within", "for", "case", "mesh", "net", "disk", "clock", "workload", "random",

@@ -62,7 +62,8 @@ impl World {
     pub(super) fn stop_services(&mut self, at: usize, node: Option<&NodeName>) {
         let now = self.sites[at].now(self.time).boot;
         let is_meant = |served: &&mut Served| served.member == at && node.is_none_or(|node| served.node == *node);
-        self.run.services.values_mut().filter(is_meant).for_each(|served| served.stop_at(now, now));
+        let lease_ms = self.run.lease_ms(at);
+        self.run.services.values_mut().filter(is_meant).for_each(|served| served.stop_at(now, now, lease_ms));
     }
 
     /// Does what concerns the member itself. All actions here change machines, so each needs a receipt.
@@ -80,8 +81,9 @@ impl World {
 
     /// Changes the deadline of an action, because the core renewed or gave up its lease.
     pub(super) fn extend_job(&mut self, at: usize, id: JobId, until: Instant) {
+        let lease_ms = self.run.lease_ms(at);
         if let Some(served) = self.jobs.get(&(at, id)).and_then(|number| self.run.services.get_mut(number)) {
-            return served.stop_at(until, self.sites[at].now(self.time).boot);
+            return served.stop_at(until, self.sites[at].now(self.time).boot, lease_ms);
         }
         let action = self.jobs.get(&(at, id)).and_then(|number| self.run.actions.get_mut(number));
         action.into_iter().for_each(|action| action.until = until);
