@@ -44,6 +44,7 @@ mod site;
 mod states;
 mod streams;
 mod templates;
+mod timing;
 mod tolerance;
 mod tools;
 mod watch;

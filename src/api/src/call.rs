@@ -135,6 +135,7 @@ calls! {
         Leave,
         Delete { member: MemberName, force: bool, dry_run: bool },
         SetRole { member: MemberName, role: Role },
+        SetTiming { profile: String, force: bool },
         RenameMember { member: MemberName, to: MemberName },
         SetAddresses { member: MemberName, addresses: Vec<String> },
         Drain { member: MemberName, drain: bool, now: bool },

@@ -84,6 +84,7 @@ impl Request {
             Self::Leave => Row("leave", Seat, Command(Skip), Admin),
             Self::Delete { .. } => Row("delete", Seat, Command(Skip), Admin),
             Self::SetRole { .. } => Row("set-role", Seat, Command(Skip), Admin),
+            Self::SetTiming { .. } => Row("set-timing", Seat, Command(Skip), Admin),
             Self::RenameMember { .. } => Row("rename-member", Seat, Command(Skip), Admin),
             Self::SetAddresses { .. } => Row("set-addresses", Nothing, Command(Skip), Admin),
             Self::Drain { .. } => Row("drain", Seat, Command(Wait), Admin),

@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 use super::commands::{
     action, address, attrib, backup, claim, config, console, delete, drain, events, r#gen, gencert, group, hardware,
     help, hooks, invite, invites, join, log, managers, may_deploy, members, monitor, r#move, node, ping, quorum, range,
-    rebalance, release, rename, reserve, rights, role, run, status, undrain, view, voters, wait, what_if,
+    rebalance, release, rename, reserve, rights, role, run, status, timing, undrain, view, voters, wait, what_if,
 };
 use super::offline::{DemoArgs, InitArgs, RecoverArgs};
 use super::options::Global;
@@ -70,6 +70,8 @@ pub(super) enum Command {
     Address(address::AddressArgs),
     /// Show the voters, or change how many there are
     Voters(voters::VotersArgs),
+    /// Show the timing profile of the collective, or change it
+    Timing(timing::TimingArgs),
     /// Make a member hand over its nodes and take no new ones; waits for the actions under way there
     Drain(drain::DrainArgs),
     /// Let a drained member take nodes again

@@ -48,8 +48,8 @@ use self::commands::hooks::HooksAction;
 use self::commands::{
     action, address, attrib, check, claim, config, console, delete, drain, events, r#gen, gencert, group, hardware,
     help, hooks, init, invite, invites, jobs, join, leave, log, managers, may_deploy, members, monitor, r#move, node,
-    ping, quorum, range, rebalance, recover, release, rename, reserve, rights, role, run, show, status, undrain, view,
-    voters, wait, what_if,
+    ping, quorum, range, rebalance, recover, release, rename, reserve, rights, role, run, show, status, timing,
+    undrain, view, voters, wait, what_if,
 };
 use self::context::{Context, refuse};
 use self::options::Format;
@@ -221,6 +221,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Rename(args) => rename::run(cx, args),
         Command::Address(args) => address::run(cx, args),
         Command::Voters(args) => voters::run(cx, args),
+        Command::Timing(args) => timing::run(cx, &args),
         Command::Drain(args) => drain::run(cx, args),
         Command::Undrain(args) => undrain::run(cx, args),
         Command::Attrib(args) => attrib::run(cx, args),

@@ -11,8 +11,8 @@ use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 /// How long another member may take with an answer that only adds to what is shown.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a member may take to store a committed roster, and how often this is checked.
-const STORED_WITHIN: Duration = Duration::from_secs(5);
-const STORED_INTERVAL: Duration = Duration::from_millis(10);
+pub(crate) const STORED_WITHIN: Duration = Duration::from_secs(5);
+pub(crate) const STORED_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Returns the name of this member.
 pub(crate) fn own_name(cx: &mut Context<'_, '_>) -> Result<MemberName, Failure> {

@@ -2,6 +2,7 @@
 
 use collective_api::{Done, ErrorCode, Request, Response};
 
+use super::timing;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member};
 use crate::offline::InitArgs;
 
@@ -14,6 +15,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: InitArgs) -> Result<u8, Failur
             let done = Done::try_from((cx.offline.init)(args, cx.environment))?;
             cx.print_change(&Response::Done(done))
         }
-        answer => cx.print_change(&answer?),
+        answer => {
+            let code = cx.print_change(&answer?)?;
+            if let Some(profile) = args.profile {
+                let in_force = timing::profile_in_force(cx);
+                timing::warn_if_differs(cx, profile, "--profile", in_force)?;
+            }
+            Ok(code)
+        }
     }
 }

@@ -45,6 +45,7 @@ pub(crate) mod role;
 pub(crate) mod run;
 pub(crate) mod show;
 pub(crate) mod status;
+pub(crate) mod timing;
 pub(crate) mod undrain;
 pub(crate) mod view;
 pub(crate) mod voters;
