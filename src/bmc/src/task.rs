@@ -54,7 +54,7 @@ impl Task {
         Ok(match words {
             // Confluent's command has the short words, too.
             ["power"] => Self::Status,
-            ["power", word] if POWER_QUERIES.contains(&word) => Self::Status,
+            ["power", word] if POWER_QUERIES.contains(word) => Self::Status,
             ["power", "on"] => Self::Switch(Power::On),
             ["power", "off"] => Self::Switch(Power::Off),
             ["power", "shutdown" | "soft" | "softoff"] => Self::Switch(Power::ShutDown),

@@ -52,7 +52,7 @@ pub(super) struct InventoryBuilder {
 }
 
 impl InventoryBuilder {
-    /// Creates an intake for a file.
+    /// Creates a builder for a file.
     pub(super) fn new(reading: Reading) -> Self {
         Self { reading, ..Self::default() }
     }

@@ -126,7 +126,7 @@ fn take_attributes(
         let text = |part: &str| tree.get(part).and_then(|tree| tree.text()).map(|text| text.into_owned());
         let is_redacted = tree.text().is_some_and(|text| text == REDACTED);
         if schema::is_sealed(name) || is_redacted || SECRET_PARTS.iter().any(|part| tree.get(part).is_some()) {
-            match secret(name, tree, key, intake.reading.is_restore()) {
+            match secret(name, tree, key, builder.reading.is_restore()) {
                 // An empty value hides those of the groups. There is nothing to seal.
                 Ok(value) if value.is_empty() => builder.set(owner, name, Some(name), "", place),
                 Ok(value) => builder.keep_secret(owner, name, Some(name), &value, &place),

@@ -24,15 +24,14 @@ fn is_there(part: &Document<'_>) -> bool {
 pub(super) fn read<'a>(tree: &'a Tree, system: System<'a>) -> Inventory {
     let own = system.document;
     let mut inventory = label(&own);
-    if inventory.serial.is_none() || inventory.model.is_none() || inventory.manufacturer.is_none() {
-        if let Some(housing) = housing(tree, system).map(|chassis| label(&chassis)) {
-            if inventory.serial.is_none() {
-                inventory.part_number = inventory.part_number.or(housing.part_number);
-                inventory.serial = housing.serial;
-            }
-            inventory.manufacturer = inventory.manufacturer.or(housing.manufacturer);
-            inventory.model = inventory.model.or(housing.model);
+    let is_incomplete = inventory.serial.is_none() || inventory.model.is_none() || inventory.manufacturer.is_none();
+    if is_incomplete && let Some(housing) = housing(tree, system).map(|chassis| label(&chassis)) {
+        if inventory.serial.is_none() {
+            inventory.part_number = inventory.part_number.or(housing.part_number);
+            inventory.serial = housing.serial;
         }
+        inventory.manufacturer = inventory.manufacturer.or(housing.manufacturer);
+        inventory.model = inventory.model.or(housing.model);
     }
     inventory.uuid = own.text("/UUID").and_then(Uuid::parse);
     inventory.bmc = family::managers(tree, system).first().and_then(|manager| firmware(tree, *manager));
@@ -79,7 +78,8 @@ fn housing<'a>(tree: &'a Tree, system: System<'a>) -> Option<Document<'a>> {
             || is_linked(*chassis)
             || chassis.id() == system.document.id()
             || all.iter().any(|inner| is_linked(*inner) && family::is_in(*inner, *chassis));
-        is_whole && !is_bmc_board && !is_of_board && !(is_shared && system.has_neighbours())
+        let is_of_several = is_shared && system.has_neighbours();
+        is_whole && !is_bmc_board && !is_of_board && !is_of_several
     })
 }
 

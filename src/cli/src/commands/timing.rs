@@ -11,7 +11,8 @@ use serde::Serialize;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::table;
-use crate::membership::{EPOCH_TIMEOUT, STORED_INTERVAL, STORED_WITHIN};
+use crate::membership::{STORED_INTERVAL, STORED_WITHIN};
+use crate::timeouts::EPOCH_TIMEOUT;
 
 /// How long commands that also work without a daemon wait for it to report the timing.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);

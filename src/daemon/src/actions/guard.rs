@@ -196,7 +196,9 @@ pub fn keep_watch(daemon: u32) {
             }
         }
         let now = clock::now();
-        kill(watched.jobs.extract_if(.., |_, job| now + KILL_BEFORE >= job.deadline));
+        let is_late = |job: &Watched| now + KILL_BEFORE >= job.deadline;
+        let late: Vec<_> = watched.jobs.iter().filter(|(_, job)| is_late(job)).map(|(id, _)| id.clone()).collect();
+        kill(late.iter().filter_map(|id| watched.jobs.remove_entry(id)));
         watched.services.retain(|file, deadline| {
             let is_late = now >= *deadline + STOP_AFTER;
             stopping

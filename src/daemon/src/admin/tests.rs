@@ -40,8 +40,7 @@ impl Handler for Fake {
             Request::Managers { why: true, .. } => Refusal::new(ErrorCode::NotFound, "asked why", "").into(),
             Request::Managers { .. } => Response::Managers(Managers::default()),
             Request::Events { after, kinds, .. } => {
-                let seq = after.unwrap_or(0) + 1;
-                let event = LoggedEvent {
+                let event = |seq| LoggedEvent {
                     change: None,
                     seen_by: None,
                     schema: EventSchema::V1,
@@ -54,7 +53,7 @@ impl Handler for Fake {
                     message: "it happened".to_owned(),
                 };
                 // Two events, then no more.
-                let events = if seq <= 2 { vec![event] } else { Vec::new() };
+                let events = (after.unwrap_or(0) + 1..=2).map(event).collect();
                 Response::Events(Events { events, ..Events::default() })
             }
             Request::Import(Import { document, .. }) => {

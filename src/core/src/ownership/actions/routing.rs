@@ -170,7 +170,7 @@ impl Actions {
                 self.on_results(cx, batch, asked, results);
             }
             Some(Arrived::Last(RemoteBatch { batch, nodes, .. }, results)) => {
-                self.on_results(cx, batch, nodes, results)
+                self.on_results(cx, batch, nodes, results);
             }
             None => {
                 self.on_keeping_response(cx, from, response);

@@ -53,13 +53,22 @@ impl ReadSnapshot {
     }
 }
 
+/// The nodes that one monitor found in the same state.
+#[derive(Default)]
+struct SameState {
+    since: Option<String>,
+    nodes: Vec<NodeName>,
+    details: Vec<String>,
+    paused: usize,
+}
+
 fn summary(machines: Vec<MachineStatus>) -> MachineSummary {
-    let mut states: BTreeMap<_, (Option<String>, Vec<NodeName>, Vec<String>, usize)> = BTreeMap::new();
+    let mut states: BTreeMap<_, SameState> = BTreeMap::new();
     let mut reserved: BTreeMap<Reservation, Vec<NodeName>> = BTreeMap::new();
     for machine in machines {
         let is_on = |(monitor, _): &(String, _)| machine.monitors.get(monitor) != Some(&0);
         for (monitor, KnownState { state, since, detail }) in machine.states.into_iter().filter(is_on) {
-            let (latest, nodes, details, paused) =
+            let SameState { since: latest, nodes, details, paused } =
                 states.entry((monitor, machine.manager.is_none(), state)).or_default();
             *latest = since.max(latest.take());
             nodes.push(machine.node.clone());
@@ -71,7 +80,7 @@ fn summary(machines: Vec<MachineStatus>) -> MachineSummary {
         machine.reserved.into_iter().for_each(|one| reserved.entry(one).or_default().push(machine.node.clone()));
     }
     let in_state =
-        |((monitor, is_unwatched, state), (since, nodes, details, paused)): ((_, bool, _), (_, Vec<_>, _, _))| {
+        |((monitor, is_unwatched, state), SameState { since, nodes, details, paused }): ((_, bool, _), _)| {
             NodesInState {
                 monitor,
                 state,
