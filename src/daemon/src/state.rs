@@ -1,4 +1,5 @@
-//! Opens and locks the member's storage, initializes it on the first start, and loads the state for a session.
+//! Opens and locks the member's storage, founds a collective on the first start, reloads or replaces the state at each
+//! restart or join, and rotates the member's key.
 
 mod loss;
 

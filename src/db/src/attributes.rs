@@ -1,5 +1,5 @@
-//! Implements the attribute `Source` trait of `collective-nodes` for the database. It exposes the visible attributes
-//! and hides internal keys.
+//! Implements the `Source` trait of `collective-nodes` for the database: the values of existing nodes and groups,
+//! including the internal keys.
 
 use collective_nodes::attributes::{self, CollectedRow, Rows, Source, collected_rows};
 use collective_types::name::{GroupName, NodeName};

@@ -106,7 +106,7 @@ pub(crate) struct RunArgs {
     #[arg(long)]
     list: bool,
     #[command(flatten)]
-    manner: RunOptions,
+    run_options: RunOptions,
     /// Which nodes
     #[arg(required_unless_present = "list")]
     noderange: Option<String>,
@@ -120,7 +120,7 @@ pub(crate) struct RunArgs {
 
 /// Runs an action. The exit code distinguishes a failed action from one that could not run.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure> {
-    let RunArgs { list, manner, noderange, action, arguments } = args;
+    let RunArgs { list, run_options, noderange, action, arguments } = args;
     if !may_be_sent(cx, "run", &arguments)? {
         return Ok(0);
     }
@@ -129,7 +129,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
         return list_actions(cx, nodes);
     }
     let order = Order { nodes, action: action.unwrap_or_default(), arguments };
-    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     run.meant = with_options_first(&order.nodes, &order.action, &order.arguments);
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
@@ -169,7 +169,7 @@ impl Order {
 
 /// One command that runs actions, from the question whether it may to the exit code.
 pub(crate) struct Run {
-    manner: RunOptions,
+    run_options: RunOptions,
     /// The order that the user was asked about.
     order: Order,
     /// What the user saw before the yes. No other node is hit, whatever the noderange means by then.
@@ -185,24 +185,28 @@ pub(crate) struct Run {
 
 impl Run {
     /// Asks the user if the order changes several machines, or is for too many. Returns none after a dry run.
-    pub(crate) fn allow(cx: &mut Context<'_, '_>, manner: RunOptions, order: &Order) -> Result<Option<Self>, Failure> {
-        if manner.dry_run {
+    pub(crate) fn allow(
+        cx: &mut Context<'_, '_>,
+        run_options: RunOptions,
+        order: &Order,
+    ) -> Result<Option<Self>, Failure> {
+        if run_options.dry_run {
             order.check_rights(cx)?;
             let (nodes, known) = (nodes_of(cx, &order.nodes)?, known_actions(cx));
-            let preview = Preview::of(cx, order, nodes, &known, manner.anyway)?;
-            cx.print_document(&preview, &preview.text(&manner.words_for(order)))?;
+            let preview = Preview::of(cx, order, nodes, &known, run_options.anyway)?;
+            cx.print_document(&preview, &preview.text(&run_options.words_for(order)))?;
             return Ok(None);
         }
-        let agreed = confirm::ask_first(cx, order, &manner)?;
-        let is_paced = manner.at_once.is_some() || manner.every.is_some();
+        let agreed = confirm::ask_first(cx, order, &run_options)?;
+        let is_paced = run_options.at_once.is_some() || run_options.every.is_some();
         let deadline = if is_paced { cx.timeout.map(|timeout| Instant::now() + timeout) } else { None };
         exit_on_signal(cx, order.action.clone());
         let part_of = match cx.environment.get("COLLECTIVE_NODE") {
             Some(node) if cx.environment.contains_key("COLLECTIVE_ACTION") => NodeName::new(node).ok(),
             _ => None,
         };
-        let (so_far, order) = (Progress::new(cx, manner.fold), order.clone());
-        Ok(Some(Self { manner, order, agreed, deadline, part_of, so_far, meant: None }))
+        let (so_far, order) = (Progress::new(cx, run_options.fold), order.clone());
+        Ok(Some(Self { run_options, order, agreed, deadline, part_of, so_far, meant: None }))
     }
 
     /// Returns the nodes that the user has said yes to, if this is the noderange of the question.
@@ -226,7 +230,14 @@ impl Run {
 
     fn request(&self, order: &Order, nodes: String, number: Option<u64>) -> Request {
         let (action, arguments) = (order.action.clone(), order.arguments.clone());
-        Request::Run { nodes, action, arguments, number, anyway: self.manner.anyway, part_of: self.part_of.clone() }
+        Request::Run {
+            nodes,
+            action,
+            arguments,
+            number,
+            anyway: self.run_options.anyway,
+            part_of: self.part_of.clone(),
+        }
     }
 
     /// Prints no results as they come, because the caller has yet to work on them.
@@ -238,7 +249,7 @@ impl Run {
 
     /// Has an order carried out at the user's pace, and returns a result for each node.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
-        if self.manner.at_once.is_none() && self.manner.every.is_none() {
+        if self.run_options.at_once.is_none() && self.run_options.every.is_none() {
             return self.ask_at_once(cx, order);
         }
         let orders = self.nodes(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone())));
@@ -294,13 +305,13 @@ impl Run {
     /// Prints the results and what went wrong, and returns the exit code.
     pub(crate) fn finish(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
         let rest = self.so_far.as_ref().map_or_else(|| ran.clone(), |so_far| so_far.rest(ran));
-        cx.print(&Response::Ran(rest), if self.manner.fold { Form::Folded } else { Form::Plain })?;
+        cx.print(&Response::Ran(rest), if self.run_options.fold { Form::Folded } else { Form::Plain })?;
         self.judge(cx, ran)
     }
 
     /// Prints what went wrong, and returns the exit code.
     pub(crate) fn judge(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
-        let RunOptions { fold, is_verdict, .. } = self.manner;
+        let RunOptions { fold, is_verdict, .. } = self.run_options;
         let meant = &self.meant;
         if ran.results.is_empty() {
             return Err(refuse(ErrorCode::NotFound, "no node was meant", "collective range expand NODERANGE"));

@@ -5,8 +5,8 @@
 //!   Calls::on_response <── the first chunk ─────────── Unsent::answer
 //!                 ── Continue, while chunks remain ──> Unsent::send_part
 //! ```
-//! `encoding` defines the calls. `questions` queries members about themselves. Calls that run actions on nodes are made
-//! in `ownership/actions.rs`.
+//! `encoding` defines the calls. `member_queries` queries members about themselves. Calls that run actions on nodes
+//! are made in `ownership/actions.rs`.
 
 pub(crate) mod chunks;
 pub(crate) mod encoding;

@@ -1,10 +1,10 @@
-//! Services: what hooks keep on the manager of a node, such as an address. One member has it at a time.
+//! Decides when services, such as virtual IPs, start and stop on the manager of a node. One member runs each at a time.
 //!
 //! ```text
 //!   the election names another member ─> stop ─> "stopped" is written, the node released ─> the next one starts at once
-//!   the lease ends, or the daemon     ─> stop, beside the takeover                       ─> the next one waits first
+//!   the lease ends, or the daemon     ─> stop, during the failover                       ─> the next one waits first
 //! ```
-//! A member that is cut off cannot say that it has stopped. So R15: the next manager leaves it the time for that.
+//! A partitioned member cannot report that it has stopped a service, so the next manager waits for that long (R15).
 //!
 //! A service that fails is stopped and started again. If it keeps failing, its node moves (`service_failover.rs`).
 

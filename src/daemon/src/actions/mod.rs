@@ -1,4 +1,5 @@
-//! Runs external commands for a node or an event. Each job has a fencing token, and none runs past its deadline.
+//! Runs actions, hooks and services as external commands. Those that act for a managed node get its fencing token and
+//! end by its deadline, except for the `stop` of a service.
 //!
 //! [`Hooks`] are executables that run on events, and [`Actions`] are commands that an administrator runs on nodes. Both
 //! create a [`Job`], which the [`Runner`] runs. No shell is involved: a command is an argument vector, and attribute

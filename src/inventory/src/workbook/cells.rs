@@ -1,4 +1,4 @@
-//! Formats a spreadsheet cell as the text that the spreadsheet would display.
+//! Converts a spreadsheet cell to text: numbers follow simple formats, dates are ISO 8601, and errors are empty.
 
 use calamine::{Data, ExcelDateTime};
 

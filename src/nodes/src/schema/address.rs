@@ -1,4 +1,4 @@
-//! Validates and normalizes IP addresses, host names and MAC addresses in attribute values.
+//! Validates and normalizes IP and MAC addresses in attribute values.
 //!
 //! A value that looks like an IP address must be a valid one; host names are accepted, too.
 

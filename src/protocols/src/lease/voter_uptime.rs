@@ -1,5 +1,5 @@
-//! Tracks whether a voter has restarted recently. A voter grants nothing just after it starts (R6), so the lease holder
-//! must not rely on it for a majority.
+//! A lease holder's record of one voter: when its current run was first seen, and since when it has granted without a
+//! gap. A voter grants nothing just after it starts (R6), so the holder must not rely on it for a majority.
 
 use collective_types::identity::SessionId;
 use collective_types::roster::Timing;

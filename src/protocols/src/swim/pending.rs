@@ -1,6 +1,6 @@
 //! The failure detector's outstanding probes, relayed probes and suspicions.
 //!
-//! They are indexed because with a thousand members all may be outstanding at once, and a frame must not cost a scan.
+//! They are indexed by member and by due time, because with a thousand members all may be outstanding at once.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;

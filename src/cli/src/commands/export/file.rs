@@ -1,4 +1,5 @@
-//! Writes output files atomically, and preserves who may access an existing one.
+//! Writes output files, atomically where possible. An existing file keeps its owner and permissions, unless that would
+//! expose secrets.
 
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Write};

@@ -25,13 +25,13 @@ pub(crate) struct EventlogArgs {
 
 /// Prints event logs, or clears them.
 pub(crate) fn eventlog(cx: &mut Context<'_, '_>, args: EventlogArgs) -> Result<u8, Failure> {
-    let EventlogArgs { machines: MachineArgs { manner, noderange, word }, lines, timeframe } = args;
+    let EventlogArgs { machines: MachineArgs { run_options, noderange, word }, lines, timeframe } = args;
     let chooses = lines.is_some() || timeframe.is_some();
     if chooses && word.as_deref() == Some("clear") {
         return Err(refuse(ErrorCode::Usage, "a log can only be cleared as a whole", "leave out -l and -t"));
     }
     let order = Order::new(&noderange, "eventlog", word);
-    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if chooses {
         run.hold_back();
     }

@@ -16,7 +16,7 @@ use crate::options::Format;
 #[command(after_help = HELP)]
 pub(crate) struct InventoryArgs {
     #[command(flatten)]
-    manner: RunOptions,
+    run_options: RunOptions,
     /// Which nodes
     noderange: String,
     /// Only these: model, serial, uuid, mac, firmware, or the first word of another line; default: all
@@ -32,11 +32,11 @@ pub(crate) struct InventoryArgs {
 
 /// Prints what machines are, or stores it.
 pub(crate) fn inventory(cx: &mut Context<'_, '_>, args: InventoryArgs) -> Result<u8, Failure> {
-    let InventoryArgs { mut manner, noderange, facts, json, store } = args;
+    let InventoryArgs { mut run_options, noderange, facts, json, store } = args;
     // The machines are read in any case.
-    let dry_run = store && std::mem::take(&mut manner.dry_run);
+    let dry_run = store && std::mem::take(&mut run_options.dry_run);
     let order = Order::new(&noderange, "inventory", listed(&facts));
-    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if json || store {
         run.hold_back();
     }

@@ -17,7 +17,7 @@ use crate::text::shown;
 #[command(after_help = HELP)]
 pub(crate) struct SensorsArgs {
     #[command(flatten)]
-    manner: RunOptions,
+    run_options: RunOptions,
     /// Which nodes
     noderange: String,
     /// Names of sensors, or kinds: temperature, fans, power, energy, voltage, current; default: all
@@ -33,9 +33,9 @@ pub(crate) struct SensorsArgs {
 
 /// Prints the readings of sensors.
 pub(crate) fn sensors(cx: &mut Context<'_, '_>, args: SensorsArgs) -> Result<u8, Failure> {
-    let SensorsArgs { manner, noderange, sensors, csv, skipnumberless } = args;
+    let SensorsArgs { run_options, noderange, sensors, csv, skipnumberless } = args;
     let order = Order::new(&noderange, "sensors", listed(&sensors));
-    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     if csv || skipnumberless {
         run.hold_back();
     }

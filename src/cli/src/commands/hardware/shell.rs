@@ -26,7 +26,7 @@ only reach the machines after --: collective shell n1 -- dnf --help
 shell. Other braces, such as those of awk and ${HOME}, stay as they are.")]
 pub(crate) struct ShellArgs {
     #[command(flatten)]
-    manner: RunOptions,
+    run_options: RunOptions,
     /// Log in as this user
     #[arg(short, long, alias = "loginname", value_name = "NAME", default_value = "root")]
     login: String,
@@ -51,14 +51,14 @@ pub(crate) struct ShellArgs {
 
 /// Runs a command on machines.
 pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
-    let ShellArgs { manner, login, count, nonodeprefix, noexpression, noderange, command, .. } = args;
+    let ShellArgs { run_options, login, count, nonodeprefix, noexpression, noderange, command, .. } = args;
     if !may_be_sent(cx, "shell", &command)? {
         return Ok(0);
     }
     let text = command.join(" ");
     let command = if noexpression { Command::plain(&text) } else { Command::parse(&text)? };
     let order = Order::new(&noderange, "shell", [&login, &text]);
-    let Some(mut run) = Run::allow(cx, manner, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
     if is_bare {
         run.hold_back();

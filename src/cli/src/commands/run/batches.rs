@@ -30,13 +30,13 @@ impl Run {
         mut orders: Vec<NodeOrder>,
         at_once: Option<NonZeroUsize>,
     ) -> Result<Ran, Failure> {
-        let at_once = at_once.into_iter().chain(self.manner.at_once).min();
+        let at_once = at_once.into_iter().chain(self.run_options.at_once).min();
         let mut ran = Ran::default();
         failover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
         let late = failover::late_nodes(cx, &ran, within(self.deadline, RUN_TIMEOUT));
         orders.retain(|(node, _)| late.contains(node));
         if !orders.is_empty() {
-            sleep(within(self.deadline, self.manner.every.unwrap_or_default()));
+            sleep(within(self.deadline, self.run_options.every.unwrap_or_default()));
             failover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
         }
         Ok(self.with_left_out(ran))
@@ -51,7 +51,7 @@ impl Run {
         orders: &[NodeOrder],
         at_once: Option<NonZeroUsize>,
     ) -> Result<Vec<ActionResult>, Failure> {
-        let Some(pause) = self.manner.every else { return self.send(cx, action, orders, at_once, 0) };
+        let Some(pause) = self.run_options.every else { return self.send(cx, action, orders, at_once, 0) };
         let mut results = Vec::new();
         for group in orders.chunks(at_once.map_or(1, NonZeroUsize::get)) {
             if !results.is_empty() {

@@ -13,13 +13,13 @@ use crate::prompts::{confirm_node_limit, is_interactive};
 pub(super) fn ask_first(
     cx: &mut Context<'_, '_>,
     order: &Order,
-    manner: &RunOptions,
+    run_options: &RunOptions,
 ) -> Result<Option<Preview>, Failure> {
-    if !manner.yes {
-        if let Some(agreed) = ask_at_terminal(cx, order, manner)? {
+    if !run_options.yes {
+        if let Some(agreed) = ask_at_terminal(cx, order, run_options)? {
             return Ok(Some(agreed));
         }
-        if !confirm_node_limit(cx, manner.maxnodes, &order.nodes)? && !is_interactive(cx) {
+        if !confirm_node_limit(cx, run_options.maxnodes, &order.nodes)? && !is_interactive(cx) {
             refuse_very_many(cx, order)?;
         }
     }
@@ -28,12 +28,16 @@ pub(super) fn ask_first(
 }
 
 /// Shows what the order would hit and asks, if somebody is there and it changes more machines than are allowed.
-fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &RunOptions) -> Result<Option<Preview>, Failure> {
+fn ask_at_terminal(
+    cx: &mut Context<'_, '_>,
+    order: &Order,
+    run_options: &RunOptions,
+) -> Result<Option<Preview>, Failure> {
     if !is_interactive(cx) {
         return Ok(None);
     }
     let nodes = match nodes_of(cx, &order.nodes) {
-        Ok(nodes) if nodes.len() > manner.maxnodes.unwrap_or(1) => nodes,
+        Ok(nodes) if nodes.len() > run_options.maxnodes.unwrap_or(1) => nodes,
         // What only reads runs without quorum, too, and needs no question.
         Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => return Ok(None),
         // A member that cannot tell the nodes now may run the action a moment later, without any question.
@@ -47,8 +51,8 @@ fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &RunOptions)
         return Ok(None);
     }
     order.check_rights(cx)?;
-    let preview = Preview::of(cx, order, nodes, &known, manner.anyway)?;
-    let text = preview.text(&manner.words_for(order));
+    let preview = Preview::of(cx, order, nodes, &known, run_options.anyway)?;
+    let text = preview.text(&run_options.words_for(order));
     if preview.nodes.is_empty() {
         cx.io.stderr.write_all(text.as_bytes())?;
         return Err(refuse(ErrorCode::NeedsForce, "nothing was done: all are reserved", "insist with --anyway"));
@@ -56,7 +60,7 @@ fn ask_at_terminal(cx: &mut Context<'_, '_>, order: &Order, manner: &RunOptions)
     if !cx.confirm(&format!("{text}Go on?"))? {
         return Err(refuse(ErrorCode::NeedsForce, "nothing was done", "--yes skips the question"));
     }
-    if !preview.still_holds(cx, manner.anyway)? {
+    if !preview.still_holds(cx, run_options.anyway)? {
         let message = "nothing was done: these nodes or their reservations have changed since the question";
         return Err(refuse(ErrorCode::NeedsForce, message, "give the command again"));
     }

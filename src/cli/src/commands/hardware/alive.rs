@@ -1,0 +1,29 @@
+//! `collective alive`: reports which nodes answer on the network.
+
+use std::num::NonZeroUsize;
+
+use clap::Args;
+
+use super::{MachineArgs, act};
+use crate::commands::run::{Order, Run};
+use crate::context::{Context, Failure};
+
+/// Which machines to look for on the network.
+#[derive(Debug, Args)]
+pub(crate) struct AliveArgs {
+    #[command(flatten)]
+    machines: MachineArgs,
+    /// Ask at most this many machines at a time
+    #[arg(short, long, value_name = "N")]
+    count: Option<NonZeroUsize>,
+}
+
+/// Says which machines answer on the network.
+pub(crate) fn alive(cx: &mut Context<'_, '_>, args: AliveArgs) -> Result<u8, Failure> {
+    let AliveArgs { machines, count: count @ Some(_) } = args else { return act(cx, "alive", args.machines) };
+    let order = Order::new(&machines.noderange, "alive", machines.word);
+    let Some(mut run) = Run::allow(cx, machines.run_options, &order)? else { return Ok(0) };
+    let orders = run.nodes(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone()))).collect();
+    let ran = run.ask_each(cx, &order.action, orders, count)?;
+    run.finish(cx, &ran)
+}

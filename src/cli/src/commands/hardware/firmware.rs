@@ -1,0 +1,29 @@
+//! `collective firmware`: lists the firmware versions that the BMCs of nodes report.
+
+use clap::Args;
+use collective_api::ErrorCode;
+
+use super::{MachineArgs, act};
+use crate::commands::run::RunOptions;
+use crate::context::{Context, Failure, refuse};
+
+pub(crate) struct FirmwareArgs {
+    #[command(flatten)]
+    options: RunOptions,
+    /// Which nodes
+    noderange: String,
+    /// Confluent's `list` and `all`, which change nothing.
+    #[arg(hide = true)]
+    words: Vec<String>,
+}
+
+/// Lists firmware versions. The action is not called `firmware`, because sites use that name for their own updates.
+pub(crate) fn firmware(cx: &mut Context<'_, '_>, args: FirmwareArgs) -> Result<u8, Failure> {
+    let FirmwareArgs { options, noderange, words } = args;
+    if let Some(word) = words.iter().find(|word| !matches!(word.as_str(), "list" | "all")) {
+        let message = format!("firmware only lists all versions, and does not accept {word:?}");
+        let hint = "for updates, use an action such as /usr/share/doc/collective/examples/firmware-update.toml";
+        return Err(refuse(ErrorCode::Usage, message, hint));
+    }
+    act(cx, "firmware-versions", MachineArgs { run_options: options, noderange, word: None })
+}

@@ -1,0 +1,63 @@
+//! `collective setboot`: shows or sets the next boot device of nodes.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use collective_api::ErrorCode;
+
+use super::{MachineArgs, act, run_with_synonyms};
+use crate::commands::run::{Order, Run, trouble};
+use crate::context::{Context, Failure, refuse};
+
+/// What machines start from next.
+#[derive(Debug, Args)]
+pub(crate) struct SetbootArgs {
+    #[command(flatten)]
+    machines: MachineArgs,
+    /// For every start from now on, not only for the next one
+    #[arg(short, long, alias = "persist")]
+    persistent: bool,
+    /// Start in BIOS mode
+    #[arg(short, long, conflicts_with = "uefi")]
+    bios: bool,
+    /// Start in UEFI mode
+    #[arg(short, long)]
+    uefi: bool,
+    /// Then reset the machines that took the device, or switch them on
+    #[arg(long)]
+    now: bool,
+}
+
+/// Sets what machines start from next, or shows it.
+pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8, Failure> {
+    let SetbootArgs { machines: MachineArgs { run_options, noderange, word }, persistent, bios, uefi, now } = args;
+    let boot = Order::new(&noderange, "power", ["boot"]);
+    if now && word.is_none() && !(persistent || bios || uefi) {
+        return act(cx, "power", MachineArgs { run_options, noderange, word: Some("boot".to_owned()) });
+    }
+    if word.is_none() && (now || persistent || bios) {
+        let message = "a mode, and --persistent, apply to a device; nothing was done";
+        return Err(refuse(ErrorCode::Usage, message, "name the device: collective setboot NODES network --uefi"));
+    }
+    // Without a device, `--uefi` changes nothing.
+    let options = [(persistent, "persistent"), (bios, "bios"), (uefi && word.is_some(), "uefi")];
+    let options = options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option.to_owned());
+    let order = Order::new(&noderange, "setboot", word.into_iter().chain(options));
+    let run_options = run_options.preceded_by(now.then(|| order.clone()));
+    let Some(mut run) = Run::allow(cx, run_options, if now { &boot } else { &order })? else { return Ok(0) };
+    if now {
+        run.hold_back();
+    }
+    let mut ran = run_with_synonyms(cx, &mut run, &order)?;
+    if now {
+        let devices: BTreeMap<_, _> = ran.results.iter().map(|result| (result.node.clone(), result.clone())).collect();
+        run.ask_again(cx, &mut ran, |result| trouble(result).is_none(), (&boot.action, &boot.arguments))?;
+        for result in &mut ran.results {
+            let device = devices.get(&result.node).filter(|device| trouble(device).is_none());
+            let said: Vec<_> = device.into_iter().flat_map(|device| device.lines(false)).map(str::to_owned).collect();
+            result.stderr.iter_mut().for_each(|at| *at += said.len());
+            result.output.splice(..0, said);
+        }
+    }
+    run.finish(cx, &ran)
+}
