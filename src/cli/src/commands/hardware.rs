@@ -49,12 +49,6 @@ collective attrib rack1 bmc=ADDRESS bmcuser=NAME, and bmcpass as a secret.
 It is the same as `collective run NODERANGE ACTION`, with the same exit codes. An action of your
 own with the same name replaces it.";
 
-/// The arguments of `firmware`.
-#[derive(Debug, Args)]
-#[command(
-    after_help = "With --fold, nodes with identical firmware share their lines. This runs the action firmware-versions."
-)]
-
 /// Runs a shipped action.
 pub(crate) fn act(cx: &mut Context<'_, '_>, action: &str, args: MachineArgs) -> Result<u8, Failure> {
     let MachineArgs { mut run_options, noderange, word } = args;

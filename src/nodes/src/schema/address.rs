@@ -45,7 +45,7 @@ pub(super) fn check(value: &str) -> Result<(), String> {
 /// Checks a value only as far as it resembles an address. Other text may stand in a column of this name, too.
 ///
 /// # Errors
-/// As [`check`].
+/// The reason why it is not a valid address.
 pub fn check_resembling(value: &str) -> Result<(), String> {
     check_each(value)?;
     if words(value).filter(|word| read(word).is_some()).count() > 1 {

@@ -7,6 +7,11 @@ use super::{MachineArgs, act};
 use crate::commands::run::RunOptions;
 use crate::context::{Context, Failure, refuse};
 
+/// The arguments of `firmware`.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "With --fold, nodes with identical firmware share their lines. This runs the action firmware-versions."
+)]
 pub(crate) struct FirmwareArgs {
     #[command(flatten)]
     options: RunOptions,
