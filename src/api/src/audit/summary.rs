@@ -102,7 +102,7 @@ impl LogLine {
 /// Returns what the receipts tell, the oldest first. `silent` are the members that did not answer.
 pub(super) fn tell(receipts: &[AuditRecord], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
     let mut lines = changes::lines(receipts, filter.details);
-    lines.extend(nodes::takeovers(receipts));
+    lines.extend(nodes::failovers(receipts));
     if filter.details {
         lines.extend(nodes::managers(receipts));
     }

@@ -58,7 +58,7 @@ fn managing(receipts: &[AuditRecord]) -> Vec<(u64, &NodeName, &MemberName, Optio
 }
 
 /// Returns a line whenever nodes went on to other managers. The first manager of a node is no news.
-pub(super) fn takeovers(receipts: &[AuditRecord]) -> Vec<LogLine> {
+pub(super) fn failovers(receipts: &[AuditRecord]) -> Vec<LogLine> {
     let mut last: BTreeMap<&str, &MemberName> = BTreeMap::new();
     let renamings = receipts.iter().filter_map(|line| match line {
         AuditRecord::Change(change) if change.request == RENAME_NODE => Some(change),
