@@ -2,12 +2,13 @@
 
 use collective_types::identity::Actor;
 use collective_types::name::{AttributeName, GroupName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::*;
 
 /// Attributes of nodes or of a group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Attributes {
     /// `collective.attributes/1`.
     pub schema: AttributesSchema,
@@ -20,7 +21,7 @@ pub struct Attributes {
 }
 
 /// The attributes of one node or group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct EntityAttributes {
     /// The node or group.
     pub node: String,
@@ -29,7 +30,7 @@ pub struct EntityAttributes {
 }
 
 /// One value and its origin.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct AttributeValue {
     /// The value; none for a known attribute without one.
     pub value: Option<String>,
@@ -51,7 +52,7 @@ pub struct AttributeValue {
 }
 
 /// The keys that open all secrets.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SecretKeys {
     /// `collective.secret-keys/1`.
     pub schema: SecretKeysSchema,
@@ -60,7 +61,7 @@ pub struct SecretKeys {
 }
 
 /// The database at one moment.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SavedDocuments {
     /// `collective.documents/1`.
     pub schema: DocumentsSchema,
@@ -82,7 +83,7 @@ pub struct SavedDocuments {
 }
 
 /// One document of the database.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct SavedDocument {
     /// Its number, from 0 to 64. The last one has the groups and settings.
     pub document: u8,
@@ -93,7 +94,7 @@ pub struct SavedDocument {
 }
 
 /// A part of the old changes of a document.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PastChanges {
     /// `collective.past-changes/1`.
     pub schema: PastChangesSchema,
@@ -108,7 +109,7 @@ pub struct PastChanges {
 }
 
 /// The values that were written for one node or group, oldest first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct History {
     /// `collective.history/1`.
     pub schema: HistorySchema,
@@ -125,7 +126,7 @@ pub struct History {
 }
 
 /// One value that was written to an attribute.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PastValue {
     /// The attribute. `exists` means that the node or group was defined or, without a value, removed.
     pub attribute: String,
@@ -152,7 +153,7 @@ pub struct PastValue {
 }
 
 /// How items of a list were changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ListEdit {
     /// They were added.
@@ -167,7 +168,7 @@ impl History {
 }
 
 /// How to undo a change of one node or group.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct UndoPlan {
     /// `collective.undo/1`.
     pub schema: UndoSchema,
@@ -193,7 +194,7 @@ pub struct UndoPlan {
 }
 
 /// What an undo takes back.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Undone {
     /// What the change did, in few words. Secrets are hidden.
     pub what: String,
@@ -209,7 +210,7 @@ pub struct Undone {
 }
 
 /// The values that concurrent writers left.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Conflicts {
     /// `collective.conflicts/1`.
     pub schema: ConflictsSchema,
@@ -221,7 +222,7 @@ pub struct Conflicts {
 }
 
 /// One attribute with several values. Reads return the first one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Conflict {
     /// The node or group.
     pub node: String,

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, time_text};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::responses::LogSchema;
@@ -18,7 +19,7 @@ pub use search::{AuditQuery, AuditSearch, LogFilter};
 pub use summary::{LineKind, LogLine};
 
 /// One line of a receipt, as members keep it: JSON. Lines with the same `id` belong together.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "receipt", rename_all = "kebab-case")]
 pub enum AuditRecord {
     /// Written down at a majority before the action begins.
@@ -132,7 +133,7 @@ impl AuditRecord {
 }
 
 /// What members did and changed on request.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Log {
     /// `collective.log/1`.
     pub schema: LogSchema,
@@ -162,7 +163,7 @@ pub struct Log {
 }
 
 /// What a log leaves out.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LogCut {
     /// Up to this time, in RFC 3339, members have more lines than they were asked to read.
@@ -178,7 +179,7 @@ pub struct LogCut {
 }
 
 /// An action on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogEntry {
     /// When its receipt was written, in RFC 3339.
     pub time: String,
@@ -203,7 +204,7 @@ pub struct LogEntry {
 }
 
 /// A member that began or ceased to manage a node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct LoggedManager {
     /// When, in RFC 3339.
     pub time: String,
@@ -217,7 +218,7 @@ pub struct LoggedManager {
 }
 
 /// A new state of a node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct LoggedState {
     /// When it was found, in RFC 3339.
     pub time: String,
@@ -232,7 +233,7 @@ pub struct LoggedState {
 }
 
 /// How an action ended on a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoggedEnd {
     /// How long it took, in milliseconds.
     pub after_ms: u64,

@@ -1,12 +1,13 @@
 //! The JSON formats of rebalancing plans and of what-if forecasts for the loss of members.
 
 use collective_types::name::{MemberName, NodeName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Votes;
 
 /// The word `collective.balance/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum BalanceSchema {
     /// `collective.balance/1`
     #[default]
@@ -15,7 +16,7 @@ pub enum BalanceSchema {
 }
 
 /// The moves that spread nodes evenly over their candidates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Balance {
     /// `collective.balance/1`.
     pub schema: BalanceSchema,
@@ -32,7 +33,7 @@ pub struct Balance {
 }
 
 /// How many nodes a member manages.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberLoad {
     /// The member.
     pub member: MemberName,
@@ -43,7 +44,7 @@ pub struct MemberLoad {
 }
 
 /// Nodes that move from one member to another.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodeMoves {
     /// The member that manages them before.
     pub from: MemberName,
@@ -56,7 +57,7 @@ pub struct NodeMoves {
 }
 
 /// The word `collective.what-if/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ForecastSchema {
     /// `collective.what-if/1`
     #[default]
@@ -65,7 +66,7 @@ pub enum ForecastSchema {
 }
 
 /// What happens to nodes if members are lost.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Forecast {
     /// `collective.what-if/1`.
     pub schema: ForecastSchema,
@@ -82,7 +83,7 @@ pub struct Forecast {
 }
 
 /// Nodes that no other member may manage.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StrandedNodes {
     /// The nodes.
     pub nodes: Vec<NodeName>,
@@ -96,7 +97,7 @@ pub struct StrandedNodes {
 }
 
 /// Nodes that did not move.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StayingNodes {
     /// The nodes.
     pub nodes: Vec<NodeName>,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use collective_types::name::{MemberName, NodeName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::responses::schema;
@@ -24,7 +25,7 @@ schema!(BootNodesSchema, "collective.boot-nodes/1");
 schema!(BootSettingsSchema, "collective.boot-settings/1");
 
 /// What booting a profile does to a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum ProfileKind {
     /// It writes the disk, so it boots only while a deployment is armed.
@@ -44,7 +45,7 @@ impl ProfileKind {
 }
 
 /// A large file of a profile. The database holds only its hash.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ProfileFile {
     /// Its SHA-256 hash, in lowercase hexadecimal.
     pub sha256: String,
@@ -58,7 +59,7 @@ pub fn is_sha256(text: &str) -> bool {
 }
 
 /// An OS profile.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct OsProfile {
     /// Its name.
     pub name: String,
@@ -73,7 +74,7 @@ pub struct OsProfile {
 }
 
 /// The OS profiles, and the members that serve them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Profiles {
     /// `collective.profiles/1`.
     pub schema: ProfilesSchema,
@@ -86,7 +87,7 @@ pub struct Profiles {
 }
 
 /// How far a deployment is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum DeploymentState {
     /// The installer has reported success, or the profile is diskless.
@@ -123,7 +124,7 @@ impl DeploymentState {
 }
 
 /// The last deployment of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Deployment {
     /// The node.
     pub node: NodeName,
@@ -140,7 +141,7 @@ pub struct Deployment {
 }
 
 /// The last deployments of nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Deployments {
     /// `collective.deployments/1`.
     pub schema: DeploymentsSchema,
@@ -151,7 +152,7 @@ pub struct Deployments {
 }
 
 /// What an installer reports.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum InstallerReport {
     /// The OS is on the disk.
@@ -177,7 +178,7 @@ impl InstallerReport {
 }
 
 /// Tells the boot service whether it has to read its nodes again.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootVersion {
     /// `collective.boot-version/1`.
     pub schema: BootVersionSchema,
@@ -190,7 +191,7 @@ pub struct BootVersion {
 }
 
 /// A network interface of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootInterface {
     /// Its MAC addresses; a bond has several.
     pub hwaddrs: Vec<[u8; 6]>,
@@ -211,7 +212,7 @@ pub struct BootInterface {
 }
 
 /// The sender of a boot request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootClient {
     /// Its source address.
     pub address: Ipv4Addr,
@@ -232,7 +233,7 @@ impl BootInterface {
 }
 
 /// What the boot service needs to answer a node's DHCP requests and to recognise it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootNode {
     /// The node.
     pub node: NodeName,
@@ -253,7 +254,7 @@ pub struct BootNode {
 }
 
 /// The nodes whose names have the same hash.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootBucket {
     /// The number of the bucket.
     pub index: usize,
@@ -264,7 +265,7 @@ pub struct BootBucket {
 }
 
 /// Some of the buckets that differ from those that the boot service has.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootNodes {
     /// `collective.boot-nodes/1`.
     pub schema: BootNodesSchema,
@@ -275,7 +276,7 @@ pub struct BootNodes {
 }
 
 /// What a node boots, and the values for its templates.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct BootSettings {
     /// `collective.boot-settings/1`.
     pub schema: BootSettingsSchema,

@@ -17,6 +17,7 @@ use std::collections::BTreeMap;
 
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Role;
+use schemars::{Schema, SchemaGenerator};
 
 use crate::{
     ConsoleAsk, ErrorCode, EventKind, Grantee, Import, LogFilter, Person, Refusal, Request, Response, Right, Target,
@@ -55,7 +56,17 @@ macro_rules! calls {
         #[allow(missing_docs)]
         pub struct $name { $(pub $field: $type),+ }
     };
-    ($($variant:ident($output:ty) <= [$($name:ident $({ $($field:ident: $type:ty),+ })?),* $(,)?];)+) => {$(
+    ($($variant:ident($output:ty) <= [$($name:ident $({ $($field:ident: $type:ty),+ })?),* $(,)?];)+) => {
+        /// Returns the schema of the response to a request, given the name of its variant.
+        pub(crate) fn response_schema(request: &str, generator: &mut SchemaGenerator) -> Schema {
+            match request {
+                $($(stringify!($name) => generator.subschema_for::<$output>(),)*)+
+                "Import" => generator.subschema_for::<<Import as Call>::Output>(),
+                "Console" => generator.subschema_for::<<ConsoleAsk as Call>::Output>(),
+                _ => generator.subschema_for::<Response>(),
+            }
+        }
+    $(
         impl TryFrom<Response> for $output {
             type Error = Refusal;
 
@@ -132,6 +143,12 @@ calls! {
     BootVersion(crate::BootVersion) <= [BootVersion];
     BootNodes(crate::BootNodes) <= [BootNodes { member: MemberName, known: Vec<u64> }];
     BootSettings(crate::BootSettings) <= [BootSettings { node: NodeName, ticket: Option<TokenText> }];
+    Discovered(crate::Discovered) <= [Discover, Sightings, Scan { network: Option<String>, routed: bool }];
+    Tokens(crate::Tokens) <= [Tokens];
+    CreatedToken(crate::CreatedToken) <= [
+        CreateToken { name: String, rights: Vec<Right>, nodes: Option<String>, ttl_ms: u64 },
+    ];
+    Endpoint(crate::Endpoint) <= [Endpoint];
     Done(crate::Done) <= [
         Converge,
         Configuration,
@@ -173,6 +190,11 @@ calls! {
         StartInstallation { node: NodeName, client: crate::BootClient, ticket: TokenText },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
         RegisterBootServer { addresses: Vec<std::net::SocketAddr> },
+        ForgetSightings,
+        ReportSightings { sightings: Vec<crate::Sighting> },
+        Adopt { machines: Vec<crate::Adoption>, replace: bool, dry_run: bool },
+        Claim { node: NodeName, assignments: Vec<String> },
+        RevokeToken { name: String },
     ];
 }
 

@@ -1,6 +1,7 @@
 //! The JSON formats for node consoles: input, live output and recorded logs.
 
 use collective_types::name::{MemberName, NodeName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The action that connects a manager with the console of a node.
@@ -9,7 +10,7 @@ pub const CONSOLE_ACTION: &str = "console";
 pub const TOO_MANY_CONSOLES: &str = "too many open consoles";
 
 /// What somebody at a console types and has seen.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleAsk {
     /// The node.
     pub node: NodeName,
@@ -39,7 +40,7 @@ pub struct ConsoleAsk {
 }
 
 /// The word `collective.console/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ConsoleSchema {
     /// `collective.console/1`
     #[default]
@@ -48,7 +49,7 @@ pub enum ConsoleSchema {
 }
 
 /// What a console has printed.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleText {
     /// `collective.console/1`.
     pub schema: ConsoleSchema,
@@ -67,7 +68,7 @@ pub struct ConsoleText {
 }
 
 /// The word `collective.console-log/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ConsoleLogSchema {
     /// `collective.console-log/1`
     #[default]
@@ -76,7 +77,7 @@ pub enum ConsoleLogSchema {
 }
 
 /// What a member has recorded of a console.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleLog {
     /// `collective.console-log/1`.
     pub schema: ConsoleLogSchema,
@@ -88,7 +89,7 @@ pub struct ConsoleLog {
 }
 
 /// One line that a machine has printed.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct ConsoleLine {
     /// When it ended, in RFC 3339.
     pub at: String,

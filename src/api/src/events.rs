@@ -1,12 +1,13 @@
 //! The kinds of events that a member logs, and their JSON format.
 
 use collective_types::name::{MemberName, NodeName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{EventSchema, EventsSchema};
 
 /// The events of a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Events {
     /// `collective.events/1`.
     pub schema: EventsSchema,
@@ -15,7 +16,7 @@ pub struct Events {
 }
 
 /// The kinds of events.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum EventKind {
@@ -59,11 +60,13 @@ pub enum EventKind {
     NetworkUp,
     /// A monitor found a machine in another state, or a service started or failed.
     MachineChanged,
+    /// This member saw a BMC or NIC for the first time.
+    MachineDiscovered,
 }
 
 impl EventKind {
     /// All kinds, in the order in which they are documented.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 21] = [
         Self::MemberJoin,
         Self::MemberLeave,
         Self::MemberSuspect,
@@ -84,6 +87,7 @@ impl EventKind {
         Self::NetworkDown,
         Self::NetworkUp,
         Self::MachineChanged,
+        Self::MachineDiscovered,
     ];
 
     /// The kinds about networks.
@@ -91,6 +95,8 @@ impl EventKind {
 
     /// How many of [`Self::ALL`] the releases before 0.3 can read.
     pub const EARLIER: usize = 17;
+    /// How many of them release 0.3 can read.
+    pub const IN_0_3: usize = 20;
 
     /// Returns whether it tells of another member. All members see that, and one of them runs the hooks.
     pub const fn is_about_member(self) -> bool {
@@ -122,6 +128,7 @@ impl EventKind {
             Self::NetworkDown => "network-down",
             Self::NetworkUp => "network-up",
             Self::MachineChanged => "machine-changed",
+            Self::MachineDiscovered => "machine-discovered",
         }
     }
 
@@ -132,7 +139,7 @@ impl EventKind {
 }
 
 /// One event on this member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LoggedEvent {
     /// `collective.event/1`.
     pub schema: EventSchema,
@@ -165,7 +172,7 @@ pub struct LoggedEvent {
 }
 
 /// A new state of a machine.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StateChange {
     /// The monitor that found it, or `service.NAME`.
     pub monitor: String,

@@ -17,8 +17,10 @@ mod balance;
 mod boot;
 pub mod call;
 mod consoles;
+mod discovery;
 mod events;
 mod node_states;
+mod openapi;
 mod overview;
 mod preview;
 mod refusal;
@@ -28,6 +30,7 @@ mod responses;
 mod rights;
 mod sources;
 mod table;
+mod tokens;
 
 pub use attributes::*;
 pub use audit::*;
@@ -37,8 +40,10 @@ pub use balance::{
 pub use boot::*;
 pub use consoles::whole_characters;
 pub use consoles::{CONSOLE_ACTION, ConsoleAsk, ConsoleLine, ConsoleLog, ConsoleText, TOO_MANY_CONSOLES};
+pub use discovery::*;
 pub use events::{EventKind, Events, LoggedEvent, StateChange};
 pub use node_states::*;
+pub use openapi::openapi;
 pub use overview::{Condition, Overview, Rack, RackedNode};
 pub use preview::WARNING_PREFIX;
 pub use refusal::{ErrorCode, NOT_BEGUN_IN_TIME, Refusal, Refused, http_status};
@@ -48,6 +53,7 @@ pub use responses::*;
 pub use rights::{GrantedRight, Grantee, Person, Right, Rights, RightsSchema};
 pub use sources::{BATCH_DIR, OwnFile, SERVICE_DIR, Sources, is_hook_file};
 pub use table::{Lock, Needs, ReadBarrier, ServedBy};
+pub use tokens::*;
 
 /// The maximum number of nodes that one command changes without a confirmation.
 pub const NODES_UNASKED_MAX: usize = 500;

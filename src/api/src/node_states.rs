@@ -6,6 +6,7 @@ use std::num::NonZeroUsize;
 use collective_types::count::count;
 use collective_types::name::{MemberName, NodeName};
 pub use collective_types::person::owner_of;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::consoles::CONSOLE_ACTION;
@@ -24,7 +25,7 @@ pub const LOGIN_PAUSED: &str = "login rejected, paused";
 pub const SERVICE_STATE: &str = "service.";
 
 /// What is known about machines.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Machines {
     /// `collective.machines/1`.
     pub schema: MachinesSchema,
@@ -37,7 +38,7 @@ pub struct Machines {
 }
 
 /// What is known about one machine.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MachineStatus {
     /// The node.
     pub node: NodeName,
@@ -52,7 +53,7 @@ pub struct MachineStatus {
 }
 
 /// The last state that a monitor found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct KnownState {
     /// The state, such as `off` or `critical`.
     pub state: String,
@@ -64,7 +65,7 @@ pub struct KnownState {
 }
 
 /// Why actions that change a machine are refused.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct Reservation {
     /// Since when, RFC 3339 UTC.
     pub since: String,
@@ -95,7 +96,7 @@ impl Reservation {
 }
 
 /// The states and reservations of many machines.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MachineSummary {
     /// One entry for each state of each monitor.
     pub states: Vec<NodesInState>,
@@ -118,7 +119,7 @@ impl MachineSummary {
 }
 
 /// The machines that a monitor found in one state.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct NodesInState {
     /// The monitor, or `service.NAME`.
     pub monitor: String,
@@ -197,7 +198,7 @@ impl NodesInState {
 }
 
 /// The machines of one reservation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ReservedNodes {
     /// The reservation.
     pub reservation: Reservation,

@@ -17,6 +17,7 @@ impl Request {
             | Self::RemoveGroups { dry_run, .. }
             | Self::Move { dry_run, .. }
             | Self::Undo { dry_run, .. }
+            | Self::Adopt { dry_run, .. }
             | Self::Import(Import { dry_run, .. }) => *dry_run = true,
             _ => return Self::Preview { question: Box::new(request) },
         }
@@ -32,6 +33,7 @@ impl Request {
             | Self::RemoveGroups { dry_run, .. }
             | Self::Move { dry_run, .. }
             | Self::Deploy { dry_run, .. }
+            | Self::Adopt { dry_run, .. }
             | Self::ImportParsed { dry_run, .. }
             | Self::RestoreSettings { dry_run, .. } => *dry_run,
             other => matches!(other, Self::Preview { .. }),

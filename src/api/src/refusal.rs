@@ -1,19 +1,20 @@
 //! API errors: a message with a suggested fix, and an error code that maps to an exit code and an HTTP status.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The message for a node whose action had not begun when the time of the request was over.
 pub const NOT_BEGUN_IN_TIME: &str = "the time ran out before the action could start";
 
 /// A request that was refused or failed, and what to do about it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Refused {
     /// The error itself, under the key `error`.
     pub error: Refusal,
 }
 
 /// Why a request was refused.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
     /// The kind of error, for scripts.
@@ -37,7 +38,7 @@ impl Refusal {
 }
 
 /// The kinds of refusal; each has one exit code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ErrorCode {
@@ -77,6 +78,8 @@ pub enum ErrorCode {
     TimedOut,
     /// A condition of the request does not hold, so nothing was changed.
     ConditionFailed,
+    /// The API token is missing, expired or revoked.
+    Unauthenticated,
 }
 
 impl ErrorCode {
@@ -90,7 +93,7 @@ impl ErrorCode {
             Self::Internal => 70,
             Self::TryAgain => 75,
             Self::VersionMismatch => 76,
-            Self::Permission => 77,
+            Self::Permission | Self::Unauthenticated => 77,
             Self::Configuration => 78,
             Self::ProofFailed => 104,
             Self::NotFound => 105,
@@ -109,6 +112,7 @@ impl ErrorCode {
 pub const fn http_status(code: ErrorCode) -> u16 {
     match code {
         ErrorCode::Usage => 400,
+        ErrorCode::Unauthenticated => 401,
         ErrorCode::Permission | ErrorCode::ProofFailed => 403,
         ErrorCode::NotFound => 404,
         ErrorCode::NeedsForce | ErrorCode::Exists | ErrorCode::VersionMismatch => 409,

@@ -2,14 +2,16 @@
 
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Role;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootClient, ConsoleAsk, EventKind, Grantee, Import, InstallerReport, LogFilter, OsProfile, Person, Right, TokenText,
+    Adoption, BootClient, ConsoleAsk, EventKind, Grantee, Import, InstallerReport, LogFilter, OsProfile, Person, Right,
+    Sighting, TokenText,
 };
 
 /// A request from an administrator. What each one needs, and who may send it, is in `table.rs`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "request", rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Request {
@@ -517,7 +519,7 @@ pub enum Request {
     },
     /// Hands nodes over to another member, except those with an action under way. Needs quorum.
     HandOver {
-        /// The nodes, at most [`crate::HAND_OVER_MAX`].
+        /// The nodes, at most 1,000.
         nodes: Vec<NodeName>,
         /// The member that should manage them.
         to: MemberName,
@@ -718,6 +720,69 @@ pub enum Request {
         /// The addresses, with their port.
         addresses: Vec<std::net::SocketAddr>,
     },
+    /// Lists the machines that all members have seen, with the nodes that they match. Answered without quorum.
+    Discover,
+    /// Lists the machines that this member has seen, without matching them. Answered without quorum.
+    Sightings,
+    /// Forgets the machines that this member has seen. Answered without quorum.
+    ForgetSightings,
+    /// Records machines that sent a DHCP request. Answered without quorum.
+    ReportSightings {
+        /// The machines, at most 1,000.
+        sightings: Vec<Sighting>,
+    },
+    /// Searches for BMCs from this member, without credentials, and returns those that it found. Answered without quorum.
+    Scan {
+        /// An IPv4 network of at most 4,096 addresses. If omitted, only SSDP is used, on all interfaces.
+        #[serde(default)]
+        network: Option<String>,
+        /// Whether to scan even if this member has no address in the network.
+        #[serde(default)]
+        routed: bool,
+    },
+    /// Stores the addresses and identities of machines in nodes, as one change. Needs quorum.
+    Adopt {
+        /// The machines with their nodes.
+        machines: Vec<Adoption>,
+        /// Whether a known certificate, MAC address, UUID or serial number may be replaced.
+        #[serde(default)]
+        replace: bool,
+        /// Whether to only report what would change.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Makes this member the preferred manager of a node that has none, and defines the node if necessary. Needs quorum.
+    Claim {
+        /// The node.
+        node: NodeName,
+        /// The assignments as typed: `name=value`. No other node may have their MAC address, UUID or serial number.
+        #[serde(default)]
+        assignments: Vec<String>,
+    },
+    /// Creates a token for the HTTPS API. Needs quorum.
+    CreateToken {
+        /// Its name, which the audit log shows.
+        name: String,
+        /// Its rights. The requester must have them.
+        rights: Vec<Right>,
+        /// The noderange for which they count; if omitted, all nodes for which the requester has them.
+        #[serde(default)]
+        nodes: Option<String>,
+        /// How long it is valid, in milliseconds; at most five years.
+        ttl_ms: u64,
+    },
+    /// Lists the API tokens. Without the right `all`, it lists only the requester's. Answered without quorum.
+    Tokens,
+    /// Deletes an API token. Once this returns, no member accepts it. Needs quorum.
+    RevokeToken {
+        /// Its name.
+        name: String,
+    },
+    /// Returns the stored token that matches a text. Needs quorum. Clients cannot send it.
+    #[serde(skip)]
+    CheckToken(TokenText),
+    /// Returns the address and certificate of this member's HTTPS API. Answered without quorum.
+    Endpoint,
 }
 
 impl Request {
@@ -728,7 +793,7 @@ impl Request {
 }
 
 /// The owner of attributes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Target {
     /// The nodes of a noderange.
@@ -738,7 +803,7 @@ pub enum Target {
 }
 
 /// How many copies of a write must be stored for the request to succeed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Wait {
     /// Durable on this member.

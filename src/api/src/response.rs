@@ -1,5 +1,6 @@
 //! The `Response` enum, with one variant for each JSON response format.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 #[cfg(doc)]
@@ -11,7 +12,7 @@ use super::{
 };
 
 /// The response of a member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum Response {
     /// The request failed or was refused.
@@ -89,6 +90,14 @@ pub enum Response {
     BootNodes(crate::BootNodes),
     /// The response to [`Request::BootSettings`].
     BootSettings(crate::BootSettings),
+    /// The response to [`Request::Discover`], [`Request::Sightings`] and [`Request::Scan`].
+    Discovered(crate::Discovered),
+    /// The response to [`Request::Tokens`].
+    Tokens(crate::Tokens),
+    /// The response to [`Request::CreateToken`].
+    CreatedToken(crate::CreatedToken),
+    /// The response to [`Request::Endpoint`].
+    Endpoint(crate::Endpoint),
     /// The response to all requests that change something.
     Done(Done),
 }
@@ -97,6 +106,11 @@ impl Response {
     /// Creates a response of one sentence.
     pub fn done(message: impl Into<String>) -> Self {
         Self::Done(Done { message: message.into(), ..Done::default() })
+    }
+
+    /// Creates the response to a write that found nothing to change.
+    pub fn unchanged(message: impl Into<String>) -> Self {
+        Self::Done(Done { message: message.into(), changed: Some(false), ..Done::default() })
     }
 }
 

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use collective_types::name::{GroupName, MemberName, NodeName};
 pub use collective_types::quorum::Standing;
 use collective_types::roster::{Role, Timing};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::tolerance::{Tolerance, Unmanaged, WeakSpot};
@@ -22,7 +23,8 @@ pub const TOKEN_WITHOUT_QUORUM: &str = "0.0.0";
 macro_rules! schema {
     ($type:ident, $word:literal) => {
         #[doc = concat!("The word `", $word, "`.")]
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+        #[schemars(inline)]
         pub enum $type {
             #[doc = concat!("`", $word, "`")]
             #[default]
@@ -61,7 +63,7 @@ schema!(RunSchema, "collective.run/1");
 schema!(DoneSchema, "collective.done/1");
 
 /// The members, in the format of Confluent's `collective show`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Show {
     /// `collective.show/1`.
     pub schema: ShowSchema,
@@ -78,7 +80,7 @@ pub struct Show {
 }
 
 /// The vote count.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Votes {
     /// Whether there are enough grants for quorum.
     pub quorate: bool,
@@ -93,7 +95,7 @@ pub struct Votes {
 }
 
 /// The whole state as one member sees it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Status {
     /// `collective.status/1`.
     pub schema: StatusSchema,
@@ -157,7 +159,7 @@ pub struct Status {
 }
 
 /// A summary of this member's view.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ViewSummary {
     /// A hash of the view.
     pub hash: String,
@@ -180,7 +182,7 @@ impl Status {
 }
 
 /// A member that does not answer.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Silent {
     /// The member.
     pub member: MemberName,
@@ -189,7 +191,7 @@ pub struct Silent {
 }
 
 /// A summary of the documents.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct DataSummary {
     /// Whether every live member's documents are known to equal this member's.
     pub converged: bool,
@@ -205,7 +207,7 @@ pub struct DataSummary {
 }
 
 /// One member as another sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberStatus {
     /// The name.
     pub name: MemberName,
@@ -253,7 +255,7 @@ pub struct MemberStatus {
 }
 
 /// One address of a member, as another member sees it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct MemberAddress {
     /// The address, with its port.
     pub address: String,
@@ -278,7 +280,7 @@ impl MemberStatus {
 }
 
 /// One condition that needs attention.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Health {
     /// A stable identifier, such as `member-down`.
     pub code: String,
@@ -291,7 +293,7 @@ pub struct Health {
 }
 
 /// The member list.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Members {
     /// `collective.members/1`.
     pub schema: MembersSchema,
@@ -305,7 +307,7 @@ pub struct Members {
 }
 
 /// What each member believes of the others.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct View {
     /// `collective.view/1`.
     pub schema: ViewSchema,
@@ -317,7 +319,7 @@ pub struct View {
 }
 
 /// What one member believes of the others.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ViewRow {
     /// The member whose view this is.
     pub member: MemberName,
@@ -330,7 +332,7 @@ pub struct ViewRow {
 }
 
 /// What one member believes of another.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Sees {
     /// The other member.
     pub member: MemberName,
@@ -339,7 +341,7 @@ pub struct Sees {
 }
 
 /// The vote count, and what it would be without some members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct QuorumReport {
     /// `collective.quorum/1`.
     pub schema: QuorumSchema,
@@ -366,7 +368,7 @@ pub struct QuorumReport {
 }
 
 /// The grant of one voter.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct VoterReport {
     /// The voter.
     pub member: MemberName,
@@ -377,7 +379,7 @@ pub struct VoterReport {
 }
 
 /// A member's answer to a probe.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ping {
     /// `collective.ping/1`.
     pub schema: PingSchema,
@@ -388,7 +390,7 @@ pub struct Ping {
 }
 
 /// A new invitation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Invited {
     /// `collective.invite/1`.
     pub schema: InviteSchema,
@@ -405,7 +407,7 @@ pub struct Invited {
 }
 
 /// The pending invitations.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Invites {
     /// `collective.invites/1`.
     pub schema: InvitesSchema,
@@ -414,7 +416,7 @@ pub struct Invites {
 }
 
 /// One pending invitation.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PendingInvite {
     /// The name of the invited member.
     pub member: MemberName,
@@ -429,7 +431,7 @@ pub struct PendingInvite {
 }
 
 /// Names of nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Nodes {
     /// `collective.range/1`.
     pub schema: NodesSchema,
@@ -440,7 +442,7 @@ pub struct Nodes {
 }
 
 /// Names of groups.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Groups {
     /// `collective.groups/1`.
     pub schema: GroupsSchema,
@@ -451,7 +453,7 @@ pub struct Groups {
 schema!(RenamesSchema, "collective.renames/1");
 
 /// The present names of the nodes and groups that have been renamed, by their stable IDs.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Renames {
     /// `collective.renames/1`.
     pub schema: RenamesSchema,
@@ -462,7 +464,7 @@ pub struct Renames {
 }
 
 /// One group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GroupSummary {
     /// The group.
     pub group: GroupName,
@@ -471,7 +473,7 @@ pub struct GroupSummary {
 }
 
 /// The managers of nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Managers {
     /// `collective.managers/1`.
     pub schema: ManagersSchema,
@@ -482,7 +484,7 @@ pub struct Managers {
 }
 
 /// The manager of one node, and the reason for it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ManagerStatus {
     /// The node.
     pub node: NodeName,
@@ -507,7 +509,7 @@ pub struct ManagerStatus {
 }
 
 /// A candidate that cannot manage a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RuledOut {
     /// The candidate.
     pub member: MemberName,
@@ -516,7 +518,7 @@ pub struct RuledOut {
 }
 
 /// The results of an action.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Ran {
     /// `collective.run/1`.
     pub schema: RunSchema,
@@ -525,7 +527,7 @@ pub struct Ran {
 }
 
 /// The results that an action has so far.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RunSoFar {
     /// `collective.run-so-far/1`.
     pub schema: RunSoFarSchema,
@@ -536,7 +538,7 @@ pub struct RunSoFar {
 }
 
 /// The result of an action on one node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct ActionResult {
     /// The node.
     pub node: NodeName,
@@ -582,7 +584,7 @@ impl ActionResult {
 }
 
 /// The actions that a member offers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Actions {
     /// `collective.actions/1`.
     pub schema: ActionsSchema,
@@ -603,7 +605,7 @@ pub struct Actions {
 }
 
 /// One action that a member offers.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub struct ActionSummary {
     /// Its name.
     pub action: String,
@@ -637,7 +639,7 @@ pub fn only_read(reads: &[String], arguments: &[String]) -> bool {
 }
 
 /// A change that was made, or would be made.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Done {
     /// `collective.done/1`.
     pub schema: DoneSchema,
@@ -655,4 +657,7 @@ pub struct Done {
     /// The label of what was written, for [`Request::Undo`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub change: Option<String>,
+    /// Whether a write changed anything, or whether a dry run would. Other responses omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed: Option<bool>,
 }

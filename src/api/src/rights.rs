@@ -8,12 +8,13 @@ use collective_nodes::schema;
 use collective_types::name::NodeName;
 pub use collective_types::person::Person;
 use collective_types::power::POWER_QUERIES;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{CONSOLE_ACTION, LIST_ACTIONS};
 
 /// Something that a user may be allowed. In JSON it is its word.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 pub enum Right {
     /// To ask machines, watch their consoles, and read the log. Every other right includes it for its nodes.
@@ -88,7 +89,7 @@ impl FromStr for Right {
 }
 
 /// Who is given a right. In JSON it is `group:NAME` or `user:NAME`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(try_from = "String", into = "String")]
 pub enum Grantee {
     /// A group of the system's users.
@@ -155,7 +156,7 @@ as_text!(Right);
 as_text!(Grantee);
 
 /// The word `collective.rights/1`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum RightsSchema {
     /// `collective.rights/1`
     #[default]
@@ -164,7 +165,7 @@ pub enum RightsSchema {
 }
 
 /// The rights that were granted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Rights {
     /// `collective.rights/1`.
     pub schema: RightsSchema,
@@ -177,7 +178,7 @@ pub struct Rights {
 }
 
 /// One right of a group or user.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct GrantedRight {
     /// Who has it.
     pub to: Grantee,

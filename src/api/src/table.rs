@@ -175,6 +175,20 @@ impl Request {
             Self::StartInstallation { .. } => Row("start-installation", Seat, Command(Locked(Nodes)), Admin),
             Self::ReportInstallation { .. } => Row("report-installation", Seat, Command(Locked(Nodes)), Admin),
             Self::RegisterBootServer { .. } => Row("register-boot-server", Seat, Command(Locked(Settings)), Admin),
+            // Discovery.
+            Self::Discover => Row("discover", Nothing, Daemon, Admin),
+            Self::Sightings => Row("sightings", Nothing, Daemon, Admin),
+            Self::ForgetSightings => Row("forget-sightings", Nothing, Daemon, Admin),
+            Self::ReportSightings { .. } => Row("report-sightings", Nothing, Daemon, Admin),
+            Self::Scan { .. } => Row("scan", Nothing, Daemon, Admin),
+            Self::Adopt { .. } => Row("adopt", Seat, Command(Locked(Nodes)), Admin),
+            Self::Claim { .. } => Row("claim", Seat, Command(Locked(Nodes)), Admin),
+            // The remote API.
+            Self::CreateToken { .. } => Row("create-token", Seat, Command(Locked(Settings)), Admin),
+            Self::Tokens => Row("tokens", Nothing, Snapshot, Admin),
+            Self::RevokeToken { .. } => Row("revoke-token", Seat, Command(Locked(Settings)), Admin),
+            Self::CheckToken(_) => Row("check-token", Quorum, Snapshot, Admin),
+            Self::Endpoint => Row("endpoint", Nothing, Daemon, Admin),
         }
     }
 
@@ -215,7 +229,31 @@ impl Request {
                 | Self::Console(_)
                 | Self::ConsoleLog { .. }
                 | Self::PastChanges { .. }
+                | Self::Sightings
+                | Self::ForgetSightings
+                | Self::Scan { .. }
+                | Self::Endpoint
         )
+    }
+
+    /// Returns whether it changes the member that receives it, so that no other member may answer in its place.
+    pub const fn changes_its_member(&self) -> bool {
+        matches!(
+            self,
+            Self::Leave | Self::Join { .. } | Self::Gencert { .. } | Self::SetAddresses { .. } | Self::Claim { .. }
+        )
+    }
+
+    /// Returns whether it may be sent again although its outcome is unknown, because it changes neither data nor machines.
+    pub fn is_repeatable(&self) -> bool {
+        match self {
+            Self::At { question, .. } => question.is_repeatable(),
+            Self::Console(ask) => ask.typed.is_empty(),
+            Self::Import(import) => import.dry_run,
+            Self::Undo { dry_run, .. } => *dry_run,
+            Self::Run { .. } | Self::HandOver { .. } | Self::RevokeInvite { .. } => false,
+            _ => self.is_dry_run() || !self.is_write() && !self.changes_its_member(),
+        }
     }
 
     /// Returns whether the request is one of many that follow an action, which is logged itself.

@@ -1,6 +1,5 @@
 //! Tests of the JSON encoding of requests and responses, and that the request reference in the manual is current.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use collective_inventory::Replace;
@@ -37,6 +36,8 @@ fn responses_read_back_as_what_they_are() {
         Response::Deployments(Deployments::default()),
         Response::BootNodes(BootNodes::default()),
         Response::BootSettings(BootSettings::default()),
+        Response::Discovered(Discovered::default()),
+        Response::Tokens(Tokens::default()),
         Response::Done(Done::default()),
         Refusal::new(ErrorCode::NoQuorum, "no", "").into(),
     ];
@@ -142,7 +143,18 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"release","nodes":"rack7"}
 {"request":"run-so-far","number":7}
 {"request":"console","node":"n1","viewer":7}
-{"request":"console-log","node":"n1","last":100}"#;
+{"request":"console-log","node":"n1","last":100}
+{"request":"discover"}
+{"request":"sightings"}
+{"request":"forget-sightings"}
+{"request":"report-sightings","sightings":[{"kind":"pxe","hwaddr":"52:54:00:00:00:01"}]}
+{"request":"scan"}
+{"request":"adopt","machines":[{"node":"n1","sighting":{"kind":"ipmi","address":"10.0.1.1"}}]}
+{"request":"claim","node":"n1"}
+{"request":"create-token","name":"ci","rights":["look"],"ttl_ms":86400000}
+{"request":"tokens"}
+{"request":"revoke-token","name":"ci"}
+{"request":"endpoint"}"#;
 
 #[test]
 fn the_word_of_an_event_is_the_one_in_its_json() {
@@ -158,113 +170,47 @@ fn a_token_is_never_printed() {
     assert!(!format!("{:?}", TokenText("hush".into())).contains("hush"));
 }
 
-/// Each request stands on the page with the documentation that it has in the source.
 #[test]
 fn the_manual_describes_each_request() {
-    let examples: BTreeMap<_, _> = REQUESTS.lines().map(|line| (line.split('"').nth(3), line)).collect();
+    let description = openapi();
     let mut page = String::from(PAGE);
-    for (name, about, keys) in described(include_str!("request.rs")) {
-        if about.ends_with("Clients cannot send it.") {
-            continue;
-        }
-        let example = examples.get(&Some(&*name)).unwrap_or_else(|| panic!("REQUESTS lacks {name}"));
+    assert_eq!(description["paths"].as_object().map(|paths| paths.len()), Some(REQUESTS.lines().count()));
+    let mut examples: Vec<_> = REQUESTS.lines().collect();
+    examples.sort_unstable();
+    for example in examples {
         let request: Request = serde_json::from_str(example).expect("a request");
-        let socket = if request.is_read_only() { " The status socket answers it, too." } else { "" };
-        let _ = write!(page, "\n## `{name}`\n\n{about}{socket}\n\n```json\n{example}\n```\n");
-        let keys = match &*name {
-            "import" => import_keys(),
-            "console" => fields(include_str!("consoles.rs"), "ConsoleAsk"),
-            _ => keys,
+        let operation = &description["paths"][format!("/v1/requests/{}", request.kind())]["post"];
+        let schema_of = |part: &serde_json::Value| {
+            part["content"]["application/json"]["schema"]["$ref"].as_str().expect("a reference")[1..].to_owned()
         };
-        if !keys.is_empty() {
-            let rows = keys.iter().map(|(key, about)| format!("| `{key}` | {about} |\n"));
-            let _ = write!(page, "\n| key | |\n|---|---|\n{}", rows.collect::<String>());
+        let response = schema_of(&operation["responses"]["200"]);
+        assert_eq!(response.ends_with("/Response"), request.kind() == "at", "{example} needs a row in call.rs");
+        let socket = if request.is_read_only() { " The status socket answers it, too." } else { "" };
+        let about = operation["description"].as_str().expect("a doc comment");
+        let _ = write!(page, "\n## `{}`\n\n{about}{socket}\n\n```json\n{example}\n```\n", request.kind());
+        let body = description.pointer(&schema_of(&operation["requestBody"])).expect("a schema");
+        for (number, (key, schema)) in body["properties"].as_object().into_iter().flatten().enumerate() {
+            let header = if number == 0 { "\n| key | |\n|---|---|\n" } else { "" };
+            let about = schema["description"].as_str().expect("a doc comment").replace('|', "\\|");
+            let _ = writeln!(page, "{header}| `{key}` | {about} |");
         }
     }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/requests.md");
-    if std::env::var_os("UPDATE").is_some() {
-        std::fs::write(path, &page).expect("the page can be written");
+    for (file, text) in [("requests.md", page), ("openapi.json", format!("{description:#}\n"))] {
+        let path = format!("{}/../../docs/reference/{file}", env!("CARGO_MANIFEST_DIR"));
+        if std::env::var_os("UPDATE").is_some() {
+            std::fs::write(&path, &text).expect("the file can be written");
+        }
+        assert!(std::fs::read_to_string(path).is_ok_and(|old| old == text), "{file} is outdated; UPDATE=1 rewrites it");
     }
-    let written = std::fs::read_to_string(path).expect("the page");
-    assert_eq!(written, page, "the page does not say what the source says; UPDATE=1 writes it anew");
 }
 
 /// The beginning of the page.
 const PAGE: &str = "\
 # Requests
 
-What [`POST /v1/requests`](http.md#requests) takes. Each example has the keys that a request must have; all others may be omitted.
-
-| key | its form |
-|---|---|
-| `target` | `{\"nodes\":\"rack1\"}` with any [noderange](noderange.md), or `{\"group\":\"compute\"}` |
-| `role` | `voter`, `witness` or `nonvoting` |
-| `wait` of `set-attributes` | `local`, `majority` or `all` |
-| names that end in `_ms` | milliseconds |
+The bodies of [`POST /v1/requests`](http.md#requests). Each example has only the required keys. This page is generated from the
+[OpenAPI description](openapi.json), which also has the types of all keys and the responses.
 ";
-
-/// The name of a request or key, and what the source says about it.
-type Described = (String, String);
-
-/// Returns each request of `source` with its documentation and its keys.
-fn described(source: &str) -> Vec<(String, String, Vec<Described>)> {
-    let body = source.split_once("pub enum Request {\n").and_then(|(_, rest)| rest.split_once("\n}\n"));
-    let mut requests: Vec<(String, String, Vec<Described>)> = Vec::new();
-    let mut about = Vec::new();
-    for line in body.expect("the requests").0.lines() {
-        let text = line.trim_start();
-        if let Some(part) = text.strip_prefix("/// ") {
-            about.push(part);
-        } else if line.starts_with("        ") && !text.starts_with('#') {
-            let (key, _) = text.split_once(':').expect("a key");
-            requests.last_mut().expect("its request").2.push((key.to_owned(), plain(&about)));
-            about.clear();
-        } else if text.starts_with(char::is_uppercase) {
-            let name: String = text.chars().take_while(|letter| letter.is_alphanumeric()).collect();
-            requests.push((kebab(&name), plain(&about), Vec::new()));
-            about.clear();
-        }
-    }
-    requests
-}
-
-/// Returns the keys of [`Request::Import`], which are those of two structures.
-fn import_keys() -> Vec<Described> {
-    let source = |file: &str| {
-        let path = format!("{}/../inventory/src/{file}.rs", env!("CARGO_MANIFEST_DIR"));
-        std::fs::read_to_string(path).expect("the source")
-    };
-    let mut keys = fields(&source("options"), "Reading");
-    keys.extend(fields(&source("import"), "Import").into_iter().filter(|(key, _)| key != "format"));
-    keys
-}
-
-/// Returns the keys of a structure in `source`.
-fn fields(source: &str, name: &str) -> Vec<Described> {
-    let (_, rest) = source.split_once(&format!("pub struct {name} {{\n")).expect("the structure");
-    let body = rest.split_once("\n}\n").expect("its end").0;
-    let body = body.replace("    pub ", "        ").replace("    ///", "        ///").replace("    #[", "        #[");
-    described(&format!("pub enum Request {{\n    /// All.\n    Import {{\n{body}\n    }},\n}}\n")).remove(0).2
-}
-
-/// Returns documentation as one paragraph, with names as in JSON in place of links.
-fn plain(about: &[&str]) -> String {
-    let mut text = about.join(" ").replace("[`crate::HAND_OVER_MAX`]", &HAND_OVER_MAX.to_string());
-    while let Some((before, rest)) = text.split_once("[`") {
-        let (name, after) = rest.split_once("`]").expect("the end of the link");
-        text = format!("{before}`{}`{after}", kebab(name.rsplit("::").next().unwrap_or(name)));
-    }
-    text.replace('|', "\\|")
-}
-
-/// Returns the name of a request as in JSON.
-fn kebab(name: &str) -> String {
-    let letters = name.char_indices().map(|(at, letter)| {
-        let dash = if at > 0 && letter.is_uppercase() { "-" } else { "" };
-        format!("{dash}{}", letter.to_lowercase())
-    });
-    letters.collect()
-}
 
 #[test]
 fn an_import_without_options_round_trips() {

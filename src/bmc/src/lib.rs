@@ -31,6 +31,7 @@ mod ipmi;
 mod model;
 mod password;
 mod redfish;
+mod scan;
 mod selection;
 mod ssh;
 mod task;
@@ -55,6 +56,7 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc events [clear]
        bmc media [list|attach URL|detach]
        bmc console
+       bmc scan [NETWORK] [--ssdp LOCAL_ADDRESS]...
 The BMC is selected by BMC_HOST, BMC_PORT, BMC_USER, BMC_PASSWORD, BMC_KG, BMC_METHOD, BMC_PIN and BMC_SYSTEM.";
 
 /// Why a BMC did not do what it was asked for.
@@ -255,6 +257,7 @@ fn run_with(
     match words[..] {
         ["help" | "--help" | "-h"] => return Ok((format!("{USAGE}\n"), 0)),
         ["--version" | "-V"] => return Ok((format!("bmc {}\n", env!("CARGO_PKG_VERSION")), 0)),
+        ["scan", ref words @ ..] => return scan::run(words),
         _ => {}
     }
     let access = Access { interrupt, ..Access::read(variable)? };

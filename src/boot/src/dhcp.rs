@@ -4,6 +4,7 @@
 //! answer is a proxy DHCP reply with only the boot file. The boot file is the same whatever the node is to boot.
 
 pub(crate) mod server;
+mod sighting;
 #[cfg(test)]
 mod tests;
 

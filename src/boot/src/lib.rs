@@ -14,6 +14,7 @@ mod metrics;
 mod networks;
 pub mod profile;
 mod replicate;
+mod sightings;
 mod store;
 mod table;
 mod tftp;
@@ -92,6 +93,7 @@ struct Service {
     addresses: RwLock<Vec<LocalAddress>>,
     /// The image for virtual media, once a BMC has asked for it.
     cd_image: Mutex<Option<Arc<iso::Template>>>,
+    sightings: sightings::Pending,
 }
 
 /// The profiles and boot services that a member knows.
@@ -130,6 +132,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         is_current: AtomicBool::new(false),
         incomplete: RwLock::default(),
         cd_image: Mutex::default(),
+        sightings: sightings::Pending::default(),
         addresses: RwLock::new(networks::local_addresses(&options.networks)?),
         options,
     });
@@ -148,6 +151,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
             listeners.add_new_interfaces(&service);
         }
         follow::register(&service);
+        service.sightings.report(&service.daemon);
         thread::sleep(INTERFACES_EVERY);
         if let Ok(addresses) = networks::local_addresses(&service.options.networks) {
             *write(&service.addresses) = addresses;

@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 /// The supported names, for `collective gen links`.
-pub(super) const NAMES: [&str; 27] = [
+pub(super) const NAMES: [&str; 28] = [
     "nodeattrib",
     "nodegroupattrib",
     "nodelist",
@@ -36,6 +36,7 @@ pub(super) const NAMES: [&str; 27] = [
     "nodeshell",
     "nodeconsole",
     "nodedeploy",
+    "nodediscover",
 ];
 
 /// Returns the Confluent name that a command line calls this program by, if any.
@@ -96,6 +97,7 @@ pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
         "nodeshell" => &["shell"],
         "nodeconsole" => &["console"],
         "nodedeploy" => &["deploy"],
+        "nodediscover" => &["discover", "confluent"],
         _ => return args,
     };
     let mut rest = rest.to_vec();
@@ -157,12 +159,13 @@ fn words(args: &[OsString]) -> Vec<usize> {
 }
 
 /// The options that take the next word as their value.
-const WITH_VALUE: [&str; 12] = [
+const WITH_VALUE: [&str; 13] = [
     "-d",
     "--delimiter",
     "-s",
     "--set",
     "--socket",
+    "--host",
     "-o",
     "--output",
     "--color",

@@ -4,10 +4,10 @@
 use clap::{Parser, Subcommand};
 
 use super::commands::{
-    action, address, attrib, backup, claim, config, console, delete, deploy, drain, events, r#gen, gencert, group,
-    hardware, help, hooks, invite, invites, join, log, managers, may_deploy, members, monitor, r#move, node, os, ping,
-    quorum, range, rebalance, release, rename, reserve, rights, role, run, status, timing, undrain, view, voters, wait,
-    what_if,
+    action, address, attrib, backup, claim, config, console, delete, deploy, discover, drain, events, r#gen, gencert,
+    group, hardware, help, hooks, invite, invites, join, log, managers, may_deploy, members, monitor, r#move, node, os,
+    ping, quorum, range, rebalance, release, rename, reserve, rights, role, run, status, timing, token, undrain, view,
+    voters, wait, what_if,
 };
 use super::offline::{DemoArgs, InitArgs, RecoverArgs};
 use super::options::Global;
@@ -79,6 +79,15 @@ pub(super) enum Command {
     Undrain(undrain::UndrainArgs),
     /// Show and change the rights of non-administrators (role-based access control)
     Rights(rights::RightsArgs),
+    /// Create, list and revoke tokens for the HTTPS API
+    #[command(alias = "tokens")]
+    Token {
+        #[command(subcommand)]
+        action: token::TokenAction,
+    },
+    /// Relay stdin and stdout to the daemon's socket, for --host ssh://
+    #[command(hide = true)]
+    Proxy,
     /// Read, set and clear attributes of nodes and groups
     Attrib(attrib::args::AttribArgs),
     /// List, find, define, remove and import nodes
@@ -155,7 +164,9 @@ pub(super) enum Command {
     Events(events::EventsArgs),
     /// Predict the effect of member failures; exits with 0 if nothing would be lost
     WhatIf(what_if::WhatIfArgs),
-    /// Define a discovered node and manage it here, unless another member claimed it first
+    /// Find BMCs and unknown machines on the network, and adopt them as nodes
+    Discover(discover::DiscoverArgs),
+    /// Manage a node on this member, unless another member claimed it first; defines it if necessary
     Claim(claim::ClaimArgs),
     /// Check whether this member may deploy a node; exits with 0 if it may, otherwise 1
     MayDeploy(may_deploy::MayDeployArgs),
@@ -178,7 +189,7 @@ pub(super) enum Command {
         #[command(subcommand)]
         action: config::ConfigAction,
     },
-    /// Generate shell completions, man pages and links for Confluent's commands
+    /// Generate shell completions, man pages, the OpenAPI description and links for Confluent's commands
     Gen {
         #[command(subcommand)]
         action: r#gen::GenAction,

@@ -29,6 +29,9 @@ impl Context<'_, '_> {
         for note in &done.notes {
             self.note(note)?;
         }
+        if done.changed == Some(false) && !done.message.contains("nothing") {
+            self.note("nothing changed")?;
+        }
         if self.format != Format::Table && self.format != Format::Wide {
             self.print(response, Form::Plain)?;
         } else if !self.quiet || done.dry_run {

@@ -3,21 +3,22 @@
 pub(super) mod clock;
 
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use collective_api::call::{self, Call};
 use collective_api::{ErrorCode, Refusal, Refused, Request, Response};
 use collective_client::people::login_user;
-use collective_client::transport::ADMIN_SOCKET;
+use collective_client::remote::Remote;
 use collective_client::{Client, ClientError};
-use collective_config::{Environment, RUNTIME_DIR};
+use collective_config::Environment;
 use collective_types::name::{MemberName, NodeName};
 use nix::unistd::{Uid, User};
 use serde::Serialize;
 use tokio::runtime::Runtime;
 
+use super::destination::Destination;
 use super::format::{age, fold_for_people, paint, table};
 use super::offline::Offline;
 use super::options::{Color, Format, Global, duration};
@@ -89,7 +90,7 @@ pub(super) fn member(text: &str) -> Result<MemberName, Failure> {
 /// Opens connections to the daemon, in the name of the command and the user.
 #[derive(Clone, Debug)]
 pub(super) struct Dialer {
-    socket: PathBuf,
+    destination: Destination,
     command: String,
     /// The person who called sudo.
     user: Option<String>,
@@ -97,7 +98,7 @@ pub(super) struct Dialer {
 
 impl Dialer {
     pub(super) async fn connect(&self) -> Result<Client, ClientError> {
-        let mut client = Client::connect(&self.socket).await?;
+        let mut client = self.destination.connect().await?;
         client.set_command(&self.command);
         self.user.iter().for_each(|user| client.set_user(user));
         Ok(client)
@@ -128,10 +129,10 @@ pub(super) struct Context<'a, 'io> {
     /// All words of the command line, as they were typed.
     pub(super) typed: Vec<String>,
     /// The member to which requests are relayed, as in `collective @mgt2 events`.
-    remote: Option<MemberName>,
+    relayed_to: Option<MemberName>,
     pub(super) header: bool,
     pub(super) colored: bool,
-    socket: PathBuf,
+    pub(super) destination: Destination,
     session: Option<Session>,
 }
 
@@ -160,7 +161,6 @@ impl<'a, 'io> Context<'a, 'io> {
             None if no_color => Color::Never,
             None => Color::Auto,
         };
-        let socket = global.socket.or_else(|| environment.get("COLLECTIVE_SOCKET").map(PathBuf::from));
         Ok(Self {
             format,
             quiet: global.quiet,
@@ -169,14 +169,14 @@ impl<'a, 'io> Context<'a, 'io> {
             is_confluent: false,
             command: String::new(),
             typed: Vec::new(),
-            remote: None,
+            relayed_to: None,
             header: !global.no_header,
             colored: match color {
                 Color::Always => true,
                 Color::Never => false,
                 Color::Auto => io.stdout_is_terminal,
             },
-            socket: socket.unwrap_or_else(|| Path::new(RUNTIME_DIR).join(ADMIN_SOCKET)),
+            destination: Destination::select(global.socket, global.host.as_deref(), environment)?,
             session: None,
             io,
             environment,
@@ -187,18 +187,33 @@ impl<'a, 'io> Context<'a, 'io> {
 
     /// Relays all further requests to another member.
     pub(super) fn set_remote_member(&mut self, name: &str) -> Result<(), Failure> {
-        self.remote = Some(member(name)?);
+        self.relayed_to = Some(member(name)?);
         Ok(())
     }
 
     /// Returns whether requests are relayed to another member.
+    pub(super) const fn is_relayed(&self) -> bool {
+        self.relayed_to.is_some()
+    }
+
+    /// Returns the members on other hosts, if they are used in place of the local daemon.
+    pub(super) const fn hosts(&self) -> Option<&Remote> {
+        self.destination.remote.as_ref()
+    }
+
+    /// Returns whether the daemon that answers has other files and users than this host.
     pub(super) const fn is_remote(&self) -> bool {
-        self.remote.is_some()
+        self.is_relayed() || self.hosts().is_some()
+    }
+
+    /// Adds the option that selects this daemon to the commands in a hint.
+    pub(super) fn hint(&self, text: &str) -> String {
+        super::hints::with_option(text, self.destination.option.as_ref())
     }
 
     /// Returns the path of the daemon's socket.
     pub(super) fn socket(&self) -> &Path {
-        &self.socket
+        &self.destination.socket
     }
 
     /// Returns what opens further connections to the daemon.
@@ -206,7 +221,7 @@ impl<'a, 'io> Context<'a, 'io> {
         // After `sudo su -`, a further `sudo` names root.
         let mut users = ["SUDO_USER", "DOAS_USER"].into_iter().filter_map(|name| self.environment.get(name));
         let user = users.find(|user| !matches!(user.as_str(), "" | "root")).cloned();
-        Dialer { socket: self.socket.clone(), command: self.command.clone(), user }
+        Dialer { destination: self.destination.clone(), command: self.command.clone(), user }
     }
 
     /// Returns the name under which the daemon knows the user: `user@member`.
@@ -214,8 +229,9 @@ impl<'a, 'io> Context<'a, 'io> {
         let uid = Uid::effective();
         let own = || User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
         let person = if uid.is_root() { self.dialer().user.or_else(|| login_user(std::process::id())) } else { None };
-        let user = person.unwrap_or_else(own);
-        match self.call_optional(call::Status, ANSWER_TIMEOUT).and_then(|status| status.me) {
+        let member = self.call_optional(call::Status, ANSWER_TIMEOUT).and_then(|status| status.me);
+        let user = self.hosts().map_or(person, Remote::user).unwrap_or_else(own);
+        match member {
             Some(me) => format!("{user}@{me}"),
             None => user,
         }
@@ -233,11 +249,10 @@ impl<'a, 'io> Context<'a, 'io> {
     /// sets another one.
     pub(super) fn request(&mut self, request: &Request, usual: Duration) -> Result<Response, Failure> {
         let limit = self.timeout.unwrap_or(usual);
-        let relayed = self.remote.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
+        let relayed = self.relayed_to.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
         let request = relayed.as_ref().unwrap_or(request);
         if self.session.is_none() {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            let runtime = runtime.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?;
+            let runtime = runtime()?;
             let client = runtime.block_on(self.dialer().connect())?;
             self.session = Some(Session { runtime, client });
         }
@@ -278,8 +293,7 @@ impl<'a, 'io> Context<'a, 'io> {
         mut poll: impl AsyncFnMut(&mut Client, &mut Io<'_>),
     ) -> Result<Response, Failure> {
         let limit = self.timeout.unwrap_or(usual);
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| refuse(ErrorCode::Internal, error.to_string(), ""))?;
+        let runtime = runtime()?;
         let answer = runtime.block_on(async {
             let mut client = self.dialer().connect().await?;
             let mut answer = std::pin::pin!(client.request(request, limit));
@@ -291,7 +305,7 @@ impl<'a, 'io> Context<'a, 'io> {
                     () = tokio::time::sleep(every) => {}
                 }
                 if other.is_none() {
-                    other = Client::connect(&self.socket).await.ok();
+                    other = self.destination.connect().await.ok();
                 }
                 if let Some(other) = &mut other {
                     tokio::select! {
@@ -361,7 +375,8 @@ impl<'a, 'io> Context<'a, 'io> {
     /// Prints a note to stderr, unless `--quiet`.
     pub(super) fn note(&mut self, line: &str) -> Result<(), Failure> {
         if !self.quiet {
-            writeln!(self.io.stderr, "{}", shown(&super::hints::with_socket(line, &self.socket, self.environment)))?;
+            let line = self.hint(line);
+            writeln!(self.io.stderr, "{}", shown(&line))?;
         }
         Ok(())
     }
@@ -371,6 +386,11 @@ impl<'a, 'io> Context<'a, 'io> {
         let since = for_ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default();
         self.note(&format!("! STALE: no quorum{since}; {what}"))
     }
+}
+
+/// Creates a runtime for connections to the daemon.
+pub(super) fn runtime() -> io::Result<Runtime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build()
 }
 
 /// Parses the value of a flag: a time such as `18:00`, or an age before now such as `2h`.
@@ -433,6 +453,8 @@ fn json_lines(response: &Response) -> Result<String, Failure> {
         Response::ConsoleLog(found) => lines(&found.lines),
         Response::Rights(found) => lines(&found.rights),
         Response::Deployments(found) => lines(&found.nodes),
+        Response::Discovered(found) => lines(&found.machines),
+        Response::Tokens(found) => lines(&found.tokens),
         Response::Log(found) => lines(&found.entries),
         _ => lines(std::slice::from_ref(response)),
     }

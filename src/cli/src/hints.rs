@@ -1,11 +1,9 @@
-//! Adjusts the commands suggested in hints and notes so that they work when pasted: shell quoting and `--socket`.
+//! Adjusts the commands suggested in hints and notes so that they work when pasted: shell quoting, and `--socket` or
+//! `--host`.
 
 use std::net::Ipv6Addr;
-use std::path::Path;
 
 use collective_api::Refusal;
-use collective_client::transport::ADMIN_SOCKET;
-use collective_config::{Environment, RUNTIME_DIR};
 use collective_inventory::hardware_address;
 
 use super::overview::is_command;
@@ -16,14 +14,11 @@ const BEFORE: [&str; 6] = [": ", "; ", ", ", "`", "then ", "or "];
 /// The commands that use no socket.
 const WITHOUT_DAEMON: [&str; 5] = ["help", "config", "gen", "demo", "recover"];
 
-/// Adds `--socket` to the commands in a text, if they would ask another daemon without it. Those for other servers stay.
-pub(super) fn with_socket(text: &str, socket: &Path, environment: &Environment) -> String {
-    let usual = Path::new(RUNTIME_DIR).join(ADMIN_SOCKET);
-    let path = socket.to_string_lossy();
+/// Adds the option that selects the daemon to the commands in a text. Those for other servers stay.
+pub(super) fn with_option(text: &str, option: Option<&(&str, String)>) -> String {
     // A command line that is repeated has it already.
-    if socket == environment.get("COLLECTIVE_SOCKET").map_or(&*usual, Path::new) || text.contains(&*path) {
-        return text.to_owned();
-    }
+    let is_missing = |(name, value): &&(&str, String)| !text.contains(if *name == "--socket" { value } else { *name });
+    let Some((name, value)) = option.filter(is_missing) else { return text.to_owned() };
     let mut found = text.to_owned();
     for (at, _) in text.rmatch_indices(PROGRAM) {
         let (before, after) = (&text[..at], &text[at + PROGRAM.len()..]);
@@ -33,7 +28,7 @@ pub(super) fn with_socket(text: &str, socket: &Path, environment: &Environment) 
         let mut clause = before.rsplit(';').next().unwrap_or_default().split([' ', ':']);
         let is_elsewhere = clause.any(|word| matches!(word, "on" | "On" | "there"));
         if begins && is_command(command) && !WITHOUT_DAEMON.contains(&command) && !is_elsewhere {
-            found.insert_str(at + PROGRAM.len(), &format!("--socket {} ", shell_word(&path)));
+            found.insert_str(at + PROGRAM.len(), &format!("{name} {} ", shell_word(value)));
         }
     }
     found
@@ -76,7 +71,7 @@ mod tests {
 
     #[test]
     fn commands_for_this_server_get_the_socket_that_was_named() {
-        let socket = Path::new("/a b/s");
+        let option = ("--socket", "/a b/s".to_owned());
         for text in [
             "collective %status; or wait longer",
             "on 2 of 4 nodes it is not known how it ended; what happened: collective %log n1",
@@ -87,11 +82,10 @@ mod tests {
             "again: collective power n1 off -s '/a b/s'",
         ] {
             let bare = text.replace('%', "");
-            assert_eq!(with_socket(&bare, socket, &Environment::new()), text.replace('%', "--socket '/a b/s' "));
-            let variable = Environment::from([("COLLECTIVE_SOCKET".to_owned(), "/a b/s".to_owned())]);
-            assert_eq!(with_socket(&bare, socket, &variable), bare);
+            assert_eq!(with_option(&bare, Some(&option)), text.replace('%', "--socket '/a b/s' "));
+            assert_eq!(with_option(&bare, None), bare);
         }
-        let usual = Path::new(RUNTIME_DIR).join(ADMIN_SOCKET);
-        assert_eq!(with_socket("collective status", &usual, &Environment::new()), "collective status");
+        let hosts = ("--host", "mgt1".to_owned());
+        assert_eq!(with_option("collective drain mgt1", Some(&hosts)), "collective --host mgt1 drain mgt1");
     }
 }

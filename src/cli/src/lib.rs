@@ -11,6 +11,7 @@ mod changes;
 mod commands;
 mod completion;
 mod context;
+mod destination;
 mod format;
 mod health;
 mod hints;
@@ -47,10 +48,10 @@ use self::args::{Cli, Command};
 use self::commands::config::ConfigAction;
 use self::commands::hooks::HooksAction;
 use self::commands::{
-    action, address, attrib, check, claim, config, console, delete, deploy, drain, events, r#gen, gencert, group,
-    hardware, help, hooks, init, invite, invites, jobs, join, leave, log, managers, may_deploy, members, monitor,
-    r#move, node, os, ping, quorum, range, rebalance, recover, release, rename, reserve, rights, role, run, show,
-    status, timing, undrain, view, voters, wait, what_if,
+    action, address, attrib, check, claim, config, console, delete, deploy, discover, drain, events, r#gen, gencert,
+    group, hardware, help, hooks, init, invite, invites, jobs, join, leave, log, managers, may_deploy, members,
+    monitor, r#move, node, os, ping, proxy, quorum, range, rebalance, recover, release, rename, reserve, rights, role,
+    run, show, status, timing, token, undrain, view, voters, wait, what_if,
 };
 use self::context::{Context, refuse};
 use self::options::Format;
@@ -110,10 +111,15 @@ pub fn run(
                 return Err(refuse(ErrorCode::Usage, message, format!("run it on {other}, without @{other}")));
             }
         }
+        if cx.hosts().is_some() && changes_this_machine(&cli.command) {
+            let message =
+                format!("`{}` works on local files, and cannot use another host; nothing was done", cx.command);
+            return Err(refuse(ErrorCode::Usage, message, "run it on that member, or select this one with --socket"));
+        }
         command(&mut cx, cli.command).map_err(|failure| match failure {
             Failure::Refused(refusal) => {
                 let refusal = hints::with_search(refusal);
-                Refusal { hint: hints::with_socket(&refusal.hint, cx.socket(), environment), ..refusal }.into()
+                Refusal { hint: cx.hint(&refusal.hint), ..refusal }.into()
             }
             other @ Failure::Output(_) => other,
         })
@@ -132,16 +138,19 @@ pub fn run(
     }
 }
 
+/// Returns whether a command changes the state directory or the services of this machine.
+const fn changes_this_machine(command: &Command) -> bool {
+    matches!(command, Command::Init(_) | Command::Recover(_) | Command::Os { action: os::OsAction::Serve(_) })
+}
+
 /// Returns whether a command works on this machine itself, so that its answer would pass for that of another member.
 const fn is_about_this_machine(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Init(_)
-            | Command::Recover(_)
-            | Command::Os { action: os::OsAction::Serve(_) }
-            | Command::Config { action: ConfigAction::Check { .. } }
-            | Command::Hooks { action: HooksAction::List { config: Some(_) } | HooksAction::Compare }
-    )
+    changes_this_machine(command)
+        || matches!(
+            command,
+            Command::Config { action: ConfigAction::Check { .. } }
+                | Command::Hooks { action: HooksAction::List { config: Some(_) } | HooksAction::Compare }
+        )
 }
 
 /// Prints the usage of `nodegroupattrib`, on request or because the group is missing.
@@ -255,6 +264,9 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Events(args) => events::run(cx, &args),
         Command::Action { action } => action::run(cx, action),
         Command::WhatIf(args) => what_if::run(cx, &args),
+        Command::Discover(args) => discover::run(cx, args),
+        Command::Token { action } => token::run(cx, action),
+        Command::Proxy => proxy::run(cx),
         Command::Claim(args) => claim::run(cx, args),
         Command::MayDeploy(args) => may_deploy::run(cx, args),
         Command::Log(args) => log::run(cx, &args),

@@ -34,7 +34,7 @@ pub(crate) fn query_members<C: Call + Clone>(
     call: C,
     missing: &str,
 ) -> Result<Vec<C::Output>, Failure> {
-    if cx.is_remote() {
+    if cx.is_relayed() {
         return Ok(vec![cx.call(call, ANSWER_TIMEOUT)?]);
     }
     let mut answers = Vec::new();

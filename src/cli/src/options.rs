@@ -12,6 +12,9 @@ pub(super) struct Global {
     /// Path of the daemon's socket [env: COLLECTIVE_SOCKET] [default: /run/collective/admin.sock]
     #[arg(short, long, global = true, value_name = "PATH")]
     pub(super) socket: Option<PathBuf>,
+    /// Members to use instead, in order of failover: HOST[:PORT] or ssh://HOST, comma-separated [env: COLLECTIVE_HOST]
+    #[arg(long, global = true, value_name = "HOSTS")]
+    pub(super) host: Option<String>,
     /// Output format [env: COLLECTIVE_OUTPUT] [default: table]
     #[arg(short, long, global = true, value_name = "FORMAT")]
     pub(super) output: Option<Format>,

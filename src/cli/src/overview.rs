@@ -36,11 +36,11 @@ const SUBJECTS: [(&str, &str); 8] = [
         "Node control",
         "power console health sensors eventlog inventory firmware setboot identify media bmcreset bmcpassword alive shell reserve release run",
     ),
-    ("OS deployment", "deploy os"),
+    ("Discovery and OS deployment", "discover deploy os"),
     ("Inventory", "attrib node group range backup restore claim may-deploy"),
     ("Node placement and maintenance", "managers move rebalance drain undrain"),
     ("Members", "invite invites join leave delete role voters timing rename address recover init gencert"),
-    ("Setup and help", "rights action hooks config gen demo help"),
+    ("Setup and help", "rights token action hooks config gen demo help"),
 ];
 
 /// Returns whether there is a command of this name.
@@ -71,7 +71,8 @@ mod tests {
     #[test]
     fn every_command_is_under_one_heading() {
         let commands = Cli::command();
-        let mut commands: Vec<_> = commands.get_subcommands().map(clap::Command::get_name).collect();
+        let mut commands: Vec<_> =
+            commands.get_subcommands().filter(|it| !it.is_hide_set()).map(clap::Command::get_name).collect();
         let mut listed: Vec<_> = SUBJECTS.iter().flat_map(|(_, names)| names.split(' ')).collect();
         commands.sort_unstable();
         listed.sort_unstable();

@@ -1,10 +1,11 @@
 //! Formats responses as text for users. Every text is tested, because scripts rely on some of them.
 
 mod deployments;
+mod discovery;
 pub(super) mod machines;
 mod rights;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{
     ActionResult, Actions, AttributeValue, Attributes, Balance, Conflicts, Done, Events, Groups, Health, History,
@@ -108,6 +109,10 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         Response::UndoPlan(found) => format!("{}\n", found.message),
         Response::Documents(found) => Text::of_lines(found.documents.iter().map(|one| &one.automerge)),
         Response::PastChanges(found) => Text::of_lines([&found.changes]),
+        Response::Discovered(found) => discovery::table(found, style),
+        Response::Tokens(found) => rights::tokens(found, style),
+        Response::CreatedToken(found) => format!("{}\n", found.token.0),
+        Response::Endpoint(found) => Text::of_lines([&found.address]),
         Response::Done(done) => done_text(done),
     }
 }
@@ -174,7 +179,15 @@ pub(super) fn names(response: &Response) -> Vec<String> {
         Response::BootVersion(_) | Response::BootNodes(_) | Response::BootSettings(_) | Response::Renames(_) => {
             Vec::new()
         }
-        Response::Console(_) | Response::ConsoleLog(_) | Response::Overview(_) => Vec::new(),
+        Response::Discovered(found) => {
+            let nodes = found.machines.iter().filter_map(|machine| machine.node.as_ref());
+            nodes.collect::<BTreeSet<_>>().into_iter().map(ToString::to_string).collect()
+        }
+        Response::Tokens(found) => all(&found.tokens, |token| token.name.clone()),
+        Response::Endpoint(found) => vec![found.member.to_string()],
+        Response::CreatedToken(_) | Response::Console(_) | Response::ConsoleLog(_) | Response::Overview(_) => {
+            Vec::new()
+        }
         Response::Error(_) | Response::SecretKeys(_) | Response::PastChanges(_) | Response::Done(_) => Vec::new(),
     }
 }

@@ -1,28 +1,36 @@
-//! The client library for the daemon's local API: one connection to a member's Unix socket, with actionable errors.
+//! The client library for the daemon's API: one connection to a member, through its Unix socket, HTTPS or SSH.
 //!
 //! This crate must never know the core, the database or the daemon: it needs only the types of `collective-api`.
 
 mod body;
 mod call;
 pub mod people;
+mod relay;
+pub mod remote;
+pub mod ssh;
+pub mod tls;
 pub mod transport;
 
+use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
 use collective_api::{ErrorCode, Refusal, Request, Response};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::channel::Channel;
+use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper::header::{self, HeaderName, HeaderValue};
+use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::remote::Remote;
 use crate::transport::{
     ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, RESTORE_HEADER, SERVER_PREFIX,
     SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER, USERS_SOCKET,
@@ -40,8 +48,8 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Message = hyper::Request<Full<Bytes>>;
 
-/// Why there is no answer. After [`Timeout`](Self::Timeout) and [`Broken`](Self::Broken), it is unknown whether
-/// something changed. In all other cases, nothing did.
+/// Why there is no answer. After [`Timeout`](Self::Timeout), [`Broken`](Self::Broken) and
+/// [`Indeterminate`](Self::Indeterminate), it is unknown whether something changed. In all other cases, nothing did.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ClientError {
@@ -93,6 +101,17 @@ pub enum ClientError {
     /// There was no answer in time.
     #[error("no response within {}", humantime::format_duration(*.0))]
     Timeout(Duration),
+    /// No member on another host could be used. Nothing was changed.
+    #[error("cannot reach a member: {0}")]
+    Hosts(String),
+    /// A member on another host did not respond to a change, which may have taken effect.
+    #[error("the outcome on {host} is unknown (indeterminate): {cause}")]
+    Indeterminate {
+        /// The member's host.
+        host: String,
+        /// What went wrong.
+        cause: String,
+    },
     /// The system reported another error.
     #[error("cannot use {path}: {source}")]
     Io {
@@ -124,6 +143,11 @@ impl From<ClientError> for Refusal {
             }
             ClientError::Broken(_) => (ErrorCode::Unreachable, "see the daemon's log: journalctl -u collectived -e"),
             ClientError::Timeout(_) => (ErrorCode::TimedOut, "increase --timeout, or check: collective status"),
+            ClientError::Hosts(_) => (ErrorCode::Unreachable, "to list the hosts, on a member: collective token hosts"),
+            ClientError::Indeterminate { .. } => (
+                ErrorCode::Indeterminate,
+                "the request was not repeated; see what was done: collective log --since 10m",
+            ),
             ClientError::Io { .. } => (ErrorCode::Unreachable, OTHER),
         };
         Self::new(code, error.to_string(), hint)
@@ -134,7 +158,10 @@ impl From<ClientError> for Refusal {
 /// daemon may have processed.
 #[derive(Debug)]
 pub struct Client {
+    /// The socket, or the current host.
     path: PathBuf,
+    /// The members on other hosts, if they are used in place of a socket.
+    remote: Option<Remote>,
     /// Whether this user may not use `path`, so that the status socket beside it answers instead.
     read_only: bool,
     /// The user's command, for the history of changes.
@@ -148,25 +175,29 @@ pub struct Client {
 /// An HTTP connection to a daemon.
 #[derive(Debug)]
 struct Connection {
-    sender: SendRequest<Full<Bytes>>,
+    sender: SendRequest<Either<Full<Bytes>, Channel<Bytes>>>,
     /// A second handle of the socket. The task that drives `sender` notices a closed socket only while its runtime runs.
-    socket: std::os::unix::net::UnixStream,
+    socket: File,
     idle_since: Instant,
 }
 
 impl Connection {
     /// Connects as [`Client::connect`] describes. Also returns whether the socket is read-only.
     async fn open(path: &Path) -> Result<(Self, bool), ClientError> {
-        let (stream, read_only) = match dial(path).await {
-            Ok(stream) => (stream, false),
-            Err(ClientError::Permission(denied)) => socket_beside(path, denied).await?,
-            Err(error) => return Err(error),
-        };
-        let socket = stream.as_fd().try_clone_to_owned().map_err(|error| explain(path, error))?.into();
-        let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(|error| foreign(path, &error))?;
+        let (stream, read_only) = dial_permitted(path).await?;
+        let socket = stream.as_fd().try_clone_to_owned().map_err(|error| explain(path, error))?;
+        Ok((Self::over(stream, socket).await.map_err(|error| foreign(path, &error))?, read_only))
+    }
+
+    /// Speaks HTTP on a stream. `socket` is a second handle of the socket below it.
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        socket: OwnedFd,
+    ) -> hyper::Result<Self> {
+        let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         // This task ends when the sender is dropped or the daemon closes the connection. A request reports the error.
         tokio::spawn(connection);
-        Ok((Self { sender, socket, idle_since: Instant::now() }, read_only))
+        Ok(Self { sender, socket: socket.into(), idle_since: Instant::now() })
     }
 
     /// Returns whether another request can be sent. An open, idle socket has nothing to read.
@@ -184,7 +215,14 @@ impl Client {
     /// [`ClientError`]. No request was sent.
     pub async fn connect(path: &Path) -> Result<Self, ClientError> {
         let (connection, read_only) = Connection::open(path).await?;
-        Ok(Self { path: path.to_owned(), read_only, command: None, user: None, connection: Some(connection) })
+        Ok(Self {
+            path: path.to_owned(),
+            remote: None,
+            read_only,
+            command: None,
+            user: None,
+            connection: Some(connection),
+        })
     }
 
     /// Sets the command of further requests, which the history of their changes shows.
@@ -202,6 +240,13 @@ impl Client {
     /// # Errors
     /// [`ClientError`] when there is no answer that this client can read.
     pub async fn request(&mut self, request: &Request, limit: Duration) -> Result<Response, ClientError> {
+        match self.remote.clone() {
+            Some(remote) => self.request_with_failover(&remote, request, limit).await,
+            None => self.request_once(request, limit).await,
+        }
+    }
+
+    async fn request_once(&mut self, request: &Request, limit: Duration) -> Result<Response, ClientError> {
         if self.read_only && !request.is_read_only() {
             return Err(ClientError::ReadOnly { path: self.path.clone(), request: request.kind() });
         }
@@ -212,15 +257,34 @@ impl Client {
             .header(DEADLINE_HEADER, u64::try_from(limit.as_millis()).unwrap_or(u64::MAX))
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| ClientError::Broken(error.to_string()))?;
-        for (name, value) in [(COMMAND_HEADER, &self.command), (USER_HEADER, &self.user)] {
-            message.headers_mut().extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
-        }
+        self.identify(message.headers_mut());
         if matches!(request, Request::Import(import) if import.format.reading().is_restore()) {
             message.headers_mut().insert(RESTORE_HEADER, HeaderValue::from_static("1"));
         }
         let retry_until = Instant::now() + QUEUE_TIMEOUT.min(limit / 2);
         let exchange = self.exchange(&message, retry_until);
         timeout(limit + GRACE, exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
+    }
+
+    /// Adds the headers that say who sends a request.
+    fn identify(&self, headers: &mut HeaderMap) {
+        for (name, value) in [(COMMAND_HEADER, &self.command), (USER_HEADER, &self.user)] {
+            headers.extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
+        }
+        let authorization = self.remote.as_ref().and_then(Remote::authorization);
+        headers.extend(authorization.map(|value| (header::AUTHORIZATION, value)));
+    }
+
+    /// Opens a new connection.
+    async fn reconnect(&mut self) -> Result<Connection, ClientError> {
+        if let Some(remote) = &self.remote {
+            let (connection, host) = remote.connect().await?;
+            self.path = host.into();
+            return Ok(connection);
+        }
+        let (connection, read_only) = Connection::open(&self.path).await?;
+        self.read_only = read_only;
+        Ok(connection)
     }
 
     /// Sends a message and reads its answer. Until `retry_until`, repeats it if the daemon reports that it did not process it.
@@ -243,7 +307,7 @@ impl Client {
         if let Some(mut connection) = self.connection.take().filter(Connection::is_usable)
             && connection.sender.ready().await.is_ok()
         {
-            match connection.sender.try_send_request(message.clone()).await {
+            match connection.sender.try_send_request(message.clone().map(Either::Left)).await {
                 Ok(answer) => return Ok((connection, answer)),
                 Err(mut error) => {
                     if error.take_message().is_none() {
@@ -252,9 +316,8 @@ impl Client {
                 }
             }
         }
-        let (mut connection, read_only) = Connection::open(&self.path).await?;
-        self.read_only = read_only;
-        let answer = connection.sender.send_request(message.clone()).await;
+        let mut connection = self.reconnect().await?;
+        let answer = connection.sender.send_request(message.clone().map(Either::Left)).await;
         Ok((connection, answer.map_err(|error| foreign(&self.path, &error))?))
     }
 
@@ -295,6 +358,14 @@ fn read(text: &[u8]) -> Result<Response, serde_json::Error> {
         serde_json::from_slice(text).map(Response::Documents)
     } else {
         serde_json::from_slice(text)
+    }
+}
+
+/// Connects to a socket, or to the one beside it that this user may use. Also returns whether that is read-only.
+async fn dial_permitted(path: &Path) -> Result<(UnixStream, bool), ClientError> {
+    match dial(path).await {
+        Err(ClientError::Permission(denied)) => socket_beside(path, denied).await,
+        other => Ok((other?, false)),
     }
 }
 
@@ -374,7 +445,7 @@ mod tests {
         let ClientError::Permission(path) = denied else { panic!("{denied:?}") };
 
         let (_stream, read_only) = socket_beside(&admin, path).await.expect("listening");
-        let mut client = Client { path: admin, read_only, command: None, user: None, connection: None };
+        let mut client = Client { path: admin, read_only, command: None, user: None, connection: None, remote: None };
         let refused = client.request(&Request::Leave, Duration::from_secs(1)).await;
 
         assert!(matches!(refused, Err(ClientError::ReadOnly { request: "leave", .. })), "{refused:?}");

@@ -21,3 +21,7 @@ pub const DATABASE_BYTES_MAX: u64 = 16 << 30;
 pub const SERVER_PREFIX: &str = "collective/";
 /// Bytes in the longest path of a unix socket.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
+/// The default TCP port of the HTTPS API.
+pub const HTTPS_PORT: u16 = 7_464;
+/// The route below which a member relays requests to the boot services. The address of one follows.
+pub const BOOT_RELAY_ROUTE: &str = "/v1/boot-services";

@@ -228,6 +228,13 @@ keys! {
     /// The TCP address of the metrics, the health check and the web page.
     #[serde(default, deserialize_with = "address::deserialize")]
     http: SocketAddr, "COLLECTIVE_HTTP";
+    /// The TCP address of the HTTPS API.
+    #[serde(default, deserialize_with = "address::deserialize")]
+    https: SocketAddr, "COLLECTIVE_HTTPS";
+    /// The PEM file with the certificate chain of the HTTPS API.
+    https_certificate: PathBuf, "COLLECTIVE_HTTPS_CERTIFICATE";
+    /// The PEM file with its private key.
+    https_key: PathBuf, "COLLECTIVE_HTTPS_KEY";
     /// The kind of network.
     profile: Profile, "COLLECTIVE_PROFILE";
     /// The file with the token for joining a collective.
@@ -290,6 +297,12 @@ pub struct Config {
     pub runtime_dir: PathBuf,
     /// The TCP address of the metrics, the health check and the web page. If none, they are not served.
     pub http: Option<SocketAddr>,
+    /// The TCP address of the HTTPS API. If none, it is not served.
+    pub https: Option<SocketAddr>,
+    /// The PEM file with the certificate chain of the HTTPS API. If none, a certificate is generated.
+    pub https_certificate: Option<PathBuf>,
+    /// The PEM file with its private key. If none, the key is in the file of the certificate.
+    pub https_key: Option<PathBuf>,
     /// The timing profile of a new collective.
     pub profile: Profile,
     /// Whether `profile` was set, rather than being the default.
@@ -324,6 +337,9 @@ impl From<Layer> for Config {
             state_dir: layer.state_dir.unwrap_or_else(|| "/var/lib/collective".into()),
             runtime_dir: layer.runtime_dir.unwrap_or_else(|| RUNTIME_DIR.into()),
             http: layer.http,
+            https: layer.https,
+            https_certificate: layer.https_certificate,
+            https_key: layer.https_key,
             profile: layer.profile.unwrap_or(Profile::Lan),
             is_profile_set: layer.profile.is_some(),
             token_file: layer.token_file,
@@ -486,6 +502,9 @@ pub struct DaemonArgs {
     /// TCP listen address for the dashboard, metrics and health endpoints
     #[arg(long, value_name = "ADDR", value_parser = address::parse)]
     pub http: Option<SocketAddr>,
+    /// TCP listen address for the HTTPS API
+    #[arg(long, value_name = "ADDR", value_parser = address::parse)]
+    pub https: Option<SocketAddr>,
     /// Target number of voters; 0 means every member
     #[arg(long, value_name = "N")]
     pub ideal_voters: Option<usize>,
@@ -522,6 +541,7 @@ impl DaemonArgs {
             state_dir: self.state_dir,
             runtime_dir: self.runtime_dir,
             http: self.http,
+            https: self.https,
             profile: self.profile,
             token_file: self.token,
             hooks_dir: self.hooks_dir,

@@ -30,9 +30,9 @@ mod adopt;
 mod audit;
 mod batch;
 mod commands;
+mod daemon_events;
 mod planted_bugs;
 mod receive;
-mod secret_reads;
 #[cfg(test)]
 mod tests;
 mod update;

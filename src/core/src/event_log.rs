@@ -21,7 +21,7 @@ impl EventLog {
     pub(crate) fn push(&mut self, event: LoggedEvent) {
         let events = match event.kind {
             EventKind::ManagerChanged | EventKind::AttributeChanged => &mut self.of_nodes,
-            EventKind::MachineChanged => &mut self.of_machines,
+            EventKind::MachineChanged | EventKind::MachineDiscovered => &mut self.of_machines,
             _ => &mut self.others,
         };
         if events.len() >= EVENTS_MAX {

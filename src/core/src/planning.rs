@@ -91,6 +91,8 @@ pub(crate) struct PreparedWrite {
     pub(crate) batches: VecDeque<Batch>,
     pub(crate) wait: Wait,
     pub(crate) response: Done,
+    /// The response to send instead, for a command that returns data.
+    pub(crate) output: Option<Box<Response>>,
     /// What the audit record names; `None` if all values are as requested already.
     pub(crate) audited: Option<Audited>,
 }

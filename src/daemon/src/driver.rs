@@ -5,6 +5,7 @@
 mod address_check;
 mod addresses;
 mod batching;
+mod discovery;
 mod history;
 mod hooks;
 mod joining;
@@ -44,6 +45,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use self::address_check::AddressCheck;
 use self::batching::Batching;
+use self::discovery::{Discovery, DiscoveryEvent};
 use self::history::HistoryWatch;
 use self::hooks::Undecided;
 use self::network::RouteWatch;
@@ -92,6 +94,8 @@ pub(super) enum LoopEvent {
     CaughtUp(PendingRequest),
     /// A request is allowed. If it reads secrets, these are its nodes.
     Authorized(PendingRequest, Vec<NodeName>),
+    /// A task of discovery has ended.
+    Discovery(DiscoveryEvent),
 }
 
 /// The event loop of one session, with everything that it owns.
@@ -153,6 +157,7 @@ pub(super) struct Driver {
     /// What the core knows about trouble with this machine.
     trouble: MachineTrouble,
     address_check: AddressCheck,
+    discovery: Discovery,
     listen: SocketAddr,
     last_request: RequestId,
     last_join: JoinId,
@@ -292,6 +297,7 @@ impl Driver {
             joining,
             trouble: MachineTrouble::default(),
             address_check: AddressCheck::default(),
+            discovery: Discovery::default(),
             listen: address,
             last_request: RequestId::default(),
             last_join: JoinId::default(),
@@ -476,6 +482,7 @@ impl Driver {
             LoopEvent::Asked(asked) => self.on_request(asked),
             LoopEvent::CaughtUp(asked) => self.check_rights(asked),
             LoopEvent::Authorized(asked, nodes) => self.on_authorized(asked, nodes),
+            LoopEvent::Discovery(event) => self.on_discovery_event(event),
             LoopEvent::Enrolled(Ok(enrolled), pending) => {
                 return self.enter(*enrolled, pending).await.map(|state| Some(Ended::Restart(Box::new(state))));
             }

@@ -21,6 +21,7 @@ pub mod clock;
 mod console_logging;
 mod consoles;
 mod demo;
+mod discovery;
 mod driver;
 mod file_scan;
 mod handler;
@@ -58,7 +59,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::actions::Stops;
-use crate::admin::{AdminSockets, Counts, ServerThread};
+use crate::admin::{AdminSockets, Counts, ServerCertificate, ServerThread};
 pub use announce::ANNOUNCE_FLAG;
 use auto_join::Joining;
 pub use demo::demo;
@@ -124,6 +125,11 @@ async fn serve(
     let mut sockets = AdminSockets::bind(&config.runtime_dir)?.with_counts(counts).with_plain_on(Handle::current());
     if let Some(address) = config.http {
         sockets = sockets.with_http(address).with_context(|| format!("http = \"{address}\""))?;
+    }
+    if let Some(address) = config.https {
+        let certificate =
+            ServerCertificate::open(config, machine.interfaces().into_iter().map(|interface| interface.ip))?;
+        sockets = sockets.with_https(address, certificate).with_context(|| format!("https = \"{address}\""))?;
     }
     let joining = Joining::default();
     let (handler, inner, requests) = handler::channel();

@@ -16,6 +16,7 @@ fn assignments(request: &Request) -> &[String] {
         Request::SetAttributes { assignments, .. }
         | Request::SetAttributesIf { assignments, .. }
         | Request::DefineNodes { assignments, .. }
+        | Request::Claim { assignments, .. }
         | Request::DefineGroups { assignments, .. } => assignments,
         _ => &[],
     }
@@ -53,6 +54,7 @@ pub(super) fn hash_in(mut request: Request, stored: &Stored, machine: &dyn Machi
     if let Request::SetAttributes { assignments, .. }
     | Request::SetAttributesIf { assignments, .. }
     | Request::DefineNodes { assignments, .. }
+    | Request::Claim { assignments, .. }
     | Request::DefineGroups { assignments, .. } = &mut request
     {
         *assignments = new;

@@ -19,6 +19,8 @@
 //! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
 //! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |
 //! | [`RIGHT_PREFIX`], [`INVITE_PREFIX`] | settings | a grant; an invitation |
+//! | [`TOKEN_PREFIX`] | settings | a line of JSON, then a line for each right |
+//! | [`IMPORT_PREFIX`] | settings | JSON |
 //! | [`DATA_KEY`], [`DATA_KEY_RENEWAL`] | settings | the encryption keys for secrets |
 //! | [`IDEAL_VOTERS`], [`REPLACE_VOTER_AFTER`], [`LAST_INDEX`] | settings | a decimal number |
 //! | [`DRAIN_PREFIX`], [`STANDBY_PREFIX`], [`NONVOLUNTEER_PREFIX`], [`ORDERED_VOTER_PREFIX`] | settings | a flag for the member whose ID follows |
@@ -68,6 +70,10 @@ pub const PROFILE_PREFIX: &str = "!profile/";
 pub const BOOT_SERVER_PREFIX: &str = "!boot/";
 /// The prefix of granted rights.
 pub const RIGHT_PREFIX: &str = "!right/";
+/// The prefix of API tokens. The name of the token follows.
+pub const TOKEN_PREFIX: &str = "!token/";
+/// The prefix of the groups and attributes that imports of a file have covered. A digest of the file name follows.
+pub const IMPORT_PREFIX: &str = "!import/";
 /// The prefix of invitations. The ID of the invitation follows.
 pub const INVITE_PREFIX: &str = "!invite/";
 /// The ID of the current data key. The settings of all data keys begin with this name.

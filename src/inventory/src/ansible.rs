@@ -15,7 +15,7 @@ use collective_types::name::NodeName;
 use super::builder::{InventoryBuilder, Severity};
 use super::hierarchy::{ALL, GROUP_PRIORITY, Hierarchy, UNGROUPED};
 use super::tree::{Place, Tree, Value};
-use super::{InventoryError, InventoryProblem, OUR_SECTION, ansible_reimport, fields};
+use super::{InventoryError, InventoryProblem, OUR_SECTION, ansible_reimport, fields, ranges};
 
 const META: &str = "_meta";
 /// The fields that a group may have.
@@ -100,6 +100,11 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     let above = Place::TOP.key(META, meta.unwrap_or(tree));
     let variables = meta.and_then(|meta| meta.get("hostvars")).unwrap_or_else(|| tree.with(Value::Nothing));
     let place = above.key("hostvars", &variables);
+    for (key, _) in
+        meta.iter().flat_map(|meta| meta.entries()).filter(|(key, _)| key != "hostvars" && key != OUR_SECTION)
+    {
+        builder.skip(&format!("{META}.{key}"));
+    }
     let Some(ours) = ours else {
         let is_export = entries.iter().any(|(_, part)| part.get("vars").is_some());
         read_host_variables(builder, &variables, &place, is_export)?;
@@ -211,6 +216,9 @@ impl Reader<'_> {
     ) -> Result<(), InventoryError> {
         for node in self.builder.hosts(pattern, place)? {
             self.builder.check_room(0, 0, place)?;
+            if let (_, Some(port)) = ranges::split_port(pattern) {
+                self.builder.variable(&Owner::Node(node.clone()), "ansible_port", port, place);
+            }
             if let Some(variables) = variables {
                 self.builder.variables(&Owner::Node(node.clone()), variables, place);
             }

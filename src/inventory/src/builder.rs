@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::rc::Rc;
 
+use collective_nodes::addresses::BMC_SYSTEM;
 use collective_nodes::attributes::plan::{TEXT_BYTES_MAX, VALUES_MAX};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner};
 use collective_nodes::expression::Expression;
@@ -229,6 +230,13 @@ impl InventoryBuilder {
                         self.show(name, METHOD, method);
                         self.put(owner, found, method);
                     }
+                    if let Some(system) = values::system_id(value)
+                        && to == CONTROLLER
+                        && let Some(found) = self.attribute(BMC_SYSTEM)
+                    {
+                        self.show(name, BMC_SYSTEM, system);
+                        self.put(owner, found, system);
+                    }
                     self.keep(owner, name, attribute.as_deref().or(told), &read, place);
                 }
                 Err(_) if self.is_secret(name, None, value) => self.keep_secret(owner, name, None, value, place),
@@ -390,6 +398,7 @@ impl InventoryBuilder {
     pub(super) fn refuse_value(&mut self, name: &str, value: &str, rule: &str, place: &dyn Display) {
         self.count_value(value);
         self.show(name, "", "");
+        self.name(name).has_invalid_values.set(true);
         self.report(Severity::Misfit, place, format!("{}: skipped: {:?} {rule}", cut(name), cut(value)));
     }
 
@@ -515,6 +524,7 @@ impl InventoryBuilder {
     pub(super) fn finish(mut self) -> Result<Inventory, InventoryError> {
         self.check_room(0, 0, "")?;
         self.finish_reading()?;
+        self.note_scope();
         self.note_shared();
         let strict = self.reading.strict;
         self.finish_secrets();

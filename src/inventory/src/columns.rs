@@ -8,7 +8,7 @@ use collective_nodes::schema::{self, CONTROLLER};
 use collective_types::name::NodeName;
 
 use super::builder::InventoryBuilder;
-use super::fields::{self, ADDRESS, FAR, HWADDR, NODE, OF_OTHERS};
+use super::fields::{self, ADDRESS, FAR, HWADDR, METHOD, NODE, OF_OTHERS};
 use super::table::Table;
 use super::{InventoryError, ranges, refuse, secrets, values};
 
@@ -178,12 +178,15 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
             _ => false,
         };
         let to = told.or(of_format).or(own).or(known.column.filter(|to| *to != NODE && !is_refuted(to)));
-        let to = to.map(str::to_owned).or_else(|| fields::of_card(name));
+        // Ironic's name for the protocol, which others use for the driver of a disk or NIC.
+        let is_method = name == "driver" && texts().all(|text| matches!(values::method(text), "ipmi" | "redfish"));
+        let to = to.or(is_method.then_some(METHOD)).map(str::to_owned).or_else(|| fields::of_card(name));
         let is_secret = known.is_secret || to.as_deref().is_some_and(schema::is_sealed);
         let (is_told, is_own) = (told.is_some(), own.is_some());
         Column { to, is_told, is_own, is_secret, precedence: u8::from(!is_told) + u8::from(!is_told && !is_own) }
     };
     let mut columns: Vec<Column> = table.names.iter().zip(&samples).map(column).collect();
+    reassign_management_address(table, &samples, &mut columns, builder);
     for (at, name) in table.names.iter().enumerate() {
         if at == naming || columns[at].to.is_some() || columns[at].is_secret || table.format.is_some() {
             continue;
@@ -203,6 +206,29 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
         columns[at].to = guess.or(is_unnamed(name).then_some("")).map(str::to_owned);
     }
     columns
+}
+
+/// Beside a column that names the BMC, such as `iDRAC IP`, a column such as `Mgmt IP` is the address of the node.
+fn reassign_management_address(
+    table: &Table<'_>,
+    samples: &[Vec<(usize, &str)>],
+    columns: &mut [Column],
+    builder: &mut InventoryBuilder,
+) {
+    let mapped_to =
+        |to: &str| -> Vec<usize> { (0..columns.len()).filter(|at| columns[*at].to.as_deref() == Some(to)).collect() };
+    let is_certain = |at: &usize| columns[*at].is_told || columns[*at].is_own || fields::names_bmc(&table.names[*at]);
+    let (bmcs, others): (Vec<usize>, Vec<usize>) = mapped_to(CONTROLLER).into_iter().partition(is_certain);
+    let addresses = mapped_to(ADDRESS);
+    for at in others {
+        let Some(bmc) = bmcs.iter().find(|bmc| !are_apart(&samples[**bmc], &samples[at])) else { continue };
+        let is_free = addresses.iter().all(|other| are_apart(&samples[*other], &samples[at]));
+        columns[at].to = Some(ADDRESS.to_owned());
+        columns[at].precedence += 1;
+        if is_free {
+            builder.explain(&table.names[at], format!("{} is the BMC address", table.names[*bmc]), true);
+        }
+    }
 }
 
 /// Returns the attribute that the values of a column suggest: addresses, of which each row has its own.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::attributes::{Lineage, NODERANGE, Owner, Source, find_cycle};
+use collective_nodes::identity::IdentityIndex;
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{AttributeName, GroupName, NodeName};
@@ -101,7 +102,7 @@ impl Inventory {
     }
 
     /// Notes new nodes that may be stored already under another name: one that differs in letter case or in its
-    /// domain. Each would get a manager of its own.
+    /// domain, or one with the same identity. Each would get a manager of its own.
     pub fn note_doubles(&mut self, source: &impl Source) {
         let is_new = |node: &&NodeName| !source.node_exists(node);
         let new: Vec<_> = self.nodes.keys().filter(is_new).collect();
@@ -111,6 +112,11 @@ impl Inventory {
         let short = |node: &NodeName| node.as_str().split('.').next().unwrap_or_default().to_ascii_lowercase();
         let names: BTreeMap<_, _> = source.nodes().map(|node| (short(node), node)).collect();
         let mut notes = Vec::new();
+        if self.has_identities() {
+            for rename in self.renames(&IdentityIndex::of(source), |node| source.node_exists(node)) {
+                notes.push(format!("{rename}, but is imported as a new node"));
+            }
+        }
         for node in new {
             if let Some(other) = names.get(&short(node)) {
                 notes.push(format!(

@@ -32,6 +32,7 @@ const WORDS: &[(&str, &str)] = &[
     ("machine", "machine rechner"),
     ("computer", "computer pscomputer"),
     ("system", "system"),
+    ("systemid", "systemid"),
     ("asset", "asset"),
     ("vm", "vm virtualmachine guest instance container"),
     ("name", "name nombre nom"),
@@ -102,6 +103,8 @@ const MEANINGS: &[(&str, &str)] = &[
         CONTROLLER,
         "controller, controller ip, controller host, controller host name, management ip, power ip, power management ip",
     ),
+    ("hardwaremanagement.deviceid", "controller systemid, management systemid"),
+    ("net.bmc.hwaddr", "controller mac, controller mac ip"),
     ("hardwaremanagement.port", "controller port, management port"),
     (METHOD, "management type, power type, power management type"),
     (USER, "controller user, management user, power user, power management user"),
@@ -122,8 +125,11 @@ const MEANINGS: &[(&str, &str)] = &[
 
 /// Returns where a column goes by its name, in any spelling: `IPMI IPADDR`, `bmcAddress`, `driver_info.ipmi_address`.
 pub(super) fn column(name: &str) -> Option<&'static str> {
+    if of_named_network(name).is_some() {
+        return None;
+    }
     // These say what they are in whichever object they stand: `extra.ipmi.address`.
-    let is_plain = |found: &(&str, usize)| matches!(*found, (CONTROLLER, 1) | (USER | PASSWORD, 0));
+    let is_plain = |found: &(&str, usize)| matches!(*found, (CONTROLLER, 1 | 4) | (USER | PASSWORD, 0));
     let is_own = || words(name).iter().all(|word| word != "custom" && OF_OTHERS.split(' ').all(|other| other != word));
     let ends = name.rmatch_indices('.').take(2).filter_map(|(at, _)| find(&name[at..]));
     find(name).or_else(|| ends.filter(is_plain).find(|_| is_own())).map(|(to, _)| to)
@@ -203,9 +209,32 @@ pub(super) fn is_known(name: &str) -> bool {
 
 /// Returns the attribute of a column that is about one network card: `net.eth0.hwaddr` for `MAC eth0`.
 pub(super) fn of_card(name: &str) -> Option<String> {
+    if let Some(attribute) = of_named_network(name) {
+        return Some(attribute);
+    }
     let (cards, rest): (Vec<String>, Vec<String>) = words(name).into_iter().partition(|word| is_card(word));
     let [card] = &cards[..] else { return None };
     Some(format!("net.{card}.{}", column(&rest.concat())?.strip_prefix("net.")?))
+}
+
+/// Returns the attribute of a value in one of Warewulf's named networks: `net.storage.hwaddr` for
+/// `network devices.storage.hwaddr`. The network `default` is the node's primary one.
+fn of_named_network(path: &str) -> Option<String> {
+    let (network, key) = path.strip_prefix("network devices.")?.split_once('.')?;
+    let attribute = match key {
+        "ipaddr" => "ipv4_address",
+        "ipaddr6" | "ip6addr" => "ipv6_address",
+        "gateway" => "ipv4_gateway",
+        "hwaddr" | "mtu" => key,
+        _ => return None,
+    };
+    (network != "default").then(|| format!("net.{network}.{attribute}"))
+}
+
+/// Returns whether a name has a word that can only mean a BMC, such as `iDRAC`. `Mgmt` may also mean a node's network.
+pub(super) fn names_bmc(name: &str) -> bool {
+    let is_certain = |word: &str| is_controller(word) && !["mgmt", "management", "mp"].contains(&&*plain(word));
+    name.split([' ', '_', '-', '.']).any(is_certain) || words(name).iter().any(|word| is_certain(word))
 }
 
 /// Returns whether a word is the name of a network card, such as `eth0` or `enp3s0`.

@@ -9,7 +9,8 @@ use super::builder::InventoryBuilder;
 use super::csv::Split;
 use super::tree::{Tree, Value};
 use super::{
-    FileFormat, InventoryError, ansible, confluent, csv, ini, lists, record_search, refuse, slurm, warewulf, xcat,
+    FileFormat, InventoryError, ansible, clustershell, confluent, csv, ini, lists, record_search, refuse, slurm,
+    warewulf, xcat,
 };
 
 /// Passes a text in one format to the builder.
@@ -40,8 +41,10 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
         },
         Some(FileFormat::Confluent) if looks_like_attributes(text) => lists::read_attributes(text, builder),
         Some(FileFormat::Confluent) => confluent::read(&structure(text)?.ok_or_else(|| unknown(text))?, builder),
-        Some(FileFormat::Clustershell) if has_nested_yaml(text) => lists::read_sources(&Tree::yaml(text)?, builder),
-        Some(FileFormat::Clustershell) => lists::read_groups(text, builder),
+        Some(FileFormat::Clustershell) if has_nested_yaml(text) => {
+            clustershell::read_sources(&Tree::yaml(text)?, builder)
+        }
+        Some(FileFormat::Clustershell) => clustershell::read_lines(text, builder),
         Some(FileFormat::Xcat) => xcat::read(text, builder),
         Some(FileFormat::Hosts) => lists::read_hosts(text, builder),
         Some(FileFormat::Names) => lists::read_names(text, builder),
@@ -69,10 +72,12 @@ fn guess(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryErro
     let is_json =
         first.starts_with('{') || is_json_list(first) || first.starts_with('[') && ini::section(first).is_none();
     let is_ini = text.lines().any(|line| ini::section(line.trim()).is_some());
-    let table = if is_json || is_ini { None } else { csv::recognise(text, &builder.reading) };
+    // The first key of a YAML document may look like a header: `node:`.
+    let is_yaml = first.ends_with(':') && is_key(first) && has_nested_yaml(text);
+    let table = if is_json || is_ini || is_yaml { None } else { csv::recognise(text, &builder.reading) };
     if !is_json && !is_ini {
         if all(&is_group) && builder.reading.part.is_none() {
-            return if has_nodeset(text) { lists::read_groups(text, builder) } else { Err(ambiguous()) };
+            return if has_nodeset(text) { clustershell::read_lines(text, builder) } else { Err(ambiguous()) };
         }
         // One known word among blanks may be a node or a keyword.
         if table.is_some_and(|(split, known)| known > usize::from(matches!(split, Split::Aligned(_))))
@@ -142,7 +147,7 @@ fn read_document(tree: &Tree<'_>, text: &str, builder: &mut InventoryBuilder) ->
     confluent::refuse_other_files(tree)?;
     refuse_columns(tree)?;
     if !tree.is_json() && is_sources(tree) && !ansible::has_hosts(tree) {
-        if has_nodeset(text) { lists::read_sources(tree, builder) } else { Err(ambiguous()) }
+        if has_nodeset(text) { clustershell::read_sources(tree, builder) } else { Err(ambiguous()) }
     } else if warewulf::is_one(tree) {
         warewulf::read(tree, builder)
     } else if confluent::is_dump(tree) {

@@ -1,5 +1,6 @@
 //! The API request to import an inventory, and its JSON form.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::{FileFormat, Reading};
@@ -8,8 +9,9 @@ use super::{FileFormat, Reading};
 ///
 /// The JSON form has more keys than this structure has fields: those of [`Reading`]. So programs that create this structure
 /// with three fields still compile.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(from = "Form<String>")]
+#[schemars(inline, with = "Form<String>")]
 pub struct Import {
     /// The document's format, and how to read it.
     pub format: ImportFormat,
@@ -31,11 +33,15 @@ pub enum ImportFormat {
 }
 
 /// The JSON form. The format stands before the document, and the other options after it.
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(inline)]
 struct Form<D> {
+    /// The format; detected from the document if omitted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     format: Option<FileFormat>,
+    /// The text of the file, or its bytes in base64 if `base64` is set.
     document: D,
+    /// Whether to only report what would change.
     #[serde(default)]
     dry_run: bool,
     #[serde(flatten)]

@@ -1,9 +1,12 @@
 //! Imports Kubernetes objects as `kubectl get` prints them: nodes, and the bare-metal hosts of Metal3.
 
 use super::builder::{InventoryBuilder, Severity};
-use super::records::Record;
+use super::records::{Record, Records};
 use super::tree::{Tree, Value};
 use super::{InventoryError, refuse};
+
+/// The values of a bare-metal host that are imported.
+const USED: [&str; 2] = ["spec.bmc.address", "spec.bootMACAddress"];
 
 /// Returns the names, labels, addresses and BMCs of objects; none if the document has no objects, or
 /// the user says how to read it.
@@ -30,9 +33,14 @@ pub(super) fn records<'a>(
         // The other labels are written by programs.
         let mut entries = item.at("metadata.labels").map(|labels| labels.entries()).unwrap_or_default();
         entries.retain(|(name, _)| !name.contains('/'));
+        let reading = builder.reading.clone();
+        for (name, part) in item.entries() {
+            entries.extend(Records::new(&reading).take_mapped(&name, &part).0);
+            note_unused(&name, &part, builder);
+        }
         entries.extend(
-            ["spec.bmc.address", "spec.bootMACAddress"]
-                .into_iter()
+            USED.into_iter()
+                .filter(|path| !reading.is_wanted(path))
                 .filter_map(|path| Some((path.into(), item.at(path)?))),
         );
         let is_internal =
@@ -53,4 +61,17 @@ pub(super) fn records<'a>(
         ));
     }
     Ok(Some(records))
+}
+
+/// Lists the keys at or below a path that are not imported.
+fn note_unused(path: &str, tree: &Tree<'_>, builder: &mut InventoryBuilder) {
+    let is_label = path.strip_prefix("metadata.labels.").is_some_and(|label| !label.contains('/'));
+    if is_label || USED.contains(&path) || path == "metadata.name" || builder.reading.is_wanted(path) {
+        return;
+    }
+    if ["metadata", "metadata.labels", "spec", "spec.bmc", "status"].contains(&path) {
+        tree.entries().iter().for_each(|(key, inner)| note_unused(&format!("{path}.{key}"), inner, builder));
+    } else {
+        builder.skip(path);
+    }
 }

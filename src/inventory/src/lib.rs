@@ -16,10 +16,13 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
+#[cfg(test)]
+mod accounting_tests;
 mod aligned;
 mod ansible;
 mod ansible_reimport;
 mod builder;
+mod clustershell;
 mod columns;
 mod compare;
 mod confluent;
@@ -36,9 +39,11 @@ mod kubernetes;
 mod lists;
 mod managers;
 mod options;
+mod prune;
 mod ranges;
 mod record_search;
 mod records;
+mod renames;
 mod secrets;
 mod slurm;
 mod table;
@@ -65,10 +70,15 @@ pub use self::dump_key::{DumpKey, DumpKeyError};
 pub use self::fields::NODE;
 pub use self::import::{Import, ImportFormat};
 pub use self::options::{FileFormat, Reading, Replace, destination};
+pub use self::prune::Scope;
+pub use self::renames::Rename;
+pub use self::slurm::with_includes;
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
 /// Maximum number of nodes in an inventory.
 pub const NODES_MAX: usize = 100_000;
+/// The beginning of [`Inventory::skipped_note`].
+pub const SKIPPED_PREFIX: &str = "skipped columns and keys: ";
 /// The size of values from which a part of an inventory gets no further nodes.
 const PART_BYTES: usize = 512 << 10;
 
@@ -100,8 +110,14 @@ pub struct Inventory {
     pub is_partial: bool,
     /// Whether nodes and groups that exist are left as they are.
     pub new_only: bool,
-    /// Whether nodes leave those of its groups in which it does not list them.
+    /// Whether nodes lose the groups and values within the scope that it does not give them.
     pub regroup: bool,
+    /// The groups and attributes that it describes.
+    pub scope: Scope,
+    /// The attributes of which a value was skipped, so that their absence means nothing.
+    pub unreliable: BTreeSet<String>,
+    /// The name of its file, under which the scope is remembered.
+    pub file: Option<String>,
     /// Notes for the user, such as what was left out and why.
     pub warnings: Vec<String>,
     /// Whether the format has no attributes of groups, as in a table. Then a value that a node already has, from its
@@ -115,6 +131,8 @@ pub struct Inventory {
     pub roles: Vec<UserRole>,
     /// Attributes to clear.
     pub cleared: BTreeMap<Owner, Vec<AttributeName>>,
+    /// The groups that nodes leave.
+    pub left_groups: BTreeMap<NodeName, Vec<String>>,
     /// What was done once it is written, if that is no import.
     pub message: Option<String>,
     /// Whether the inventory is refused unless all of it is valid.
@@ -198,7 +216,9 @@ pub fn read(import: &Import) -> Result<Inventory, InventoryError> {
         bytes = Cow::Owned(decoded);
     }
     let Reading { replace, new_only, regroup, .. } = reading;
-    let mut inventory = Inventory { replace, new_only, regroup, ..read_bytes(&bytes, &reading)? };
+    let file = reading.file.clone();
+    let mut inventory = Inventory { replace, new_only, regroup, file, ..read_bytes(&bytes, &reading)? };
+    inventory.scope.groups.extend(reading.prune_groups);
     if inventory.replace == Replace::All {
         // This group always exists, and may have attributes that the inventory lacks.
         inventory.groups.extend(GroupName::new(EVERYTHING));
@@ -271,12 +291,8 @@ pub fn changes(
         draft.define(&entity);
         let Ok(attribute) = AttributeName::new(GROUPS) else { continue };
         let items: Vec<String> = groups.iter().map(ToString::to_string).collect();
-        let is_left =
-            |name: &&str| GroupName::new(name).is_ok_and(|group| known.contains(&group) && !groups.contains(&group));
-        let stored = if plan.regroup { source.node_attribute(node, GROUPS).unwrap_or_default() } else { "" };
-        let left: Vec<String> = stored.split(',').filter(is_left).map(str::to_owned).collect();
-        if !left.is_empty() {
-            draft.assign(&entity, &Assignment::Remove { attribute: attribute.clone(), items: left })?;
+        if let Some(left) = plan.left_groups.get(node) {
+            draft.assign(&entity, &Assignment::Remove { attribute: attribute.clone(), items: left.clone() })?;
         }
         if plan.replace != Replace::Nothing {
             draft.clear_all_but(&entity, kept(&entity));
@@ -323,6 +339,13 @@ impl Inventory {
         self.nodes.extend(part.nodes);
         self.assignments.extend(part.assignments);
         self.cleared.extend(part.cleared);
+        self.left_groups.extend(part.left_groups);
+    }
+
+    /// Returns the note that lists the columns and keys which are not imported.
+    pub fn skipped_note(&self) -> Option<String> {
+        let names: Vec<_> = self.columns.iter().filter(|it| it.to.is_empty()).map(|it| it.name.as_str()).collect();
+        (!names.is_empty()).then(|| format!("{SKIPPED_PREFIX}{}", names.join(", ")))
     }
 
     /// Returns whether it undoes a change.
@@ -381,6 +404,7 @@ impl Inventory {
                 bytes += values.map(|(_, value)| value.len()).sum::<usize>();
                 part.assignments.extend(self.assignments.remove_entry(&entity));
                 part.cleared.extend(self.cleared.remove_entry(&entity));
+                part.left_groups.extend(self.left_groups.remove_entry(&node));
                 part.nodes.insert(node, groups);
             }
         }

@@ -1,5 +1,4 @@
-//! Imports line-based formats: /etc/hosts, /etc/ethers, plain names, `nodeattrib` output, ClusterShell groups and
-//! genders.
+//! Imports line-based formats: /etc/hosts, /etc/ethers, plain names, `nodeattrib` output and genders.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -10,9 +9,7 @@ use collective_nodes::schema;
 
 use super::builder::{InventoryBuilder, Severity};
 use super::fields::KEY;
-use super::hierarchy::Hierarchy;
 use super::table::Table;
-use super::tree::{Place, Tree};
 use super::{InventoryError, values};
 
 /// Returns the lines that are not empty, each with its number. A `#` after a blank begins a comment.
@@ -54,12 +51,14 @@ pub(super) fn read_hosts(text: &str, builder: &mut InventoryBuilder) -> Result<(
             }
         };
         let is_one = is_one && names.first().is_none_or(|name| !name.starts_with("localhost"));
-        if !is_one {
-            continue;
-        }
         let Some(name) = names.iter().find(|name| !name.contains('.')).or(names.first()) else {
+            builder.skip("addresses without a name");
             continue;
         };
+        if !is_one {
+            builder.skip("loopback and multicast addresses");
+            continue;
+        }
         let others: Vec<&str> = names.iter().copied().filter(|other| other != name).collect();
         table.add(line, [(KEY, *name), ("address", address), ("aliases", &others.join(","))]);
     }
@@ -109,15 +108,18 @@ pub(super) fn read_ssh(text: &str, builder: &mut InventoryBuilder) -> Result<(),
         match ssh_option(text) {
             (option, names) if option.eq_ignore_ascii_case("host") => {
                 let name = names.split_whitespace().next().filter(|name| !name.contains(['*', '?', '!']));
+                if name != Some(names) {
+                    builder.skip("Host patterns and aliases");
+                }
                 node = name.map(|name| builder.node(name, &place)).transpose()?.flatten();
             }
-            (option, value) if option.eq_ignore_ascii_case("hostname") => {
-                if let Some(node) = &node {
-                    let owner = Owner::Node(node.clone());
+            (option, value) => match node.clone().map(Owner::Node) {
+                Some(owner) if option.eq_ignore_ascii_case("hostname") => {
                     builder.set(&owner, "HostName", values::reached_at(value), value, &place);
                 }
-            }
-            _ => {}
+                Some(owner) => builder.set_if_mapped(&owner, option, value, &place),
+                None => builder.skip(option),
+            },
         }
     }
     Ok(())
@@ -254,61 +256,6 @@ impl<'a> Printed<'a> {
         };
         (printed, group)
     }
-}
-
-/// Reads ClusterShell groups, one per line: `compute: node[1-4],@gpu`.
-///
-/// # Errors
-/// [`InventoryError`] if groups contain one another.
-pub(super) fn read_groups(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for("ClusterShell groups", true);
-    let mut groups = Hierarchy::default();
-    for (line, text) in lines(text) {
-        let place = format!("line {line}");
-        match text.split_once(':') {
-            Some((group, nodes)) => members(group.trim(), nodes, &place, &mut groups, builder)?,
-            None => builder.leave_out(&place, "expected GROUP: NODES"),
-        }
-    }
-    groups.join(builder)
-}
-
-/// Reads ClusterShell groups in YAML: below the name of each source, groups with their nodes.
-///
-/// # Errors
-/// [`InventoryError`] if groups contain one another.
-pub(super) fn read_sources(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    builder.taken_for("ClusterShell groups", true);
-    let mut groups = Hierarchy::default();
-    for (group, nodes) in tree.entries().iter().flat_map(|(_, source)| source.entries()) {
-        let words: Vec<_> = nodes.items().iter().chain([&nodes]).filter_map(Tree::text).collect();
-        members(&group, &words.join(","), &Place::TOP.key(&group, &nodes).to_string(), &mut groups, builder)?;
-    }
-    groups.join(builder)
-}
-
-/// Adds a nodeset to a group. `@gpu` stands for another group.
-fn members(
-    group: &str,
-    nodes: &str,
-    place: &str,
-    groups: &mut Hierarchy,
-    builder: &mut InventoryBuilder,
-) -> Result<(), InventoryError> {
-    groups.add(group, &place);
-    let mut depth = 0;
-    let parts = nodes.split(|sign: char| {
-        depth += i32::from(sign == '[') - i32::from(sign == ']');
-        depth == 0 && (sign == ',' || sign.is_whitespace())
-    });
-    for part in parts.filter(|part| !part.is_empty()) {
-        if let Some(other) = part.strip_prefix('@').filter(|other| !other.contains(['*', '!', '&', '^'])) {
-            groups.add_child(group, other.rsplit(':').next().unwrap_or_default(), &place);
-            continue;
-        }
-        builder.nodes(part, part.contains('['), place)?.into_iter().for_each(|node| groups.add_node(group, node));
-    }
-    Ok(())
 }
 
 /// Reads genders: nodes, followed by a blank and their attributes. An attribute without a value is a group.

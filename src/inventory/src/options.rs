@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 
 use collective_nodes::schema;
 use collective_nodes::secrets::TokenText;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::DumpKey;
 use super::fields::{self, NODE};
 
 /// The options that a request may set for its document. JSON has those that are not the default, in this order.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Reading {
     /// The format; recognised from the document if none is given.
@@ -30,6 +31,7 @@ pub struct Reading {
     pub base64: bool,
     /// The key for the secrets of a Confluent dump.
     #[serde(skip_serializing_if = "is_default", serialize_with = "write_key", deserialize_with = "read_key")]
+    #[schemars(with = "Option<String>")]
     pub key: Option<DumpKey>,
     /// What the inventory replaces.
     #[serde(skip_serializing_if = "is_default")]
@@ -40,15 +42,20 @@ pub struct Reading {
     /// Columns or attributes whose values are groups of the nodes, too.
     #[serde(skip_serializing_if = "is_default")]
     pub group_by: Vec<String>,
-    /// The sheet of a workbook, or the path of the list in a document, that has the machines.
+    /// The sheet of a workbook, or the path of the list in a document, that has the machines. Paths may contain
+    /// `*`, and several are separated by commas.
     #[serde(skip_serializing_if = "is_default")]
     pub part: Option<String>,
     /// Whether nodes and groups that exist are left as they are.
     #[serde(skip_serializing_if = "is_default")]
     pub new_only: bool,
-    /// Whether nodes leave those groups of the inventory in which it does not list them.
+    /// Whether the nodes of the inventory lose the groups and values that it has, or had in earlier imports of `file`, but
+    /// no longer gives them.
     #[serde(skip_serializing_if = "is_default")]
     pub regroup: bool,
+    /// Further groups that they leave with `regroup`, unless the inventory lists them there.
+    #[serde(skip_serializing_if = "is_default")]
+    pub prune_groups: Vec<String>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -64,7 +71,7 @@ fn read_key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<DumpKey
 }
 
 /// What an import replaces. Nodes and groups that the inventory lacks are always kept.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Replace {
     /// Nothing: values are added and changed, but none is removed.
@@ -77,7 +84,7 @@ pub enum Replace {
 }
 
 /// Formats of an inventory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum FileFormat {
@@ -115,6 +122,20 @@ impl Reading {
     /// Returns where the user said that a column goes.
     pub(super) fn told(&self, column: &str) -> Option<&str> {
         self.columns.iter().find(|(name, _)| is_called(column, name)).map(|(_, to)| to.as_str())
+    }
+
+    /// Returns whether the user maps a column, or groups by it.
+    pub(super) fn is_wanted(&self, column: &str) -> bool {
+        self.told(column).is_some() || self.group_by.iter().any(|word| is_called(column, word))
+    }
+
+    /// Returns whether the user maps a value below a path, or groups by one.
+    pub(super) fn wants_below(&self, path: &str) -> bool {
+        let is_below = |name: &String| {
+            name.split_at_checked(path.len())
+                .is_some_and(|(head, rest)| head.eq_ignore_ascii_case(path) && rest.starts_with('.'))
+        };
+        self.columns.keys().chain(&self.group_by).any(is_below)
     }
 
     /// Returns whether the user said that a column goes to a secret.

@@ -117,7 +117,8 @@ impl InventoryBuilder {
         names.iter().filter_map(|name| self.node(name, place).transpose()).collect()
     }
 
-    fn count_names(&mut self, names: usize, place: &dyn Display) -> Result<(), InventoryError> {
+    /// Counts the names that a range stands for.
+    pub(super) fn count_names(&mut self, names: usize, place: &dyn Display) -> Result<(), InventoryError> {
         self.named += names;
         if self.named > NAMED_MAX {
             let problem = InventoryProblem::TooMany("nodes in the ranges of all rows", NAMED_MAX);

@@ -15,9 +15,9 @@ use super::{InventoryError, Reading, kubernetes, refuse, values};
 const DEPTH_MAX: usize = 6;
 /// How many records are sampled before the others are assumed to be alike.
 const LOOKED_AT: usize = 20;
-/// Names of lists that contain nodes, whatever their records hold. The first four never contain parts of nodes.
-const LISTS_OF_MACHINES: [&str; 9] =
-    ["nodes", "hosts", "machines", "servers", "devices", "systems", "computers", "baremetal", "inventory"];
+/// Names of lists that contain nodes, whatever their records hold. The first five never contain parts of nodes.
+const LISTS_OF_MACHINES: [&str; 10] =
+    ["nodes", "node", "hosts", "machines", "servers", "devices", "systems", "computers", "baremetal", "inventory"];
 
 /// Reads the node records in a document.
 ///
@@ -88,6 +88,13 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         builder.plan.is_partial = true;
         builder.report(Severity::Misfit, "", missing);
     }
+    if let Some(path) = table.paths.keys().find(|path| path.ends_with("ipmi_target_address")) {
+        let message = "IPMI bridging is not supported: commands would reach the BMC in front of the node's own";
+        builder.report(Severity::Misfit, path, message.to_owned());
+    }
+    if table.table.format.is_none() {
+        note_unread("", tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &mut table.table.skipped);
+    }
     builder.paths = table.paths.into_keys().collect();
     table.table.read(builder)
 }
@@ -97,6 +104,11 @@ fn named_list(path: &str) -> Option<usize> {
     LISTS_OF_MACHINES
         .iter()
         .position(|name| path.rsplit('.').next().is_some_and(|last| last.eq_ignore_ascii_case(name)))
+}
+
+/// Returns whether the name of a list says that its records are nodes, and not parts of one.
+fn is_list_of_nodes(path: &str) -> bool {
+    named_list(path).is_some_and(|at| at < 5)
 }
 
 /// Collects the node records among the values at a path, or below them: the items of lists, or the entries of maps.
@@ -114,7 +126,7 @@ fn find<'a>(
     let mut take = |records: &[Record<'a>]| {
         let is_meant = match &reading.part {
             _ if records.is_empty() => false,
-            Some(part) => schema::matches(part.trim_matches('.'), path),
+            Some(parts) => parts.split(',').any(|part| schema::matches(part.trim().trim_matches('.'), path)),
             None => are_machines(path, records, reading),
         };
         if is_meant && !is_taken {
@@ -137,6 +149,11 @@ fn find<'a>(
     if reading.part.is_some() && keyed.iter().take(LOOKED_AT * 10).any(is_field) {
         take(&values.iter().map(|tree| (None, tree.clone())).collect::<Vec<_>>());
     }
+    let has_name = |tree: &Tree<'a>| reading.columns.iter().any(|(path, to)| to == NODE && tree.at(path).is_some());
+    if depth == 0 && reading.part.is_none() && values.iter().all(has_name) {
+        take(&values.iter().map(|tree| (None, tree.clone())).collect::<Vec<_>>());
+        return;
+    }
     if take(&keyed) || depth == DEPTH_MAX {
         return;
     }
@@ -147,12 +164,11 @@ fn find<'a>(
     for (key, tree) in keyed.into_iter().filter(|(_, tree)| tree.text().is_none()) {
         let key = key.unwrap_or_default();
         // A single record with an address may be a cluster, which lists its machines.
-        let lists = |key: &str| named_list(key).is_some_and(|at| at < 4);
-        if !is_taken || lists(&key) {
+        if !is_taken || is_list_of_nodes(&key) {
             descend(&key, tree);
             continue;
         }
-        for (inner, tree) in tree.entries().into_iter().filter(|(inner, _)| lists(inner)) {
+        for (inner, tree) in tree.entries().into_iter().filter(|(inner, _)| is_list_of_nodes(inner)) {
             descend(&format!("{key}.{inner}"), tree);
         }
     }
@@ -187,6 +203,9 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
             Value::Map(fields) => fields.is_empty(),
             other => matches!(other, Value::Nothing),
         };
+        if is_list_of_nodes(path) && records.len() > 1 && records.iter().all(|(_, tree)| !tree.entries().is_empty()) {
+            return true;
+        }
         return shown > 0 && (shown + records.iter().take(LOOKED_AT).filter(is_bare).count()) * 2 > rows.len();
     }
     // A list by itself needs less than one that was searched for.
@@ -194,6 +213,20 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
     shown > 0
         || named_list(path).is_some() && names.iter().any(|name| fields::rank(name).is_some())
         || path.is_empty() && (names.iter().any(is_ours) || names.iter().all(|name| fields::is_known(name)))
+}
+
+/// Collects the paths of the values that are outside the records at `parts`.
+fn note_unread(path: &str, tree: &Tree<'_>, parts: &[&str], skipped: &mut BTreeSet<String>) {
+    if parts.contains(&path) {
+        return;
+    }
+    let prefix = if path.is_empty() { String::new() } else { format!("{path}.") };
+    if !parts.iter().any(|part| part.starts_with(&prefix)) {
+        skipped.insert(path.to_owned());
+        return;
+    }
+    tree.items().iter().for_each(|item| note_unread(path, item, parts, skipped));
+    tree.entries().iter().for_each(|(key, inner)| note_unread(&format!("{prefix}{key}"), inner, parts, skipped));
 }
 
 /// Collects the objects of a document with their paths, apart from the records at `parts`.

@@ -8,7 +8,6 @@ use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema::CONTROLLER;
 
 use super::fields::{self, ADDRESS, HWADDR, KEY, NODE};
-use super::options::is_called;
 use super::table::{Cell, Row, Table};
 use super::tree::{Entries, Place, Tree, Value};
 use super::{Reading, secrets, values};
@@ -32,6 +31,8 @@ pub(super) enum Wanted {
     Address,
     Always,
     IfAddress,
+    /// It is named after a BMC, and counts if it is an IP address.
+    IfBmcAddress,
     IfNameless,
     Never,
 }
@@ -49,12 +50,22 @@ pub(super) struct Records<'a, 'r> {
     has_name: bool,
     /// Whether it has an address there, or its format says where that is.
     has_address: bool,
+    /// Whether only the values that the user maps become columns.
+    is_mapped_only: bool,
 }
 
 impl<'a, 'r> Records<'a, 'r> {
     pub(super) fn new(reading: &'r Reading) -> Self {
         let (table, firsts, paths) = Default::default();
-        Self { table, firsts, reading, paths, has_name: false, has_address: false }
+        Self { table, firsts, reading, paths, has_name: false, has_address: false, is_mapped_only: false }
+    }
+
+    /// Splits the values that the user maps by their paths from a value. Returns them, and what is left of it.
+    pub(super) fn take_mapped(mut self, name: &str, tree: &Tree<'a>) -> (Entries<'a>, Option<Tree<'a>>) {
+        self.is_mapped_only = true;
+        let mut mapped = Vec::new();
+        let rest = self.open(name, tree, 0, &mut mapped);
+        (mapped, rest)
     }
 
     /// Adds the row of a record.
@@ -64,7 +75,13 @@ impl<'a, 'r> Records<'a, 'r> {
         flat.extend(record.text().map(|_| (if key.is_some() { VALUE } else { KEY }.into(), record.clone())));
         if let Some(at) = entries.iter().position(|(name, tree)| name == OWN_FIELDS && !tree.entries().is_empty()) {
             let mut own = entries.remove(at).1.entries();
-            own.retain(|(name, _)| entries.iter().all(|(other, _)| other != name));
+            for (name, _) in &mut own {
+                let path = format!("{OWN_FIELDS}.{name}");
+                let is_mapped = self.reading.is_wanted(&path) || self.reading.wants_below(&path);
+                if is_mapped || entries.iter().any(|(other, _)| other == name) {
+                    *name = path.into();
+                }
+            }
             entries.extend(own);
         }
         // An object is no name, but may have it: `{"server": {...}}`.
@@ -86,6 +103,9 @@ impl<'a, 'r> Records<'a, 'r> {
                 let is_repeated =
                     |tree: &Tree<'_>| fields::column(&name).is_some() && tree.text().as_ref() == Some(&text);
                 inner.retain(|(path, tree)| !is_repeated(tree) || self.wanted(path) == Wanted::Told);
+                let others =
+                    rest.iter().flat_map(Tree::entries).filter(|(_, value)| value.text().as_ref() != Some(&text));
+                self.table.skipped.extend(others.map(|(key, _)| format!("{name}.{key}")));
                 rest = Some(tree.with(Value::Text(text)));
             }
             flat.extend(inner.into_iter().chain(rest.map(|rest| (name, rest))));
@@ -108,25 +128,31 @@ impl<'a, 'r> Records<'a, 'r> {
         let wanted = if depth == 0 { Wanted::Never } else { self.wanted(path) };
         let text = || tree.text().map_or_else(|| lines(tree), Cow::into_owned);
         let is_address = |text: &str| is_any_address(text) && !values::is_private_to_host(text);
+        let is_mapped_below = self.reading.wants_below(path);
+        let may_descend = depth < DEPTH_MAX || is_mapped_below;
         let is_wanted = match (&*tree.open(), wanted) {
             (_, Wanted::Told) => true,
-            (Value::Map(entries), _) if !entries.is_empty() && depth < DEPTH_MAX => {
+            (Value::Map(entries), _) if !entries.is_empty() && may_descend => {
                 let left = |(key, tree): &(Cow<'a, str>, _)| {
                     Some((key.clone(), self.open(&format!("{path}.{key}"), tree, depth + 1, out)?))
                 };
                 let rest: Entries<'a> = entries.iter().filter_map(left).collect();
                 return (!rest.is_empty()).then(|| tree.with(Value::Map(rest)));
             }
-            (Value::List(items), _) if items.first().is_some_and(|item| item.text().is_none()) && depth < DEPTH_MAX => {
+            (Value::List(items), _) if items.first().is_some_and(|item| item.text().is_none()) && may_descend => {
                 let (mut is_first, before, mut rivals) = (true, out.len(), Vec::new());
-                for (index, item) in items.iter().enumerate().take(ITEMS_MAX) {
+                for (index, item) in items.iter().enumerate().take(if is_mapped_below { usize::MAX } else { ITEMS_MAX })
+                {
                     let value = item.get("Value").or_else(|| item.get("value"));
+                    let by_index = format!("{path}.{index}");
+                    let is_mapped = self.reading.wants_below(&by_index) || self.reading.is_wanted(&by_index);
                     let path = match label(item, value.is_some()) {
+                        _ if is_mapped => by_index,
                         Some((is_plain, label)) if !is_plain || value.is_some() || !is_first => {
                             format!("{path}.{label}")
                         }
                         _ if !is_private(item) && std::mem::take(&mut is_first) => path.to_owned(),
-                        _ => format!("{path}.{index}"),
+                        _ => by_index,
                     };
                     let (begin, is_rival) = (out.len(), value.is_none() && label(item, false).is_none_or(|it| it.0));
                     self.open(&path, value.as_ref().unwrap_or(item), depth + 1, out);
@@ -136,8 +162,17 @@ impl<'a, 'r> Records<'a, 'r> {
                     self.firsts.extend(out[first.clone()].iter().map(|(path, _)| path.to_string()));
                 }
                 // The list is kept as a whole, which would show the secret.
-                return (!out[before..].iter().any(|(path, _)| self.reading.is_sealed(path))).then(|| tree.clone());
+                let has_secret = out[before..].iter().any(|(path, _)| self.reading.is_sealed(path));
+                self.table.skipped.extend(has_secret.then(|| path.to_owned()));
+                return (!has_secret).then(|| tree.clone());
             }
+            (Value::List(items), _) if is_mapped_below => {
+                for (index, item) in items.iter().enumerate() {
+                    self.open(&format!("{path}.{index}"), item, depth + 1, out);
+                }
+                false
+            }
+            (_, Wanted::IfBmcAddress) => values::address_in(&text()).is_some(),
             (_, Wanted::Always | Wanted::Address) => !text().is_empty(),
             (_, Wanted::IfAddress) => !self.has_address && text().lines().next().is_some_and(is_address),
             (_, wanted) => wanted == Wanted::IfNameless && !self.has_name && depth < 3,
@@ -155,11 +190,8 @@ impl<'a, 'r> Records<'a, 'r> {
         let last = path.rsplit('.').next().unwrap_or_default();
         let is_address = |word: &String| matches!(fields::column(word), Some(ADDRESS | HWADDR));
         let wanted = match fields::column(path) {
-            _ if self.reading.told(path).is_some()
-                || self.reading.group_by.iter().any(|word| is_called(path, word)) =>
-            {
-                Wanted::Told
-            }
+            _ if self.reading.is_wanted(path) => Wanted::Told,
+            _ if self.is_mapped_only => Wanted::Never,
             Some(ADDRESS) => Wanted::Address,
             // `bmc.main` or `bmc.status` is not the controller itself.
             Some(CONTROLLER | GROUPS) if fields::column(last).is_none() => Wanted::Never,
@@ -168,6 +200,7 @@ impl<'a, 'r> Records<'a, 'r> {
             _ if fields::of_card(path).is_some() => Wanted::Always,
             _ if fields::rank(path).is_some() => Wanted::IfNameless,
             _ if secrets::words(last).iter().any(is_address) => Wanted::IfAddress,
+            _ if fields::column(last) == Some(CONTROLLER) => Wanted::IfBmcAddress,
             _ => Wanted::Never,
         };
         self.paths.insert(path.to_owned(), wanted);
@@ -182,7 +215,8 @@ fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
     let is_ipmi = item.get("port").and_then(|port| port.text()).is_some_and(|port| port == "623");
     let judge = |label: Cow<'a, str>| match fields::column(&label) {
         Some(CONTROLLER) => (false, label),
-        _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_controller) => (false, "bmc".into()),
+        _ if !is_pair && fields::names_bmc(&label) => (false, "bmc".into()),
+        _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_controller) => (false, "management".into()),
         _ => (!fields::is_controller(&label) && !fields::is_known(&label), label),
     };
     is_ipmi.then(|| "bmc".into()).into_iter().chain(labels).map(judge).min_by_key(|label| label.0)

@@ -9,10 +9,15 @@ use collective_nodes::attributes::Owner;
 
 use super::builder::InventoryBuilder;
 use super::hierarchy::Hierarchy;
-use super::{InventoryError, ranges, values};
+use super::{InventoryError, lists, ranges, values};
 
 /// The settings that describe a node, in lowercase.
 const KEPT: [&str; 7] = ["feature", "features", "availablefeatures", "gres", "cpus", "cputot", "realmemory"];
+
+/// How deep included files may include others.
+const INCLUDE_DEPTH_MAX: usize = 8;
+/// The keys that become names, addresses and groups.
+const USED: [&str; 7] = ["nodename", "nodeaddr", "partitions", "partitionname", "switchname", "nodeset", "nodes"];
 
 /// A line of `key=value` pairs, with its number.
 struct Entry<'a> {
@@ -25,14 +30,48 @@ impl Entry<'_> {
         let (_, value) = self.values.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
         (!values::is_no_value(value)).then_some(value)
     }
+
+    fn unused(&self) -> impl Iterator<Item = &(&str, String)> {
+        self.values.iter().filter(|(key, _)| !USED.contains(&&*key.to_ascii_lowercase()))
+    }
 }
 
 /// Returns whether a text has entries of Slurm.
 pub(super) fn is_one(text: &str) -> bool {
-    text.lines().any(|line| {
+    let has_entries = text.lines().any(|line| {
         let name = line.split('=').next().unwrap_or_default();
         ["NodeName", "PartitionName", "SwitchName"].iter().any(|known| name.eq_ignore_ascii_case(known))
-    })
+    });
+    let is_setting = |line: &str| line.split_once('=').is_some_and(|(key, _)| key.chars().all(char::is_alphanumeric));
+    has_entries
+        || text.lines().any(|line| included_file(line).is_some())
+            && lists::lines(text).all(|(_, line)| is_setting(line) || included_file(line).is_some())
+}
+
+fn included_file(line: &str) -> Option<&str> {
+    let (word, rest) = line.trim().split_once(char::is_whitespace)?;
+    rest.split_whitespace().next().filter(|file| word.eq_ignore_ascii_case("include") && !file.starts_with('#'))
+}
+
+/// Returns Slurm's configuration with the files that it includes, which `read` supplies by their names; none if the text
+/// is in another format or includes nothing. A line whose file is not supplied stays, and is reported by the import.
+pub fn with_includes(text: &str, read: &mut dyn FnMut(&str) -> Option<String>) -> Option<String> {
+    if !text.lines().any(|line| included_file(line).is_some()) || !is_one(text) {
+        return None;
+    }
+    let mut whole = String::new();
+    append_included(text, 0, read, &mut whole);
+    Some(whole)
+}
+
+fn append_included(text: &str, depth: usize, read: &mut dyn FnMut(&str) -> Option<String>, whole: &mut String) {
+    for line in text.lines() {
+        let file = if depth < INCLUDE_DEPTH_MAX { included_file(line) } else { None };
+        match file.and_then(&mut *read) {
+            Some(included) => append_included(&included, depth + 1, read, whole),
+            None => whole.extend([line, "\n"]),
+        }
+    }
 }
 
 /// Returns whether a text is the output of `sinfo`.
@@ -50,22 +89,17 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
     builder.taken_for("Slurm nodes and partitions", true);
     let mut groups = Hierarchy::default();
     for (line, text) in (1..).zip(text.lines()) {
-        if let Some((word, file)) = text.trim().split_once(char::is_whitespace)
-            && word.eq_ignore_ascii_case("include")
-        {
-            builder
-                .leave_out(format!("line {line}"), format!("the included file {}; import it separately", file.trim()));
+        if let Some(file) = included_file(text) {
+            builder.leave_out(format!("line {line}"), format!("the included file {file}; import it separately"));
         }
     }
-    let entries = entries(text);
-    let mut defaults: Vec<(&str, String)> = Vec::new();
+    let entries = with_defaults(entries(text));
     for entry in &entries {
         let place = format!("line {}", entry.line);
-        let Some(names) = entry.get("NodeName") else { continue };
-        if names == "DEFAULT" {
-            defaults.clone_from(&entry.values);
+        let Some(names) = entry.get("NodeName") else {
+            entry.unused().for_each(|(key, _)| builder.skip(key));
             continue;
-        }
+        };
         let addresses = entry.get("NodeAddr").map(|text| ranges::expand_noderange(text).unwrap_or_default());
         for (index, node) in builder.nodes(names, true, &place)?.into_iter().enumerate() {
             builder.check_room(0, 0, &place)?;
@@ -74,9 +108,11 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
             if let Some(address) = address.filter(|address| *address != node.as_str()) {
                 builder.set(&owner, "NodeAddr", values::reached_at(address), address, &place);
             }
-            for (key, value) in entry.values.iter().chain(defaults.iter().filter(|(key, _)| entry.get(key).is_none())) {
-                if KEPT.contains(&&*key.to_ascii_lowercase()) && !values::is_no_value(value) {
+            for (key, value) in entry.unused().filter(|(_, value)| !values::is_no_value(value)) {
+                if KEPT.contains(&&*key.to_ascii_lowercase()) {
                     builder.set_named(&owner, key, value, format_args!("{place}, {key}"));
+                } else {
+                    builder.set_if_mapped(&owner, key, value, format_args!("{place}, {key}"));
                 }
             }
             for group in entry.get("Partitions").into_iter().flat_map(|text| text.split(',')) {
@@ -88,7 +124,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
     let sets = node_sets(&entries);
     for entry in &entries {
         let place = format!("line {}", entry.line);
-        let partition = entry.get("PartitionName").filter(|name| *name != "DEFAULT");
+        let partition = entry.get("PartitionName");
         let (Some(name), Some(nodes)) = (partition.or_else(|| entry.get("SwitchName")), entry.get("Nodes")) else {
             continue;
         };
@@ -111,6 +147,26 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
         }
     }
     groups.join(builder)
+}
+
+/// Applies the entries named `DEFAULT` to the later ones of their kind. Each adds to the earlier defaults.
+fn with_defaults(entries: Vec<Entry<'_>>) -> Vec<Entry<'_>> {
+    let mut defaults: BTreeMap<String, Vec<(&str, String)>> = BTreeMap::new();
+    let mut named = Vec::new();
+    for mut entry in entries {
+        let Some((kind, name)) = entry.values.first() else { continue };
+        let is_default = name.eq_ignore_ascii_case("DEFAULT");
+        let inherited = defaults.entry(kind.to_ascii_lowercase()).or_default();
+        let is_own = |key: &str| entry.values.iter().any(|(own, _)| own.eq_ignore_ascii_case(key));
+        let missing: Vec<_> = inherited.iter().filter(|(key, _)| !is_own(key)).cloned().collect();
+        entry.values.extend(missing);
+        if is_default {
+            *inherited = entry.values;
+        } else {
+            named.push(entry);
+        }
+    }
+    named
 }
 
 /// Returns the nodes of each node set, which partitions may list in place of nodes.
@@ -151,6 +207,9 @@ pub(super) fn read_table(text: &str, builder: &mut InventoryBuilder) -> Result<(
             place_of("NODELIST").and_then(|at| if at + 1 == header.len() { words.last() } else { words.get(at) });
         let Some(nodes) = nodes.filter(|nodes| !values::is_no_value(nodes)) else { continue };
         for node in builder.nodes(nodes, true, &place)? {
+            for (column, word) in header.iter().zip(&words).filter(|(it, _)| !["NODELIST", "PARTITION"].contains(it)) {
+                builder.set_if_mapped(&Owner::Node(node.clone()), column, word, &place);
+            }
             // The default partition is marked.
             if let Some(partition) =
                 place_of("PARTITION").and_then(|at| words.get(at)).map(|word| word.trim_end_matches('*'))

@@ -24,6 +24,8 @@ pub(super) struct Table<'a> {
     pub(super) place: String,
     /// The columns that were added by their names.
     pub(super) added: BTreeMap<String, usize>,
+    /// The keys of the file that have no column.
+    pub(super) skipped: BTreeSet<String>,
 }
 
 /// What a file says about one node, range or group.
@@ -90,6 +92,10 @@ impl<'a> Table<'a> {
         let naming = columns::naming(&mut self, builder)?;
         self.find_parts(naming, builder);
         let columns = columns::destinations(&self, naming, builder);
+        // A column is in the scope of the file even if all its cells are empty.
+        for (_, (column, name)) in columns.iter().zip(&self.names).enumerate().filter(|(at, _)| *at != naming) {
+            builder.plan.scope.attributes.extend(column.to.clone().or_else(|| fields::custom(name)));
+        }
         let mut first = BTreeMap::new();
         for row in &mut self.rows {
             row.cells.sort_by_key(|cell| columns[cell.column].precedence);
@@ -121,6 +127,7 @@ impl<'a> Table<'a> {
             }
         }
         builder.row = None;
+        self.skipped.iter().for_each(|name| builder.skip(name));
         Ok(())
     }
 
@@ -164,6 +171,9 @@ impl<'a> Table<'a> {
                 }
                 cells.push(Cell { column: self.column(column), text: row.text(*at).to_owned(), ..Cell::default() });
             }
+            let is_used = |at: usize| at == naming || Some(at) == cards || moved.contains(&at);
+            let others = row.cells.iter().filter(|cell| !is_used(cell.column) && !cell.text.is_empty());
+            self.skipped.extend(others.map(|cell| format!("{} {part}", self.names[cell.column])));
             (row.cells, row.is_part) = (cells, true);
         }
         self.rows = rows;
@@ -262,6 +272,7 @@ fn take(
                 builder.refuse_value(name, text, "was rounded by a spreadsheet; format the column as text", place);
             }
             None if is_checked && values::is_date(text) && is_never_a_date() => {
+                builder.name(name).has_invalid_values.set(true);
                 builder.leave_out(place, date_rule(text));
             }
             None => builder.set(owner, name, to, text, place),

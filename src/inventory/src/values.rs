@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
+use collective_nodes::addresses::BMC_SYSTEM;
 use collective_nodes::expression::Expression;
 pub use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER};
@@ -42,6 +43,7 @@ pub(super) fn read<'v>(to: &str, value: &'v str) -> Result<(Option<String>, Cow<
         // A number is a code of the other program.
         METHOD if !value.contains(char::is_alphabetic) => return Ok((None, value.into())),
         METHOD => method(value).into(),
+        BMC_SYSTEM => system_id(value).unwrap_or(value).into(),
         _ => value.into(),
     };
     Ok((Some(to.to_owned()), value))
@@ -133,8 +135,13 @@ pub(super) fn controller_url(value: &str) -> Option<(&str, &'static str)> {
     (!host.is_empty()).then_some((host, method))
 }
 
+/// Returns the ID of the system in a Redfish URL or path, such as `/redfish/v1/Systems/2`.
+pub(super) fn system_id(value: &str) -> Option<&str> {
+    value.split_once("/Systems/")?.1.split(['/', '?']).next().filter(|id| !id.is_empty())
+}
+
 /// Returns the protocol by which a driver of another program reaches a BMC; the name itself if unknown.
-fn method(driver: &str) -> &str {
+pub(super) fn method(driver: &str) -> &str {
     let small = driver.to_ascii_lowercase();
     match () {
         () if small.contains("ipmi") => "ipmi",

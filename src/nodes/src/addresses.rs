@@ -81,6 +81,11 @@ pub fn is_indexed(attribute: &str) -> bool {
 pub struct Site(Arc<BTreeSet<String>>);
 
 impl Site {
+    /// Creates the site of these members.
+    pub fn of(members: &[MemberName]) -> Self {
+        Self(Arc::new(members.iter().map(ToString::to_string).collect()))
+    }
+
     /// Returns whether the two may be on the same network.
     pub fn overlaps(&self, other: &Self) -> bool {
         self.0.is_empty() || other.0.is_empty() || !self.0.is_disjoint(&other.0)
@@ -107,6 +112,11 @@ pub struct Usage<'a> {
 }
 
 impl Usage<'_> {
+    /// Returns the port of a BMC, unless it is a standard one.
+    pub const fn port(&self) -> Option<u16> {
+        self.port
+    }
+
     /// Returns whether both refer to the same address, port and system in the same role.
     pub fn has_same_target(&self, other: &Usage<'_>) -> bool {
         self.key() == other.key() && self.role == other.role

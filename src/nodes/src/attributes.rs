@@ -73,7 +73,7 @@ impl Owner {
     }
 
     /// Returns its own attributes, without inherited ones.
-    fn all_own<'a>(&self, source: &'a impl Source) -> Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a> {
+    pub fn all_own<'a>(&self, source: &'a impl Source) -> Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a> {
         match self {
             Self::Node(node) => source.node_attributes(node),
             Self::Group(group) => source.group_attributes(group),

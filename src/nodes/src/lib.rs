@@ -9,6 +9,7 @@
 pub mod addresses;
 pub mod attributes;
 pub mod expression;
+pub mod identity;
 pub mod noderange;
 mod parsing;
 pub mod schema;

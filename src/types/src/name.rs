@@ -8,6 +8,7 @@ use std::sync::Arc;
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of a member or group name, and of a node name that the first release can read, in bytes.
@@ -131,8 +132,9 @@ macro_rules! name {
         $(#[$doc])*
         ///
         /// Cheap to clone. Ordered naturally: `n2` before `n10`.
-        #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+        #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
         #[serde(try_from = "String", into = "String")]
+        #[schemars(inline, description = "")]
         pub struct $type(Arc<str>);
 
         impl $type {

@@ -1,9 +1,10 @@
 //! The operating system account on whose behalf a request is made.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A user of a server, as its system knows them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Person {
     /// The name of the user.
     pub user: String,

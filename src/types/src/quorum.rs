@@ -1,6 +1,7 @@
 //! Quorum arithmetic and failure tolerance. A member has quorum while it holds unexpired leases from a strict majority
 //! of the voters.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -47,7 +48,7 @@ impl Quorum {
 }
 
 /// The standing of a session (R12).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Standing {
     /// No quorum.

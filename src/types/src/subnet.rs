@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 /// All addresses that begin with the same bits.
@@ -37,6 +38,17 @@ impl Subnet {
     /// Returns whether an address lies in this network.
     pub fn contains(self, address: IpAddr) -> bool {
         Self::of(address.to_canonical(), self.bits) == self
+    }
+
+    /// Returns whether two networks have an address in common.
+    pub fn overlaps(self, other: Self) -> bool {
+        self.contains(other.first) || other.contains(self.first)
+    }
+
+    /// Returns all addresses of an IPv4 network; none for IPv6.
+    pub fn ipv4_addresses(self) -> Option<RangeInclusive<Ipv4Addr>> {
+        let IpAddr::V4(first) = self.first else { return None };
+        Some(first..=Ipv4Addr::from_bits(first.to_bits() | u32::MAX.checked_shr(self.bits.into()).unwrap_or(0)))
     }
 }
 

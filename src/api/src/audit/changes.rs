@@ -2,10 +2,11 @@
 
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Member, Roster};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How something ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
     /// As it was asked for.
@@ -19,7 +20,7 @@ pub enum Outcome {
 
 /// A change, as members keep it. It is written when it begins, and again with its outcome. A change of many nodes has several
 /// lines with the same `id`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ChangeLine {
     /// The change.

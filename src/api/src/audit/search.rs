@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::{MemberName, NodeName};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{AuditRecord, ChangeLine};
@@ -19,7 +20,7 @@ const ALIKE_MAX: usize = 1_000;
 const TOGETHER_MS: u64 = 2_000;
 
 /// What a log is limited to, besides its nodes and its beginning.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LogFilter {
     /// Only what began before then, in milliseconds since 1970.
@@ -66,7 +67,7 @@ impl LogFilter {
 }
 
 /// Which receipts to read.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditQuery {
     /// Only those of these nodes and groups, which need not exist any more.

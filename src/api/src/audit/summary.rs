@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use collective_nodes::noderange;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, time_text};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{AuditRecord, ChangeLine, LogFilter, Outcome};
@@ -21,7 +22,7 @@ use super::{AuditRecord, ChangeLine, LogFilter, Outcome};
 const RENAME_NODE: &str = "rename-node";
 
 /// What a line of the log is about.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum LineKind {
     /// Somebody changed what is stored, or ordered something about members.
@@ -40,7 +41,7 @@ pub enum LineKind {
 }
 
 /// One thing that happened.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LogLine {
     /// When it began, in RFC 3339.

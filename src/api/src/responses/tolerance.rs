@@ -3,10 +3,11 @@
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::MemberName;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// How many servers may fail, in view of their votes and of the nodes that they may manage.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Tolerance {
     /// How many may fail, whichever they are, so that quorum stays and no further node is left without a manager.
     pub servers: usize,
@@ -21,7 +22,7 @@ pub struct Tolerance {
 }
 
 /// Members that are the only ones left to manage some nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct WeakSpot {
     /// The members.
     pub members: Vec<MemberName>,
@@ -47,7 +48,7 @@ impl Tolerance {
 }
 
 /// The nodes without a manager, by cause. All are 0 without quorum, because the member does not know.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Unmanaged {
     /// They have lost their manager, and no member can take them over, or none has done so for long.
     pub stranded: usize,

@@ -7,6 +7,7 @@
 //! | `sdr`, `list`, `sdr_cache` | Sensor Data Records, and how record repositories are read and cached |
 //! | `session`, `message` | requests and responses, with pipelining and retransmission |
 //! | `rakp`, `link`, `packet` | session establishment, the UDP socket, the packet format |
+//! | `ping` | detection of a BMC without a session |
 
 mod fru;
 #[cfg(any(test, fuzzing))]
@@ -15,6 +16,7 @@ mod link;
 mod list;
 mod message;
 mod packet;
+mod ping;
 mod rakp;
 mod scale;
 mod sdr;
@@ -36,6 +38,7 @@ use super::interface::{Boot, Controller, Device, Light, Mode, Power};
 use super::model::{Inventory, Log, SensorReport};
 
 pub(super) use link::random;
+pub(super) use ping::Ping;
 pub(super) use sel::meaning;
 pub(super) use session::Session;
 pub(super) use sol::relay;

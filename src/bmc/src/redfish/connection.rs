@@ -57,6 +57,12 @@ impl Connection {
         Ok(Self { stream: BufReader::new(stream) })
     }
 
+    /// Connects to whoever answers, for requests without credentials. Also returns the fingerprint of its certificate.
+    pub(super) fn open_unverified(access: &Access, timeout: Duration) -> Result<(Self, String), BmcError> {
+        let (stream, certificate) = shake_hands(access, &mut Offer::Usual, timeout)?;
+        Ok((Self { stream: BufReader::new(stream) }, fingerprint(&certificate)))
+    }
+
     /// Sends a request and returns its answer.
     pub(super) fn exchange(&mut self, request: &[u8], timeout: Duration) -> io::Result<Answer> {
         let tls = self.stream.get_mut();

@@ -24,6 +24,7 @@ mod media;
 mod pace;
 mod part;
 mod power;
+mod probe;
 mod sensors;
 mod sentence;
 pub(crate) mod serial;
@@ -40,6 +41,7 @@ use super::model::{Fact, FirmwareReport, Inventory, Log, Part, SensorReport, Sev
 use super::{Access, Answer, BmcError, printable};
 use document::{Document, Fields as _, id_of};
 use family::System;
+pub(super) use probe::probe;
 use service::{ROOT, Reply, Resource, Service};
 use tree::{Budget, Gap, Tree};
 

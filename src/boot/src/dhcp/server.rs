@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
+use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, sync_channel};
-use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -14,16 +14,13 @@ use socket2::{Domain, Socket, Type};
 use super::{Link, Reply, Request};
 use crate::metrics::Outcome;
 use crate::networks::{Network, network_of, source_toward};
-use crate::table::hwaddr_text;
-use crate::{Service, about, lock, read};
+use crate::{Service, about, read};
 
 const PROXY_PORT: u16 = 4_011;
 /// How late a member makes its offer if it may be unable to boot the node, so that another member's offer wins.
 const LATE_BY: Duration = Duration::from_secs(2);
 /// How many late offers may wait.
 const LATE_MAX: usize = 16_384;
-/// How many unknown MAC addresses are logged.
-const UNKNOWN_MAX: usize = 4_096;
 /// Holds the requests of some thousand nodes that are powered on at once. The kernel may grant less.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
@@ -36,29 +33,25 @@ enum Role {
     Proxy,
 }
 
-/// What the sockets share.
-struct Shared {
-    late: SyncSender<(Instant, Arc<UdpSocket>, Reply)>,
-    unknown: Mutex<HashSet<[u8; 6]>>,
-}
+/// The queue of late offers, which all sockets share.
+type LateOffers = SyncSender<(Instant, Arc<UdpSocket>, Reply)>;
 
 pub(crate) struct Listeners {
-    shared: Arc<Shared>,
+    late: LateOffers,
     /// The interfaces that have a socket.
     interfaces: HashSet<u32>,
 }
 
 impl Listeners {
     pub(crate) fn start(service: &Arc<Service>) -> io::Result<Self> {
-        let (late, queue) = sync_channel(LATE_MAX);
-        let shared = Arc::new(Shared { late, unknown: Mutex::default() });
+        let (late, queue): (LateOffers, _) = sync_channel(LATE_MAX);
         service.spawn("dhcp-late", move |_| {
             for (due, socket, reply) in queue {
                 sleep(due.saturating_duration_since(Instant::now()));
                 let _ = socket.send_to(&reply.bytes, reply.to);
             }
         })?;
-        let listeners = Self { shared, interfaces: HashSet::new() };
+        let listeners = Self { late, interfaces: HashSet::new() };
         for (role, port) in [(Role::Relays, DHCP_SERVER_PORT), (Role::Proxy, PROXY_PORT)] {
             let socket = bind(port, None).map_err(|error| about(&format!("UDP port {port}"), &error))?;
             listeners.listen(service, role, socket)?;
@@ -81,7 +74,7 @@ impl Listeners {
     }
 
     fn listen(&self, service: &Arc<Service>, role: Role, socket: UdpSocket) -> io::Result<()> {
-        let listener = Listener { role, socket: Arc::new(socket), shared: Arc::clone(&self.shared) };
+        let listener = Listener { role, socket: Arc::new(socket), late: self.late.clone() };
         service.spawn("dhcp", move |service| {
             let mut buffer = [0; 1_500];
             loop {
@@ -110,7 +103,7 @@ fn bind(port: u16, interface: Option<&str>) -> io::Result<UdpSocket> {
 struct Listener {
     role: Role,
     socket: Arc<UdpSocket>,
-    shared: Arc<Shared>,
+    late: LateOffers,
 }
 
 impl Listener {
@@ -122,8 +115,8 @@ impl Listener {
         let Some(request) = Request::parse(bytes) else { return Some(Outcome::Malformed) };
         let networks = self.networks(service, &request, sender);
         let Some((mut reply, is_ready)) = self.answer(service, &request, &networks) else {
-            if !networks.is_empty() {
-                self.log_unknown(service, request.hwaddr());
+            if !networks.is_empty() && read(&service.table).by_hwaddr(request.hwaddr()).is_none() {
+                service.sightings.add(request.hwaddr(), || request.sighting());
             }
             return Some(Outcome::Ignored);
         };
@@ -133,7 +126,7 @@ impl Listener {
         let is_sent = if is_ready || !request.is_discover() {
             self.socket.send_to(&reply.bytes, reply.to).is_ok()
         } else {
-            self.shared.late.try_send((Instant::now() + LATE_BY, Arc::clone(&self.socket), reply)).is_ok()
+            self.late.try_send((Instant::now() + LATE_BY, Arc::clone(&self.socket), reply)).is_ok()
         };
         Some(if is_sent { Outcome::Answered } else { Outcome::Rejected })
     }
@@ -171,14 +164,5 @@ impl Listener {
             let lacks_files = node.profile.as_ref().is_some_and(|name| read(&service.incomplete).contains(name));
             Some((request.answer(link, node, interface)?, link.is_current && !lacks_files))
         })
-    }
-
-    /// Logs a MAC address that no node has, once, so that an administrator can assign it.
-    fn log_unknown(&self, service: &Service, hwaddr: [u8; 6]) {
-        let mut unknown = lock(&self.shared.unknown);
-        let is_unknown = service.is_current() && read(&service.table).by_hwaddr(hwaddr).is_none();
-        if is_unknown && unknown.len() < UNKNOWN_MAX && unknown.insert(hwaddr) {
-            eprintln!("DHCP request from the unknown MAC address {}", hwaddr_text(hwaddr, ":"));
-        }
     }
 }

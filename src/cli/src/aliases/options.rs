@@ -26,7 +26,15 @@ const SSH: &str = "set Port or HostName in ~/.ssh/config of the daemon's user on
 const PICTURES: &str = "only the serial console is supported; use the BMC's web interface for the graphical console";
 
 /// The command, the letter and the name of each option.
-const OPTIONS: [(&str, char, &str, Translation); 16] = [
+const OPTIONS: [(&str, char, &str, Translation); 19] = [
+    ("nodediscover", 's', "serial", Translation::Becomes("--serial")),
+    ("nodediscover", 'o', "order", Translation::Becomes("--order")),
+    (
+        "nodediscover",
+        'i',
+        "import",
+        Translation::Refused("collective node import FILE, then: collective discover adopt"),
+    ),
     ("nodeinventory", 's', "store", Translation::Becomes("--store")),
     ("nodesensors", 's', "skipnumberless", Translation::Becomes("--skipnumberless")),
     ("nodesensors", 'i', "interval", Translation::Refused(REPEAT)),
@@ -87,7 +95,7 @@ pub(crate) fn translate(command: &str, args: &[OsString]) -> Result<Vec<OsString
             Some((before, after, name, fate)) => {
                 translated.extend((!before.is_empty()).then(|| format!("-{before}").into()));
                 translated.extend(if let Translation::Becomes(ours) = fate { Some(ours.into()) } else { None });
-                let dash = if name == "count" { "" } else { "-" };
+                let dash = if matches!(name, "count" | "serial" | "order") { "" } else { "-" };
                 translated.extend((!after.is_empty()).then(|| format!("{dash}{after}").into()));
             }
         }

@@ -161,7 +161,7 @@ fn confirm_arming(
 /// Returns the address of a boot service that has a profile. Nodes must not be rebooted while there is none.
 fn require_server(cx: &mut Context<'_, '_>, name: &str) -> Result<SocketAddr, Failure> {
     let found = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-    let servers = poll_servers(&found);
+    let servers = poll_servers(cx, &found);
     let profiles = found.profiles.iter().filter(|profile| profile.name == name);
     let mut ready = profiles.flat_map(|profile| Availability::of(profile, &servers).ready);
     ready.find_map(|member| Some(servers.get(&member)?.as_ref()?.0)).ok_or_else(|| {

@@ -1,4 +1,5 @@
-//! `collective gen`: generates shell completions, man pages and the symlinks with the command names of Confluent.
+//! `collective gen`: generates shell completions, man pages, the OpenAPI description, and the symlinks with the command
+//! names of Confluent.
 
 mod pages;
 
@@ -25,6 +26,8 @@ pub(crate) enum GenAction {
         /// Output directory
         dir: Option<PathBuf>,
     },
+    /// Print the OpenAPI description of the API
+    Openapi,
     /// Create symbolic links to this program with Confluent's command names
     Links {
         /// Output directory
@@ -51,6 +54,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: GenAction) -> Result<u8, Fai
             std::fs::write(dir.join("bmc.1"), pages::bmc()).map_err(failed)?;
             std::fs::write(dir.join("noderange.7"), pages::noderange(help::NODERANGE)).map_err(failed)?;
         }
+        GenAction::Openapi => writeln!(cx.io.stdout, "{:#}", collective_api::openapi())?,
         GenAction::Links { dir } => {
             let program = std::env::current_exe().map_err(|error| cannot_write(&dir, &error))?;
             for name in aliases::NAMES {

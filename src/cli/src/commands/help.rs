@@ -158,6 +158,7 @@ pub(crate) const ENVIRONMENT: &str = "\
 Flags override environment variables, which override configuration files, which override the defaults.
 
   COLLECTIVE_SOCKET    the daemon's socket (--socket)
+  COLLECTIVE_HOST      members on other hosts (--host), unless COLLECTIVE_SOCKET is set
   COLLECTIVE_OUTPUT    table, wide, json, jsonl, names or fold (--output)
   COLLECTIVE_COLOR     auto, always or never (--color)
   NO_COLOR             disables colour if not empty, unless --color or COLLECTIVE_COLOR is set
@@ -167,8 +168,15 @@ Flags override environment variables, which override configuration files, which 
   SUDO_USER            when run as root: the user recorded in the audit log and in reservations
   DOAS_USER            the same; without either, it is the user who logged in
 
+For the HTTPS API:
+
+  COLLECTIVE_API_TOKEN       the API token
+  COLLECTIVE_API_TOKEN_FILE  a file that contains it
+  COLLECTIVE_FINGERPRINT     the SHA-256 fingerprints of the members' certificates, comma-separated
+  COLLECTIVE_CA_FILE         certificate authorities in PEM format; without either, those of the system
+
 The daemon also reads its configuration keys from COLLECTIVE_NAME, _LISTEN, _ADVERTISE, _SEEDS, _STATE_DIR,
-_RUNTIME_DIR, _HTTP, _PROFILE, _TOKEN_FILE, _HOOKS_DIR, _ACTIONS_DIR, _LOG, _IDEAL_VOTERS and _VOLUNTEER.
+_RUNTIME_DIR, _HTTP, _HTTPS, _PROFILE, _TOKEN_FILE, _HOOKS_DIR, _ACTIONS_DIR, _LOG, _IDEAL_VOTERS and _VOLUNTEER.
 ";
 
 pub(crate) const FILES: &str = "  /etc/collective/collective.toml  configuration file (optional)
@@ -179,4 +187,5 @@ pub(crate) const FILES: &str = "  /etc/collective/collective.toml  configuration
   /run/collective/admin.sock       local API with full access, for root and the group `collective`
   /run/collective/users.sock       local API for all users, limited by `collective rights`
   /run/collective/status.sock      read-only local API for all users
+  ~/.config/collective/client.toml defaults for --host: hosts, fingerprints, ca_file and token_file
 ";

@@ -4,6 +4,7 @@ mod add;
 pub(crate) mod availability;
 pub(crate) mod progress;
 mod serve;
+mod services;
 
 use clap::Subcommand;
 use collective_api::{OsProfile, Request, Response, call};
@@ -54,7 +55,7 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     if found.profiles.is_empty() {
         cx.note("there are no profiles; add one with: collective os add DIR")?;
     }
-    let servers = poll_servers(&found);
+    let servers = poll_servers(cx, &found);
     let mut rows = Vec::new();
     let mut documents = Vec::new();
     for profile in &found.profiles {

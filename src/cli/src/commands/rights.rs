@@ -5,7 +5,9 @@ use std::mem::discriminant;
 use std::os::unix::fs::MetadataExt;
 
 use clap::{Args, Subcommand};
-use collective_api::{ErrorCode, GrantedRight, Grantee, Request, Response, Right, Rights, call};
+use collective_api::{
+    ErrorCode, GrantedRight, Grantee, Person, Request, Response, Right, Rights, TOKEN_USER_PREFIX, call,
+};
 use collective_client::people::{Account, group_name, id_of};
 use collective_client::transport::ADMIN_SOCKET;
 use nix::unistd::{Gid, Uid, User};
@@ -67,7 +69,7 @@ enum RightsAction {
     },
     /// Show the effective rights of a user and their origin; exits with 77 if a right is missing
     Check {
-        /// User name [default: the current user]
+        /// User name, or token/NAME [default: the current user]
         #[arg(short, long)]
         user: Option<String>,
         /// Right to check
@@ -171,6 +173,17 @@ fn check(
     right: Option<Right>,
     nodes: Option<String>,
 ) -> Result<u8, Failure> {
+    let user = user.map(str::to_owned).or_else(|| cx.hosts()?.user());
+    let user = user.as_deref();
+    if let Some(name) = user.filter(|name| name.starts_with(TOKEN_USER_PREFIX)) {
+        let person = Some(Person { user: name.to_owned(), ..Person::default() });
+        let found = cx.call(call::Rights { person, right, nodes }, ANSWER_TIMEOUT)?;
+        return print(cx, found, &format!("{name} can only read nodes, attributes and status"));
+    }
+    if cx.hosts().is_some() {
+        let message = "the groups of a user are known only on the member itself";
+        return Err(refuse(ErrorCode::Usage, message, "run it there: collective rights check"));
+    }
     let own = || Account::of_process(Uid::effective().as_raw(), Some(Gid::effective().as_raw())).map(Some);
     let account = user.map_or_else(own, Account::named);
     let account = account.map_err(|error| refuse(ErrorCode::Failure, format!("cannot look up users: {error}"), ""))?;

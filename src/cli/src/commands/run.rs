@@ -26,7 +26,6 @@ use self::preview::Preview;
 use self::progress::Progress;
 pub(crate) use self::trailing::may_be_sent;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::hints::with_socket;
 use crate::noderanges::nodes_of;
 use crate::options::{Format, Global, duration};
 use crate::permissions::check_permission;
@@ -510,7 +509,7 @@ fn words(line: &str) -> (&str, &str) {
 /// Ends this process when it is interrupted or its terminal is closed, and prints what follows: the daemon stops the
 /// action as soon as the connection is closed.
 fn exit_on_signal(cx: &Context<'_, '_>, action: String) {
-    let log = with_socket("to see what was done: collective log --since 1h", cx.socket(), cx.environment);
+    let log = cx.hint("to see what was done: collective log --since 1h");
     let wait = move || {
         if let Some(signal) = interrupted() {
             // `eprint!` would panic if the terminal is closed.

@@ -117,13 +117,13 @@ impl ActionRequest {
 }
 
 impl MemberQuery {
-    /// Leaves the kinds of events out of a question that a member of an earlier release could not read in the answer.
-    pub(crate) fn limit_to_earlier(&mut self) {
+    /// Limits a query for events to the first kinds, which a member of an earlier release can read in the response.
+    pub(crate) fn limit_event_kinds(&mut self, readable: usize) {
         if let Self::Request(request) = self
             && let Request::Events { kinds, .. } = &mut **request
             && kinds.is_empty()
         {
-            kinds.extend(&EventKind::ALL[..EventKind::EARLIER]);
+            kinds.extend(&EventKind::ALL[..readable]);
         }
     }
 

@@ -290,7 +290,7 @@ impl Core {
                     .map(|()| None)
                     .map_err(|failed| failed.0)
             }
-            Err(RosterError::NoChange) => Ok(Some(Response::done(format!("{name} is {} already", called(role))))),
+            Err(RosterError::NoChange) => Ok(Some(Response::unchanged(format!("{name} is {} already", called(role))))),
             Err(error) => Err(refuse_change(&change, &error)),
         }
     }

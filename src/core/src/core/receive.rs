@@ -98,7 +98,9 @@ impl Core {
             RemoteCall::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
             RemoteCall::Ask(mut question, within) => {
                 if cx.is_earlier(from) {
-                    question.limit_to_earlier();
+                    question.limit_event_kinds(EventKind::EARLIER);
+                } else if cx.links.get(&from).is_some_and(|link| !link.reads_format_2) {
+                    question.limit_event_kinds(EventKind::IN_0_3);
                 }
                 questions.on_question(cx, (from, id), (question, within), |cx| actions.running(cx));
             }

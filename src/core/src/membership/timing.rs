@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use collective_api::{Done, ErrorCode, Refusal, Response};
+use collective_api::{ErrorCode, Refusal, Response};
 use collective_protocols::epoch::may_propose;
 use collective_types::release::follows_timing;
 use collective_types::roster::{Change, Timing};
@@ -43,7 +43,7 @@ impl Membership {
 
 /// Returns the answer to a request for the timing that is in force.
 pub(super) fn unchanged(timing: Timing) -> Response {
-    Response::Done(Done { message: format!("the timing profile is already {timing}"), ..Done::default() })
+    Response::unchanged(format!("the timing profile is already {timing}"))
 }
 
 /// Returns whether the roster has a former timing whose leases have expired.

@@ -115,6 +115,8 @@ impl CoreView<'_> {
             | Request::BootNodes { .. }
             | Request::Deployments { .. }
             | Request::Profiles
+            | Request::Tokens
+            | Request::CheckToken(_)
             | Request::Renames
             | Request::Documents { .. }
             | Request::Expand { .. }

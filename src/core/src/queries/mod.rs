@@ -4,6 +4,7 @@
 
 pub(crate) mod boot;
 pub(crate) mod capacity;
+mod discovery;
 mod hooks;
 pub(crate) mod lookups;
 pub(crate) mod plain_writes;

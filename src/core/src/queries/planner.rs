@@ -131,7 +131,9 @@ impl Planner {
             let PlannedWrite { puts, message, notes, .. } = plan;
             let changes: Vec<_> = puts.iter().filter_map(describe).collect();
             let message = if changes.is_empty() && !is_import { "nothing would change".to_owned() } else { message };
-            return Ok(Plan::Reply(Response::Done(Done { message, notes, changes, dry_run: true, ..Done::default() })));
+            let changed = Some(!changes.is_empty());
+            let done = Done { message, notes, changes, dry_run: true, changed, ..Done::default() };
+            return Ok(Plan::Reply(Response::Done(done)));
         }
         if !self.expects_late_writes {
             plan.unchanged.clear();
@@ -185,7 +187,8 @@ impl Planner {
 
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
     fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
-        let PlannedWrite { puts, stored_as, unchanged, message, mut notes, wait, .. } = plan;
+        let PlannedWrite { puts, stored_as, unchanged, message, mut notes, wait, output, .. } = plan;
+        let changed = Some(puts.iter().any(|put| self.values.get(&put.entity, &put.attribute) != put.value.as_deref()));
         let request = self.requester.as_ref().and_then(|by| by.request);
         let change = if puts.is_empty() { None } else { request.map(|request| command_label(self.actor, request)) };
         let undo = change.as_ref().and_then(|change| undo_of(&puts, change, &mut notes));
@@ -204,7 +207,8 @@ impl Planner {
             WriteOptions::default()
         };
         let batches = self.values.cut(puts, options).map_err(|error| refuse_write(&error))?;
-        Ok(PreparedWrite { batches, wait, response: Done { message, notes, change, ..Done::default() }, audited })
+        let response = Done { message, notes, change, changed, ..Done::default() };
+        Ok(PreparedWrite { batches, wait, response, output, audited })
     }
 
     /// Returns the nodes and groups that puts change.
@@ -294,6 +298,7 @@ fn sets_secrets(request: &Request) -> bool {
         Request::SetAttributes { assignments, .. }
         | Request::SetAttributesIf { assignments, .. }
         | Request::DefineNodes { assignments, .. }
+        | Request::Claim { assignments, .. }
         | Request::DefineGroups { assignments, .. } => assignments.iter().any(|text| sets_secret(text)),
         Request::ImportParsed { inventory, .. } => {
             inventory.assignments.values().flatten().any(|(attribute, _)| schema::is_sealed(attribute.as_str()))

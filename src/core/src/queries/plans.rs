@@ -1,10 +1,12 @@
 //! Plans write requests: all changes are computed and validated before anything is stored.
 
+mod adoption;
 mod advice;
 mod conditions;
 pub(crate) mod deployments;
 mod group_membership;
 mod import;
+mod import_scope;
 mod indexes;
 mod member_name;
 pub(crate) mod names;
@@ -16,7 +18,7 @@ pub(crate) mod targets;
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, Refusal, Request, Target, Wait};
+use collective_api::{ErrorCode, Refusal, Request, Response, Target, Wait};
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_db::{Entity, PRESENT, Put};
 use collective_nodes::attributes::{self, Assignment, Owner, Source};
@@ -50,6 +52,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) bookkeeping: Vec<Put>,
     pub(crate) message: String,
     pub(crate) notes: Vec<String>,
+    /// The response to send in place of the message.
+    pub(crate) output: Option<Box<Response>>,
     pub(crate) wait: Wait,
     pub(crate) dry_run: bool,
     /// Whether it brings back what was there before.
@@ -95,6 +99,9 @@ impl Planner {
                 (self.plan_restore_settings(settings, *dry_run), *dry_run)
             }
             Request::Deploy { dry_run, .. } => (self.plan_deployment(&request), *dry_run),
+            Request::Adopt { machines, replace, dry_run } => {
+                (self.plan_adoption(machines, *replace, *dry_run), *dry_run)
+            }
             Request::Preview { question } => match question.to_dry_run() {
                 Request::Preview { .. } => (self.plan_at_once(question), true),
                 dry_run => return self.plan(dry_run),
@@ -174,6 +181,11 @@ impl Planner {
             Request::Release { nodes, anyway } => self.plan_release(nodes, &self.signature(), *anyway),
             Request::Drain { member, drain, now } => self.plan_drain(member, *drain, *now),
             Request::Voters { ideal, replace_after_ms } => Ok(self.plan_voters(*ideal, *replace_after_ms)),
+            Request::Claim { node, assignments } => self.plan_claim(node, assignments),
+            Request::CreateToken { name, rights, nodes, ttl_ms } => {
+                self.plan_token(name, rights, nodes.as_deref(), *ttl_ms)
+            }
+            Request::RevokeToken { name } => self.plan_token_revocation(name),
             other => self.plan_deployment(other),
         }
     }

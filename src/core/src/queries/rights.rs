@@ -12,12 +12,13 @@ pub(crate) mod needs;
 pub(crate) mod read_filter;
 pub(crate) mod review;
 mod secret_routes;
+pub(crate) mod tokens;
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use collective_api::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights};
+use collective_api::{ErrorCode, GrantedRight, Grantee, Person, Refusal, Right, Rights, TOKEN_USER_PREFIX};
 use collective_db::internal_keys::RIGHT_PREFIX;
 use collective_db::{Entity, Values};
 use collective_nodes::attributes::{self, EVERYTHING, NODERANGE, Source};
@@ -101,7 +102,11 @@ struct Held<'a> {
 
 impl<'a> Held<'a> {
     fn by(person: &'a Person, values: &'a Values) -> Self {
-        Self { person, grants: all_grants(values).into_iter().filter(|grant| grant.to.means(person)).collect() }
+        let grants = match person.user.strip_prefix(TOKEN_USER_PREFIX) {
+            Some(token) => tokens::grants(values, token),
+            None => all_grants(values).into_iter().filter(|grant| grant.to.means(person)).collect(),
+        };
+        Self { person, grants }
     }
 
     /// Returns the grants that give a right.
@@ -207,7 +212,11 @@ impl<'a> Held<'a> {
             let others: Vec<_> = others.iter().map(|right| format!("`{right}`")).collect();
             format!("that needs the right `{right}`, and {user} has {}", others.join(", "))
         };
-        let hint = format!("use sudo, or ask an administrator for: collective rights grant user:{user} {right}");
+        let hint = if user.starts_with(TOKEN_USER_PREFIX) {
+            format!("use another token; on a member: collective token create NAME {right}")
+        } else {
+            format!("use sudo, or ask an administrator for: collective rights grant user:{user} {right}")
+        };
         Refusal::new(ErrorCode::Permission, format!("{user} may not {what}: {why}"), hint)
     }
 }
@@ -222,7 +231,7 @@ pub(crate) fn report(
     right: Option<&Right>,
     nodes: Option<&str>,
 ) -> Result<Rights, Refusal> {
-    let mut grants = all_grants(values);
+    let mut grants = person.map_or_else(|| all_grants(values), |person| Held::by(person, values).grants);
     grants.retain(|grant| right.is_none_or(|right| grant.right.includes(right)));
     if let Some(person) = person {
         let held = Held::by(person, values);
@@ -234,7 +243,6 @@ pub(crate) fn report(
             (Some(right), None) => held.check_somewhere(right, "do that")?,
             (None, _) => {}
         }
-        grants.retain(|grant| grant.to.means(person));
     }
     let all = values.nodes().count();
     let listed = |Grant { to, right, noderange }: Grant<'_>| {

@@ -16,7 +16,7 @@ mod hooks;
 mod mask;
 mod orphans;
 mod output;
-mod permissions;
+pub(crate) mod permissions;
 mod process;
 mod runner;
 mod script;

@@ -29,7 +29,7 @@ pub(super) fn executable(path: &Path) -> Result<PathBuf, UnsafeFile> {
 }
 
 /// Finds a program and checks it. A name without a directory is looked up in the daemon's PATH, and then beside the daemon.
-pub(super) fn program(name: &str) -> Result<String, UnsafeFile> {
+pub(crate) fn program(name: &str) -> Result<String, UnsafeFile> {
     let path = if name.contains('/') {
         PathBuf::from(name)
     } else {

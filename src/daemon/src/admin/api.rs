@@ -8,10 +8,11 @@ use collective_api::{ErrorCode, MachineSummary, Person, Refusal, Request, Respon
 use collective_core::core::Answer;
 use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::caller::{Caller, RequestOrigin};
 use super::limits::Kind;
+use super::tokens::{Logins, REVOCATION_DELAY};
 use super::{Counts, request_limits};
 use crate::memory;
 
@@ -51,6 +52,7 @@ pub(super) struct Api {
     latest_event: Arc<Mutex<LatestEvent>>,
     pub(super) counts: Arc<Counts>,
     pub(super) dashboard: Arc<super::dashboard::Caches>,
+    pub(super) logins: Arc<std::sync::Mutex<Logins>>,
 }
 
 /// The cached sequence number of the latest event; 0 if there is none.
@@ -62,7 +64,14 @@ struct LatestEvent {
 
 impl Api {
     pub(super) fn new(handler: Arc<dyn Handler>, access: Access, counts: Arc<Counts>) -> Self {
-        Self { handler, access, latest_event: Arc::default(), counts, dashboard: Arc::default() }
+        Self {
+            handler,
+            access,
+            latest_event: Arc::default(),
+            counts,
+            dashboard: Arc::default(),
+            logins: Arc::default(),
+        }
     }
 
     /// Answers a request of the page itself, whoever looks at it. The page decides what it may show of the answer.
@@ -118,19 +127,35 @@ impl Api {
         }
     }
 
+    /// Returns the person whose rights limit a client; none for an administrator. A token takes the place of the socket's
+    /// access.
+    async fn limits_of(&self, caller: &Caller) -> Result<Option<Arc<Person>>, Refusal> {
+        match (&caller.bearer, caller.token_user()) {
+            (Some(bearer), _) if bearer.token.administrator => Ok(None),
+            (_, Some(user)) => Ok(Some(Arc::new(Person { user, ..Person::default() }))),
+            _ if self.access == Access::Rights => self.person(caller).await.map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    fn is_read_only_for(&self, caller: &Caller) -> bool {
+        self.access == Access::ReadOnly && caller.bearer.is_none()
+    }
+
     /// Returns whether a client may send an import, which may be large.
     pub(super) async fn may_import(&self, caller: &Caller) -> bool {
-        if self.access != Access::Rights {
-            return self.access == Access::Full;
-        }
-        let Ok(person) = self.person(caller).await else { return false };
+        let person = match self.limits_of(caller).await {
+            Ok(Some(person)) => person,
+            Ok(None) => return !self.is_read_only_for(caller),
+            Err(_) => return false,
+        };
         let request = Request::Rights { person: Some((*person).clone()), right: Some(Right::Edit), nodes: None };
         matches!(self.ask(request, caller).await.whole(), Response::Rights(_))
     }
 
     /// Checks a request against the access of its socket, logs it, and returns an answer in time.
     pub(super) async fn ask_in_place(&self, request: Request, caller: &Caller) -> Answer {
-        if self.access == Access::ReadOnly && !request.is_read_only() {
+        if self.is_read_only_for(caller) && !request.is_read_only() {
             return Refusal::new(
                 ErrorCode::Permission,
                 format!("the status socket is read-only and does not support `{}`", request.kind()),
@@ -143,22 +168,28 @@ impl Api {
             return refusal.into();
         }
         caller.log(&request);
-        let limited = match (self.access, caller.known_person()) {
+        let limited = match caller.known_person() {
+            _ if request.is_read_only() => None,
             // Each keystroke on a console is a request, and must not wait for the list of rights.
-            (Access::Rights, Some(person)) if request.follows_action() => Some(person),
-            (Access::Rights, _) if !request.is_read_only() => match self.person(caller).await {
-                Ok(person) => Some(person),
+            Some(person) if request.follows_action() => Some(person),
+            _ => match self.limits_of(caller).await {
+                Ok(person) => person,
                 Err(refusal) => return refusal.into(),
             },
-            _ => None,
         };
         let (by, deadline) = (caller.asker(&request, limited).await, caller.deadline);
         let (is_write, began) = (request.is_write(), Instant::now());
-        let answer =
+        let is_revocation = matches!(request, Request::RevokeToken { .. });
+        let is_change = is_write || request.changes_its_member() || matches!(request, Request::RevokeInvite { .. });
+        let mut answer =
             timeout(deadline + GRACE, self.handler.request(request, by, deadline)).await.unwrap_or_else(|_| {
                 let message = format!("no response within {}", humantime::format_duration(deadline));
                 Refusal::new(ErrorCode::TimedOut, message, "increase --timeout, or check: collective status").into()
             });
+        if let Answer::Whole(Response::Done(done)) = &mut answer {
+            // Commands that can find nothing to change say so themselves.
+            done.changed = done.changed.or(is_change.then_some(true));
+        }
         if is_write {
             let refused = match &answer {
                 Answer::Whole(Response::Error(refused)) => Some(refused.error.code),
@@ -168,6 +199,9 @@ impl Api {
             if began.elapsed() >= LARGE_WRITE {
                 memory::release_free_pages();
             }
+        }
+        if is_revocation {
+            sleep(REVOCATION_DELAY).await;
         }
         answer
     }

@@ -1,18 +1,21 @@
 //! Identifies the client of an API request, from the socket's peer credentials and the request headers, and logs it.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use collective_api::{ErrorCode, Grantee, Needs, Person, Refusal, Request};
+use collective_api::{ErrorCode, Grantee, Needs, Person, Refusal, Request, TOKEN_USER_PREFIX};
 use collective_client::people::{Account, login_user};
 use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, USER_HEADER};
 use collective_db::Requester;
 use nix::unistd::{Uid, User};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
+
+use super::tokens::Bearer;
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -51,6 +54,8 @@ pub struct RequestOrigin {
 #[derive(Debug, Default)]
 pub(super) struct Process {
     pub(super) peer: PeerCredentials,
+    /// The address of a client of the HTTPS API.
+    pub(super) address: Option<IpAddr>,
     /// The name of its user, once it was looked up. Each lookup reads files or asks a server.
     user: OnceCell<String>,
     /// Its user, as last resolved among these grantees.
@@ -61,7 +66,14 @@ pub(super) struct Process {
 
 impl Process {
     pub(super) fn new(peer: PeerCredentials) -> Self {
-        Self { peer, user: OnceCell::new(), person: Mutex::default(), untold: Mutex::default() }
+        Self { peer, address: None, user: OnceCell::new(), person: Mutex::default(), untold: Mutex::default() }
+    }
+
+    /// Creates a client on another host.
+    pub(super) fn at(address: IpAddr) -> Self {
+        let mut process = Self::default();
+        process.address = Some(address);
+        process
     }
 
     /// Logs a request that sets attributes: the first one at once, and those that follow once a second with their number.
@@ -93,7 +105,8 @@ impl Process {
 
     fn log_writes(&self, times: u64) {
         let (PeerCredentials { uid, pid, .. }, times) = (self.peer, Some(times).filter(|times| *times > 1));
-        tracing::info!(uid, pid, request = "set-attributes", times, "change requested");
+        let address = self.address.map(tracing::field::display);
+        tracing::info!(uid, pid, address, request = "set-attributes", times, "change requested");
     }
 }
 
@@ -113,6 +126,8 @@ pub(super) struct Caller {
     command: Option<String>,
     /// The person for whom it asks, if it is root.
     person: Option<String>,
+    /// Its API token, over HTTPS.
+    pub(super) bearer: Option<Arc<Bearer>>,
 }
 
 impl Caller {
@@ -124,6 +139,7 @@ impl Caller {
         Self {
             person: person.filter(|person| !person.is_empty()),
             process,
+            bearer: None,
             deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
             command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
         }
@@ -132,14 +148,16 @@ impl Caller {
     /// Logs a request.
     pub(super) fn log(&self, request: &Request) {
         let PeerCredentials { uid, pid, .. } = self.process.peer;
-        if request.is_read_only() || request.follows_action() {
-            tracing::debug!(uid, pid, request = request.kind(), "asked");
+        let address = self.process.address.map(tracing::field::display);
+        let token = self.bearer.as_ref().map(|bearer| &bearer.token.name);
+        if request.is_read_only() || request.follows_action() || matches!(request, Request::ReportSightings { .. }) {
+            tracing::debug!(uid, pid, address, token, request = request.kind(), "asked");
         } else if matches!(request, Request::SetAttributes { .. } | Request::SetAttributesIf { .. }) {
             self.process.log_write();
         } else if request.needs() == Needs::Seat && !matches!(request, Request::PlanUndo { .. }) {
-            tracing::info!(uid, pid, request = request.kind(), "change requested");
+            tracing::info!(uid, pid, address, token, request = request.kind(), "change requested");
         } else {
-            tracing::info!(uid, pid, request = request.kind(), "asked");
+            tracing::info!(uid, pid, address, token, request = request.kind(), "asked");
         }
     }
 
@@ -168,6 +186,16 @@ impl Caller {
         Ok(person)
     }
 
+    /// Returns the user name of its API token.
+    pub(super) fn token_user(&self) -> Option<String> {
+        self.bearer.as_ref().map(|bearer| format!("{TOKEN_USER_PREFIX}{}", bearer.token.name))
+    }
+
+    /// Returns the address of a client on another host.
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        self.process.address
+    }
+
     /// Returns the last result of [`Self::person`] on this connection.
     pub(super) fn known_person(&self) -> Option<Arc<Person>> {
         self.process.person().as_ref().map(|(_, person)| Arc::clone(person))
@@ -176,13 +204,11 @@ impl Caller {
     /// Returns the sender to record for a request: the user's ID if the system does not return the name in time.
     pub(super) async fn asker(&self, request: &Request, limited: Option<Arc<Person>>) -> RequestOrigin {
         let peer = self.process.peer;
-        let uid = match peer.uid {
-            Some(uid) if !request.is_read_only() => uid,
-            _ => return RequestOrigin { peer, requester: None },
-        };
-        let user = match &self.person {
-            Some(person) => person.clone(),
-            None => self.process.user.get_or_init(|| name_of(uid, peer.pid)).await.clone(),
+        let user = match (self.token_user().or_else(|| self.person.clone()), peer.uid) {
+            _ if request.is_read_only() => return RequestOrigin { peer, requester: None },
+            (Some(user), _) => user,
+            (None, Some(uid)) => self.process.user.get_or_init(|| name_of(uid, peer.pid)).await.clone(),
+            (None, None) => return RequestOrigin { peer, requester: None },
         };
         let command = self.command.clone().unwrap_or_else(|| request.kind().to_owned());
         RequestOrigin { peer, requester: Some(Requester { user, command, request: None, limited }) }
@@ -194,7 +220,8 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Self::Rejection> {
         let process = parts.extensions.get().cloned().unwrap_or_default();
-        Ok(Self::new(process, |name| parts.headers.get(name).and_then(|value| value.to_str().ok())))
+        let caller = Self::new(process, |name| parts.headers.get(name).and_then(|value| value.to_str().ok()));
+        Ok(Self { bearer: parts.extensions.get().cloned(), ..caller })
     }
 }
 

@@ -8,6 +8,7 @@ mod alerts;
 mod cache;
 mod deployments;
 mod details;
+mod discovered;
 mod html;
 mod members;
 mod monitors;
@@ -32,7 +33,7 @@ use serde::Deserialize;
 use self::cache::Cache;
 use super::api::Api;
 use super::caller::Caller;
-use super::server::answer;
+use super::routes::answer;
 
 /// What the page may load: its own two files.
 const POLICY: &str = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'";
@@ -44,6 +45,7 @@ const NODES_WITHIN: Duration = Duration::from_secs(3);
 pub(super) struct Caches {
     nodes: Cache<Nodes>,
     activity: Cache<Markup>,
+    discovered: Cache<Markup>,
 }
 
 /// All nodes, and their drawing.
@@ -82,6 +84,7 @@ struct Content {
     nodes: Option<Arc<Nodes>>,
     /// None if the audit log could not be read in time.
     activity: Option<Arc<Markup>>,
+    discovered: Option<Arc<Markup>>,
     search_text: String,
     details: Option<Markup>,
 }
@@ -101,9 +104,10 @@ pub(super) async fn page(
         Response::View(view) => view,
         _ => View::default(),
     };
-    let (nodes, activity) = tokio::join!(
+    let (nodes, activity, discovered) = tokio::join!(
         api.dashboard.nodes.get(Duration::ZERO, NODES_WITHIN, read_nodes(api.clone())),
-        activity::get(&api)
+        activity::get(&api),
+        discovered::get(&api)
     );
     let search_text = selection.node.trim().to_owned();
     let mut details = None;
@@ -115,7 +119,7 @@ pub(super) async fn page(
             details = Some(racks::details(&nodes.overview, [&selection.room, &selection.row, rack]));
         }
     }
-    let page = html::page(&Content { status, view, nodes, activity, search_text, details });
+    let page = html::page(&Content { status, view, nodes, activity, discovered, search_text, details });
     let headers = [(CACHE_CONTROL, "no-store"), (CONTENT_SECURITY_POLICY, POLICY), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
     (headers, Html(page)).into_response()
 }

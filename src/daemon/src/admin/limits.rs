@@ -70,7 +70,9 @@ impl Kind {
             Request::At { question, .. } => Self::of(question),
             Request::Run { action, .. } if action == CONSOLE_ACTION => Some(Self::Console),
             Request::Console(ask) if ask.wait_ms > 0 => Some(Self::ConsoleOutput),
-            Request::Run { .. } | Request::HandOver { .. } | Request::Converge => Some(Self::Action),
+            Request::Run { .. } | Request::HandOver { .. } | Request::Converge | Request::Scan { .. } => {
+                Some(Self::Action)
+            }
             _ => None,
         }
     }
@@ -149,7 +151,7 @@ pub(super) enum Peer {
     Admin,
     /// A user ID on one of the sockets that are open to all users.
     User(Option<u32>),
-    /// A source address on the HTTP port.
+    /// A source address on the HTTP or HTTPS port.
     Address(IpAddr),
 }
 
@@ -210,7 +212,10 @@ impl Limits {
             return Err(kind.over_limit(TOTAL_MAX, "on this member"));
         }
         if !is_admin && own_of_kind >= kind.max_per_peer() {
-            return Err(kind.over_limit(kind.max_per_peer(), "per user"));
+            return Err(kind.over_limit(
+                kind.max_per_peer(),
+                if matches!(peer, Peer::Address(_)) { "per address" } else { "per user" },
+            ));
         }
         if !is_admin && own.map_or(0, |own| own.values().sum()) >= file_ceiling / 3 {
             return Err(kind.out_of_files());

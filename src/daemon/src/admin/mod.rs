@@ -1,20 +1,26 @@
-//! The server of the local administrative API: HTTP/1 and JSON over three Unix sockets.
+//! The server of the administrative API: HTTP/1 and JSON over three Unix sockets, and optionally HTTPS.
 //!
 //! `admin.sock` (0660) accepts every request, `users.sock` (0666) those that the rights of the client's user allow, and
 //! `status.sock` (0666) only read-only requests, so that it can be forwarded to a browser. `POST /v1/requests` takes a
 //! [`Request`](collective_api::Request) and returns a `Response`. A few GET routes offer the same data to curl.
+//! Over HTTPS, the rights of an API token take the place of the user's.
 
 mod api;
+mod boot_relay;
 mod caller;
+mod certificate;
 mod dashboard;
 mod fast_path;
 mod json_stream;
 mod limits;
 mod metrics;
 mod request_limits;
+mod routes;
+mod scrape_targets;
 pub mod server;
 mod sockets;
 mod thread;
+mod tokens;
 
 #[cfg(test)]
 mod tests;
@@ -27,6 +33,7 @@ pub use collective_api::http_status;
 
 pub use api::{Access, Handler};
 pub use caller::{PeerCredentials, RequestOrigin};
+pub(crate) use certificate::ServerCertificate;
 pub(crate) use limits::FileReservation;
 pub use metrics::Counts;
 pub use server::{router, serve};

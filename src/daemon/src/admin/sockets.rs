@@ -10,11 +10,14 @@ use std::sync::Arc;
 use collective_client::transport::{ADMIN_SOCKET, STATUS_SOCKET, USERS_SOCKET};
 use tokio::runtime::Handle;
 
-use super::Counts;
+use super::{Counts, ServerCertificate};
 use collective_client::transport::SOCKET_PATH_BYTES_MAX;
 
 /// The group whose members may use the admin socket, if the system has it.
 const ADMIN_GROUP: &str = "collective";
+
+/// How many TCP clients may wait to be accepted.
+const BACKLOG: i32 = 1_024;
 
 /// Why the sockets could not be created. Nothing was changed.
 #[derive(Debug, thiserror::Error)]
@@ -47,6 +50,8 @@ pub struct AdminSockets {
     pub(super) status: StdListener,
     /// For people and programs that watch over the member, if the configuration has an address for them.
     pub(super) http: Option<TcpStdListener>,
+    /// The HTTPS API, if the configuration has an address for it.
+    pub(super) https: Option<(TcpStdListener, ServerCertificate)>,
     pub(super) counts: Arc<Counts>,
     /// Where plain requests are served, if not with all others.
     pub(super) plain: Option<Handle>,
@@ -69,7 +74,7 @@ impl AdminSockets {
         let admin = listen(&runtime_dir.join(ADMIN_SOCKET), 0o660)?;
         let users = listen(&runtime_dir.join(USERS_SOCKET), 0o666)?;
         let status = listen(&runtime_dir.join(STATUS_SOCKET), 0o666)?;
-        Ok(Self { admin, users, status, http: None, counts: Arc::default(), plain: None })
+        Ok(Self { admin, users, status, http: None, https: None, counts: Arc::default(), plain: None })
     }
 
     /// Shows these counts among the metrics, and counts requests in them.
@@ -91,11 +96,23 @@ impl AdminSockets {
     /// # Errors
     /// When another program uses the port, or this host does not have the address.
     pub fn with_http(mut self, address: SocketAddr) -> io::Result<Self> {
-        let listener = TcpStdListener::bind(address)?;
-        listener.set_nonblocking(true)?;
-        self.http = Some(listener);
+        self.http = Some(listen_tcp(address)?);
         Ok(self)
     }
+
+    /// Also serves the API over HTTPS at this address.
+    pub(crate) fn with_https(mut self, address: SocketAddr, certificate: ServerCertificate) -> io::Result<Self> {
+        self.https = Some((listen_tcp(address)?, certificate));
+        Ok(self)
+    }
+}
+
+fn listen_tcp(address: SocketAddr) -> io::Result<TcpStdListener> {
+    let listener = TcpStdListener::bind(address)?;
+    // The standard library allows only 128 waiting clients.
+    rustix::net::listen(&listener, BACKLOG)?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
 }
 
 /// Listens on a path.

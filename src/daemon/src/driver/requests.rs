@@ -14,7 +14,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::{Driver, LoopEvent, internal};
 use crate::actions::check_script;
-use crate::admin::RequestOrigin;
+use crate::admin::{RequestOrigin, ServerCertificate};
 use crate::file_scan::Found;
 use crate::handler::PendingRequest;
 use crate::imports;
@@ -112,6 +112,16 @@ impl Driver {
                 let done = Done { changes: self.configuration_in_force(), ..Done::default() };
                 let _ = answer.send(Response::Done(done).into());
             }
+            Request::Endpoint => {
+                let me = self.core.parts().name().ok_or_else(|| internal("this member has no name"));
+                let endpoint = me.and_then(|me| ServerCertificate::endpoint(&self.config, me));
+                let _ = answer.send(endpoint.map_or_else(Response::from, Response::Endpoint).into());
+            }
+            Request::Discover
+            | Request::Sightings
+            | Request::ForgetSightings
+            | Request::ReportSightings { .. }
+            | Request::Scan { .. } => self.on_discovery_request(PendingRequest { request, by, within, answer }),
             Request::Console(_) | Request::ConsoleLog { .. } => self.look_at_console(request, answer),
             Request::Undo { .. } => self.undo(PendingRequest { request, by, within, answer }),
             Request::Run { nodes, action, .. } if nodes.is_empty() && action == LIST_ACTIONS => {

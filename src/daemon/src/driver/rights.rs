@@ -53,7 +53,8 @@ impl Driver {
     pub(super) fn on_authorized(&mut self, mut asked: PendingRequest, nodes: Vec<NodeName>) {
         if reads_secrets(&asked.request) {
             let uid = asked.by.peer.uid;
-            let by = uid.map_or_else(|| "somebody".to_owned(), |uid| format!("the user with the id {uid}"));
+            let user = || asked.by.requester.as_ref().map_or_else(|| "somebody".to_owned(), |by| by.user.clone());
+            let by = uid.map_or_else(user, |uid| format!("the user with the id {uid}"));
             let now = self.machine.now();
             let mut effects = self.core.log_reveal(&asked.request, &by, now);
             effects.extend(self.core.note_reveal_of(nodes, &asked.request, asked.by.requester.as_ref(), now));

@@ -1,6 +1,7 @@
 //! The column mapping that users review and correct: which attribute each column, key or variable is imported into.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::fmt::Display;
 use std::rc::Rc;
 
 use collective_nodes::attributes::{GROUPS, Owner};
@@ -10,7 +11,10 @@ use collective_nodes::secrets::HIDDEN;
 use super::{InventoryBuilder, Severity, cut};
 use crate::fields::{self, NODE};
 use crate::options::is_called;
-use crate::{InventoryError, refuse, secrets};
+use crate::{Inventory, InventoryError, refuse, secrets};
+
+/// How many skipped keys are listed by name. A document may have a different key for each of its values.
+const SKIPPED_MAX: usize = 1_000;
 
 /// How a column, key or variable was read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +48,8 @@ pub(crate) struct Name {
     why: RefCell<(String, bool)>,
     /// Where its values went so far.
     shown: RefCell<Vec<String>>,
+    /// Whether one of its values was skipped as invalid.
+    pub(crate) has_invalid_values: Cell<bool>,
 }
 
 impl InventoryBuilder {
@@ -82,6 +88,37 @@ impl InventoryBuilder {
         let example = if known.is_secret || schema::is_sealed(to) { HIDDEN.to_owned() } else { cut(value) };
         let (name, to) = (name.trim().to_owned(), to.to_owned());
         self.plan.columns.push(ColumnReading { name, to, example, ..ColumnReading::default() });
+    }
+
+    /// Lists a column or key as skipped.
+    pub(crate) fn skip(&mut self, name: &str) {
+        self.show(if self.plan.columns.len() < SKIPPED_MAX { name } else { "(further keys)" }, "", "");
+    }
+
+    /// Imports a value that the format does not use if the user maps its key, and otherwise lists the key as skipped.
+    pub(crate) fn set_if_mapped(&mut self, owner: &Owner, name: &str, value: &str, place: impl Display) {
+        if self.reading.is_wanted(name) {
+            self.set_named(owner, name, value, place);
+        } else {
+            self.skip(name);
+        }
+    }
+
+    /// Notes the groups and attributes that the file describes.
+    pub(super) fn note_scope(&mut self) {
+        let Inventory { scope, unreliable, groups, columns, .. } = &mut self.plan;
+        scope.groups.extend(groups.iter().map(ToString::to_string));
+        for ColumnReading { name, to, .. } in columns.iter() {
+            let known = &self.names[name];
+            if known.has_invalid_values.get() {
+                let meant =
+                    [known.told.as_deref(), known.own.as_deref(), known.column, known.custom.as_deref(), Some(to)];
+                unreliable.extend(meant.into_iter().flatten().map(str::to_owned));
+            }
+            if !["", NODE, GROUPS].contains(&to.as_str()) {
+                scope.attributes.insert(to.clone());
+            }
+        }
     }
 
     /// Makes a group of a value, if the user groups by its column or attribute. A number gets that word in front: `rack7`.

@@ -7,6 +7,7 @@ use collective_nodes::attributes::Owner;
 use collective_nodes::schema::{self, CONTROLLER, Values};
 
 use super::InventoryBuilder;
+use crate::records::Records;
 use crate::secrets;
 use crate::tree::{Place, Tree, Value};
 
@@ -33,6 +34,19 @@ impl InventoryBuilder {
 
     /// Stores one variable with any kind of value.
     pub(crate) fn value(&mut self, owner: &Owner, name: &str, tree: &Tree<'_>, place: &dyn Display) {
+        if self.reading.wants_below(name) && tree.text().is_none() {
+            // A variable is opened like a record, and what is left of it is stored as usual.
+            let reading = self.reading.clone();
+            let (mapped, rest) = Records::new(&reading).take_mapped(name, tree);
+            if !mapped.is_empty() {
+                mapped.iter().for_each(|(path, tree)| self.value(owner, path, tree, place));
+                return rest.iter().for_each(|rest| self.whole_value(owner, name, rest, place));
+            }
+        }
+        self.whole_value(owner, name, tree, place);
+    }
+
+    fn whole_value(&mut self, owner: &Owner, name: &str, tree: &Tree<'_>, place: &dyn Display) {
         let known = self.name(name);
         let to = known.told.as_deref().or(known.own.as_deref());
         let takes = to.and_then(schema::definition).map(|found| found.values);

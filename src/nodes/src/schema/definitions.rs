@@ -51,7 +51,7 @@ pub const DEFINITIONS: &[Definition] = &[
     some_of("deployment.useinsecureprotocols", &["always", "firmware", "never"], "Deployment: boot phases that may use TFTP and plain HTTP"),
     any("discovery.nodeconfig", "Discovery: settings to apply to a discovered node"),
     Definition { name: "discovery.passwordrules", about: "Discovery: password rules for a discovered BMC", values: Values::Keys(&["expiration", "loginfailures", "complexity", "reuse"]) },
-    some_of("discovery.policy", &["manual", "permissive", "pxe", "open", "verified"], "Discovery: how much is done automatically"),
+    some_of("discovery.policy", &["manual", "permissive", "pxe", "open", "verified"], "Automatic adoption of a matching machine: pxe for its boot NIC, permissive or open for its BMC too; default: manual"),
     any("dns.domain", "DNS search domain"),
     Definition { name: "dns.servers", about: "DNS servers", values: Values::Addresses },
     any("enclosure.bay", "Bay in the enclosure"),

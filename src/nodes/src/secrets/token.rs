@@ -1,9 +1,10 @@
 //! A string wrapper for tokens that keeps their value out of logs and debug output.
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// A token as typed. It is never printed.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct TokenText(pub String);
 

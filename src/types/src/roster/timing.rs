@@ -5,10 +5,11 @@ use std::fmt;
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The durations that all members must share, which is why they are part of the decided roster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, JsonSchema)]
 #[cbor(map)]
 pub struct Timing {
     /// T: the length of a lease that a voter grants to a session, in milliseconds.

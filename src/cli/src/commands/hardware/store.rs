@@ -2,6 +2,8 @@
 //!
 //! It is sent as one import, so it is accepted or rejected as a whole, and one `undo` reverts it.
 
+use crate::hints::shell_word;
+use collective_nodes::identity::{Key, SERIAL};
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ActionResult, Done, EntityAttributes, Import, ImportFormat, Ran, Request, Target, call};
@@ -56,15 +58,10 @@ struct Remark<'a> {
 
 /// Stores the inventory of the nodes that responded, and prints the new and changed values.
 pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Result<(), Failure> {
-    // All nodes: another one may have a machine's address.
-    let names = ["id.*", "net.*hwaddr", &format!("{NETWORK}*")].map(str::to_owned).to_vec();
-    let target = Target::Nodes(format!("@{EVERYTHING}"));
-    let request = call::Attributes { target, names, blame: false, stale: false };
-    let site = cx.call(request, MANY_TIMEOUT)?;
-    let mut stored = Stored { schema: "collective.stored/1", dry_run, ..compare(ran, &site.nodes) };
-    if !dry_run && !stored.values.is_empty() {
-        let Done { change, .. } = Done::try_from(cx.request(&import_of(&stored.values), MANY_TIMEOUT)?)?;
-        stored.change = change;
+    let site = read_site(cx)?;
+    let mut stored = Stored { schema: "collective.stored/1", dry_run, ..compare(ran, &site) };
+    if !dry_run {
+        stored.change = write(cx, &stored.values)?;
     }
     let nodes: BTreeSet<_> = stored.values.iter().map(|value| value.node).collect();
     let text = match cx.format {
@@ -81,6 +78,49 @@ pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Resul
         .change
         .iter()
         .try_for_each(|change| cx.note(&format!("to undo it: collective attrib undo --change {change}")))
+}
+
+/// Stores the inventory of newly adopted nodes, and prints only notes. Returns false if a node has another serial number
+/// than its BMC reports; nothing is stored for that node.
+pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result<bool, Failure> {
+    let site = read_site(cx)?;
+    let mut mismatches = BTreeSet::new();
+    for Value { node, attribute, old, new } in compare(&ran, &site).values {
+        if attribute == SERIAL
+            && let Some(old) = old
+            && Key::serial(old).is_some_and(|old| Some(old) != Key::serial(&new))
+        {
+            cx.note(&format!("! {node} has the serial number {old}, but its BMC reports {new}; check the cabling"))?;
+            mismatches.insert(node.to_owned());
+        }
+    }
+    ran.results.retain(|result| !mismatches.contains(result.node.as_str()));
+    let stored = compare(&ran, &site);
+    if let Some(change) = write(cx, &stored.values)? {
+        let values = count(stored.values.len(), "value");
+        cx.note(&format!("stored {values} from the BMCs; to undo that: collective attrib undo --change {change}"))?;
+    }
+    if let Some(Remark { node, message }) = stored.unanswered.first() {
+        let nodes = fold_for_people(stored.unanswered.iter().map(|remark| remark.node));
+        cx.note(&format!("! no inventory was read from {nodes} ({node}: {message})"))?;
+        cx.note(&format!("to try again: collective inventory {} --store", shell_word(&nodes)))?;
+    }
+    Ok(mismatches.is_empty())
+}
+
+/// Reads the identities of all nodes, because another node may have a machine's address.
+fn read_site(cx: &mut Context<'_, '_>) -> Result<Vec<EntityAttributes>, Failure> {
+    let names = ["id.*", "net.*hwaddr", &format!("{NETWORK}*")].map(str::to_owned).to_vec();
+    let target = Target::Nodes(format!("@{EVERYTHING}"));
+    Ok(cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?.nodes)
+}
+
+/// Writes values, and returns the label of the change.
+fn write(cx: &mut Context<'_, '_>, values: &[Value<'_>]) -> Result<Option<String>, Failure> {
+    if values.is_empty() {
+        return Ok(None);
+    }
+    Ok(Done::try_from(cx.request(&import_of(values), MANY_TIMEOUT)?)?.change)
 }
 
 /// Returns what to store, given the attributes of all nodes.

@@ -1,9 +1,11 @@
 //! `collective node import`: previews how an inventory file is interpreted, and sends it to the daemon.
 
 mod corrections;
+mod includes;
 mod preview;
 mod progress;
 mod prune;
+mod renames;
 pub(crate) mod summary;
 
 use std::fs::File;
@@ -14,7 +16,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use collective_api::{Done, ErrorCode, Import, ImportFormat, Request, Response};
-use collective_inventory::{DumpKey, DumpKeyError, FileFormat, Inventory, Reading};
+use collective_inventory::{DumpKey, DumpKeyError, FileFormat, Inventory, Reading, SKIPPED_PREFIX};
 use data_encoding::BASE64;
 use serde::{Deserialize, Serialize};
 
@@ -65,25 +67,31 @@ pub(crate) struct ImportArgs {
     /// Import only new nodes and groups, and leave existing ones unchanged
     #[arg(long)]
     new_only: bool,
-    /// Remove nodes that are missing from the file, within the file's groups or within this noderange
+    /// Remove the nodes, memberships and values that left the file, within its groups or within this noderange
     #[arg(long, value_name = "NODERANGE", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     prune: Option<String>,
-    /// Accept the detected column mapping and remove nodes without confirmation
+    /// Accept the detected column mapping, and rename and remove nodes without confirmation
     #[arg(short, long)]
     yes: bool,
+    /// Let --prune remove reserved nodes, too
+    #[arg(long, requires = "prune")]
+    anyway: bool,
     /// Reject the whole file if any entry is invalid, instead of skipping that entry
     #[arg(long)]
     strict: bool,
     /// Show what would change without changing anything
-    #[arg(long)]
+    #[arg(long, default_value_if("check", "true", "true"))]
     dry_run: bool,
+    /// Like --dry-run, but exit with 1 if the database differs from the file
+    #[arg(long)]
+    check: bool,
     /// File with the password of a Confluent dump [default: prompt if needed]
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 }
 
 const HELP: &str =
-    "The import first shows the column mapping (-v shows all columns) and, on a terminal, asks for confirmation if it had to guess. It defines nodes and groups and sets attributes; it removes nothing without --prune. Invalid names and values are skipped with a warning. Values that look like secrets are stored encrypted and shown as ********.
+    "The import first shows the column mapping (-v shows all columns) and, on a terminal, asks for confirmation if it had to guess. It defines nodes and groups and sets attributes; it removes nothing without --prune. A known machine under a new name is offered as a rename. Invalid names and values are skipped with a warning. Values that look like secrets are stored encrypted and shown as ********.
 
 For Ansible, import the output of `ansible-inventory --list --export`. Without --export, group variables are copied to every host, so later changes to a group do not affect its nodes.";
 
@@ -132,7 +140,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };
-    let bytes = cx.read_bytes(&file, IMPORT_BYTES_MAX)?;
+    let bytes = includes::resolve(&file, cx.read_bytes(&file, IMPORT_BYTES_MAX)?);
     // Text is sent as it is, unless its quotes and line ends would take more space than base64.
     let quoting = bytes.iter().filter(|byte| matches!(byte, b'"' | b'\\' | b'\n' | b'\r' | b'\t')).count();
     let text = if quoting > bytes.len() / 4 {
@@ -151,6 +159,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         part: corrections.part.clone(),
         new_only: args.new_only,
         regroup: args.prune.is_some(),
+        prune_groups: prune::named_groups(args),
         base64,
         strict: args.strict,
         key,
@@ -158,7 +167,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     };
     let import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
     // If it cannot be read, the daemon refuses it, too, and says why.
-    let (mut told, mut gone) = (Vec::new(), Vec::new());
+    let (mut told, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
     if let Ok(inventory) = collective_inventory::read(&import) {
         told = show(cx, args, &file, &inventory)?;
         // A reading file may serve several files, but what is typed is meant for this one.
@@ -176,7 +185,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
             let hint = "adjust the mapping with --column, --part or --format, or accept it with -y";
             return Err(refuse(ErrorCode::NeedsForce, "nothing was imported", hint));
         }
-        gone = prune::plan(cx, args, &inventory)?;
+        let mut missing = prune::Missing::of(cx, args, &inventory)?;
+        renames = renames::plan(cx, args, &inventory, &missing.nodes)?;
+        missing.nodes.retain(|node| renames.iter().all(|rename| rename.from != *node));
+        gone = prune::plan(cx, args, &inventory, missing)?;
+    }
+    if !args.dry_run {
+        renames::apply(cx, &renames)?;
     }
     let request = Arc::new(Request::Import(import));
     if !args.yes {
@@ -184,18 +199,21 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     }
     let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
     let progress =
-        is_shown.then(|| Progress::start(cx.socket().to_owned(), Arc::clone(&request), file.display().to_string()));
+        is_shown.then(|| Progress::start(cx.destination.clone(), Arc::clone(&request), file.display().to_string()));
     let answer = cx.request(&request, IMPORT_TIMEOUT);
     drop(progress);
     let mut done = Done::try_from(answer?)?;
     if is_shown {
-        let is_told =
-            |note: &String| note.starts_with("read as ") || note.starts_with("guessed: ") || told.contains(note);
+        let is_told = |note: &String| {
+            ["read as ", "guessed: ", SKIPPED_PREFIX].iter().any(|start| note.starts_with(start)) || told.contains(note)
+        };
         done.notes.retain(|note| !is_told(note));
     }
     note_undo(&mut done);
+    renames::report(&renames, &mut done);
     let removed = prune::remove(cx, &gone, args.dry_run);
     if let Ok(Some(removed)) = &removed {
+        done.changed = Some(true);
         done.changes.extend(removed.changes.iter().cloned());
         done.notes.extend(removed.notes.iter().map(|note| note.replace("to undo it", "to undo the removal")));
         done.message = match done.message.starts_with("nothing ") {
@@ -203,10 +221,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
             false => format!("{}; {}", done.message, removed.message),
         };
     }
-    summary::shorten(cx, &mut done.changes);
+    let differs = done.changed.unwrap_or(!done.changes.is_empty());
+    if !args.check {
+        summary::shorten(cx, &mut done.changes);
+    }
     // What was imported is told, also if the removal failed.
     cx.print_change(&Response::Done(done))?;
-    removed.map(|_| 0)
+    removed.map(|_| u8::from(args.check && differs))
 }
 
 /// Prints how an inventory was read. At a terminal its warnings follow, so that they are seen before a question; they are

@@ -17,6 +17,7 @@ use collective_types::name::GroupName;
 
 use super::availability::{Availability, poll, poll_servers};
 use super::progress::ProgressLine;
+use super::services::BootServices;
 use crate::commands::export::node_template::check_syntax;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
@@ -118,7 +119,7 @@ fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
     let me = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
     loop {
         let servers = cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers;
-        if let Some((address, _)) = servers.get(&me).and_then(|addresses| poll(&me, addresses)) {
+        if let Some((address, _)) = servers.get(&me).and_then(|addresses| poll(&BootServices::of(cx), &me, addresses)) {
             return Ok(address);
         }
         if began.elapsed() > SERVICE_WITHIN {
@@ -188,12 +189,12 @@ fn upload(
     profile: &OsProfile,
     paths: &BTreeMap<&String, PathBuf>,
 ) -> Result<(), Failure> {
-    let line = ProgressLine::new(cx);
+    let (line, services) = (ProgressLine::new(cx), BootServices::of(cx));
     for (name, file) in &profile.files {
-        let is_there = || collective_boot::status(address).is_ok_and(|status| status.of(file).ready);
+        let is_there = || services.status(address).is_ok_and(|status| status.of(file).ready);
         let send = |path: &Path| {
             let content = Watched { file: File::open(path)?, name, line: &line, sent: 0, total: file.bytes };
-            collective_boot::upload(address, file, content)
+            services.upload(address, file, content)
         };
         if !is_there()
             && let Err(error) = send(&paths[name])
@@ -233,7 +234,8 @@ fn wait_for_members(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8,
     let mut last = String::new();
     let mut changed = Instant::now();
     let (found, is_complete) = loop {
-        let found = Availability::of(profile, &poll_servers(&cx.call(call::Profiles, ANSWER_TIMEOUT)?));
+        let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
+        let found = Availability::of(profile, &poll_servers(cx, &profiles));
         let receiving: Vec<_> = found.missing.iter().filter(|missing| missing.file.is_some()).collect();
         let text = receiving.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
         if text != last {

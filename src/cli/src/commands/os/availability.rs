@@ -9,21 +9,30 @@ use collective_boot::Status;
 use collective_types::name::MemberName;
 use serde::Serialize;
 
+use super::services::BootServices;
+use crate::context::Context;
+
 /// The status of each member's boot service, with the address that answered; none if none did.
 pub(crate) type Servers = BTreeMap<MemberName, Option<(SocketAddr, Status)>>;
 
 /// Asks all boot services at once.
-pub(crate) fn poll_servers(profiles: &Profiles) -> Servers {
+pub(crate) fn poll_servers(cx: &Context<'_, '_>, profiles: &Profiles) -> Servers {
+    let services = &BootServices::of(cx);
     std::thread::scope(|scope| {
         let servers = profiles.servers.iter();
-        let polls: Vec<_> = servers.map(|(member, at)| (member, scope.spawn(move || poll(member, at)))).collect();
+        let polls: Vec<_> =
+            servers.map(|(member, at)| (member, scope.spawn(move || poll(services, member, at)))).collect();
         polls.into_iter().map(|(member, poll)| (member.clone(), poll.join().ok().flatten())).collect()
     })
 }
 
 /// Asks the boot service of one member.
-pub(super) fn poll(member: &MemberName, addresses: &[SocketAddr]) -> Option<(SocketAddr, Status)> {
-    let mut answers = addresses.iter().filter_map(|address| Some((*address, collective_boot::status(*address).ok()?)));
+pub(super) fn poll(
+    services: &BootServices,
+    member: &MemberName,
+    addresses: &[SocketAddr],
+) -> Option<(SocketAddr, Status)> {
+    let mut answers = addresses.iter().filter_map(|address| Some((*address, services.status(*address).ok()?)));
     // Members may share an address, such as that of a container bridge.
     answers.find(|(_, status)| status.member == member.as_str())
 }

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use collective_api::{Request, Target};
+use collective_api::{Request, Target, token_name};
 use collective_nodes::attributes::{Assignment, parse_assignment};
-use collective_nodes::{schema, secrets};
+use collective_nodes::{noderange, schema, secrets};
 use collective_types::name::MemberName;
 
 /// How many characters of a text are kept.
@@ -68,6 +68,19 @@ pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
         Request::RenameMember { member, to } => (member.to_string(), vec![to.to_string()]),
         Request::SetAddresses { member, addresses } => (member.to_string(), addresses.clone()),
         Request::Drain { member, now, .. } => (member.to_string(), flag(*now, "--now")),
+        Request::Adopt { machines, replace, .. } => {
+            let nodes = noderange::fold(machines.iter().map(|machine| machine.node.as_str()));
+            let labels = machines.iter().map(|machine| machine.sighting.label());
+            (nodes, flag(*replace, "--replace").into_iter().chain(labels).collect())
+        }
+        Request::Claim { node, assignments } => {
+            (node.to_string(), assignments.iter().map(|text| shown(text)).collect())
+        }
+        Request::CreateToken { name, rights, nodes, .. } => {
+            let nodes = nodes.iter().map(|nodes| format!("--nodes {nodes}"));
+            (name.clone(), rights.iter().map(ToString::to_string).chain(nodes).collect())
+        }
+        Request::RevokeToken { name } => (token_name(name).unwrap_or(name).to_owned(), Vec::new()),
         _ => (String::new(), Vec::new()),
     };
     let surplus = arguments.split_off(arguments.len().min(ARGUMENTS_MAX)).len();

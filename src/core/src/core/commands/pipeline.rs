@@ -317,8 +317,12 @@ impl Core {
                     core.execute(Deferred { id, request, until, entropy: command.entropy.clone() }, resolved);
                     return Ok(None);
                 }
-                Plan::Write(prepared) => {
-                    return core.write(id, prepared, read, lock, until).map(|done| Some(replying(done)));
+                Plan::Write(mut prepared) => {
+                    let output = prepared.output.take();
+                    let done = core.write(id, prepared, read, lock, until)?;
+                    return Ok(Some(Stage::Writing(Then::Reply(
+                        output.map_or(Response::Done(done), |output| *output),
+                    ))));
                 }
                 // A refusal, too, must not rest on a change that may still be lost.
                 Plan::Reply(response) if lock.is_some() && check_own_store(&core.cx).is_ok() => {
@@ -359,7 +363,7 @@ impl Core {
         lock: Option<Lock>,
         until: Instant,
     ) -> Result<Done, Refusal> {
-        let PreparedWrite { batches, wait, response, audited } = prepared;
+        let PreparedWrite { batches, wait, response, audited, .. } = prepared;
         // The next holder of the lock must find the result.
         let wait = if lock.is_some() && wait == Wait::Local { Wait::Majority } else { wait };
         if wait != Wait::Local && audited.is_some() {

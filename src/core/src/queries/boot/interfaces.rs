@@ -19,6 +19,7 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
     let names = attributes.keys().filter(|name| name.starts_with("net."));
     let prefixes: BTreeSet<&str> = names.filter_map(|name| Some(&name[..=name.rfind('.')?])).collect();
     let mut interfaces = Vec::new();
+    let mut bmc = None;
     for prefix in prefixes {
         let value = |last: &str| text_of(&attributes, &format!("{prefix}{last}"));
         let typed_address = match (value("ipv4_method"), value("ipv4_address")) {
@@ -40,7 +41,12 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
             bootable: schema::boolean(value("bootable")).unwrap_or(prefix != BMC),
             since_ms: times.map(|(_, time)| time.0).max().unwrap_or_default(),
         };
-        if interface.address.is_some() || !interface.hwaddrs.is_empty() {
+        if interface.address.is_none() && interface.hwaddrs.is_empty() {
+            continue;
+        }
+        if prefix == BMC {
+            bmc = Some(interface);
+        } else {
             interfaces.push(interface);
         }
     }
@@ -55,6 +61,7 @@ pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterfa
         first.since_ms = first.since_ms.max(second.since_ms);
         interfaces.pop();
     }
+    interfaces.extend(bmc);
     interfaces
 }
 

@@ -68,6 +68,7 @@ impl ReadSnapshot {
                     && is_node(name)
             }
             Request::Managers { nodes: Some(name), why: false } => is_node(name),
+            Request::CheckToken(_) => true,
             _ => false,
         }
     }
@@ -156,6 +157,8 @@ impl ReadSnapshot {
                 let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
                 Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
             }
+            Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
+            Request::CheckToken(token) => Response::Tokens(rights::tokens::check(&self.values, token, self.time)?),
             Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
             Request::ListNodes { nodes, .. } => Response::Nodes(named(self.nodes_or_all(nodes.as_deref())?)),
             Request::Expand { expression, .. } => Response::Nodes(named(nodes_of(&self.values, expression)?)),

@@ -177,7 +177,12 @@ impl Planner {
         let mut plan = PlannedWrite {
             message,
             is_undo,
-            notes: read_as.into_iter().chain(guesses).chain(inventory.warnings.iter().cloned()).collect(),
+            notes: read_as
+                .into_iter()
+                .chain(guesses)
+                .chain(inventory.skipped_note())
+                .chain(inventory.warnings.iter().cloned())
+                .collect(),
             dry_run,
             ..PlannedWrite::default()
         };
@@ -190,6 +195,8 @@ impl Planner {
             plan.notes.push("users and their roles are skipped: importing them requires the right `all`".to_owned());
         }
         plan.notes.extend(self.notes_on_namesakes(&inventory));
+        let scope = self.extend_scope(&mut inventory);
+        inventory.clear_what_left(stored);
         let (groups, mut skipped) = (inventory.groups.clone(), Skipped::default());
         while let Some(mut part) = inventory.take_part(PART_NODES) {
             if !inventory.strict {
@@ -205,6 +212,9 @@ impl Planner {
         if plan.puts.is_empty() || (dry_run && plan.puts.iter().all(|put| describe(put).is_none())) {
             let would = if dry_run { "nothing would change" } else { "nothing changed" };
             plan.message = format!("{would}: {all} are unchanged");
+        }
+        if !plan.puts.is_empty() {
+            plan.bookkeeping.extend(scope);
         }
         plan.notes.extend(skipped.notes());
         plan.notes.extend(changed.map(|changed| changed.notes(dry_run)).unwrap_or_default());

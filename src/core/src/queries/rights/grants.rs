@@ -26,25 +26,7 @@ impl Planner {
         rights: &[Right],
         nodes: Option<&str>,
     ) -> Result<PlannedWrite, Refusal> {
-        let wrong = |message: String| Err(Refusal::new(ErrorCode::Usage, message, "collective help rights"));
-        let range = nodes.map_or(EVERYTHING, str::trim);
-        if rights.is_empty() {
-            return wrong("no right was given".to_owned());
-        }
-        if range.is_empty() || range.contains(char::is_control) {
-            return wrong("--nodes must be one noderange".to_owned());
-        }
-        let mut place = "all nodes".to_owned();
-        if range != EVERYTHING {
-            if let Some(right) = rights.iter().find(|right| !right.takes_nodes()) {
-                return wrong(format!("`{right}` cannot be limited to some nodes; grant it without --nodes"));
-            }
-            // A noderange may include future nodes, but one that matches nothing is probably a typo.
-            let values = &self.values;
-            let found = covered(values, range).map(|nodes| nodes.len());
-            let found = found.or_else(|_| nodes_of(values, range).map(|nodes| nodes.len()))?;
-            place = format!("{range} ({} now)", count(found, "node"));
-        }
+        let (range, place) = self.check_grant(rights, nodes)?;
         let mut plan = PlannedWrite::default();
         for right in BTreeSet::from_iter(rights) {
             let (name, mut ranges) = (setting(to, right), self.noderanges(to, right));
@@ -71,6 +53,33 @@ impl Planner {
             plan.notes.push(format!("{}: rights have no effect there", refusal.message));
         }
         Ok(PlannedWrite { message: format!("{to} has {} for {place}", listed(rights)), ..plan })
+    }
+
+    /// Checks that rights can be given for a noderange. Returns the noderange to store, and its description for users.
+    pub(super) fn check_grant<'a>(
+        &self,
+        rights: &[Right],
+        nodes: Option<&'a str>,
+    ) -> Result<(&'a str, String), Refusal> {
+        let range = nodes.map_or(EVERYTHING, str::trim);
+        if rights.is_empty() {
+            return wrong("no right was given".to_owned());
+        }
+        if range.is_empty() || range.contains(char::is_control) {
+            return wrong("--nodes must be one noderange".to_owned());
+        }
+        let mut place = "all nodes".to_owned();
+        if range != EVERYTHING {
+            if let Some(right) = rights.iter().find(|right| !right.takes_nodes()) {
+                return wrong(format!("`{right}` cannot be limited to some nodes; grant it without --nodes"));
+            }
+            // A noderange may include future nodes, but one that matches nothing is probably a typo.
+            let values = &self.values;
+            let found = covered(values, range).map(|nodes| nodes.len());
+            let found = found.or_else(|_| nodes_of(values, range).map(|nodes| nodes.len()))?;
+            place = format!("{range} ({} now)", count(found, "node"));
+        }
+        Ok((range, place))
     }
 
     /// Plans a revocation: of all rights if none is given, and for all noderanges if none is given.
@@ -165,6 +174,10 @@ impl Planner {
     }
 }
 
-fn listed(rights: &[Right]) -> String {
+fn wrong<T>(message: String) -> Result<T, Refusal> {
+    Err(Refusal::new(ErrorCode::Usage, message, "collective help rights"))
+}
+
+pub(super) fn listed(rights: &[Right]) -> String {
     BTreeSet::from_iter(rights).iter().map(|right| format!("`{right}`")).collect::<Vec<_>>().join(", ")
 }

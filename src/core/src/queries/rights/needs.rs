@@ -112,9 +112,23 @@ impl Held<'_> {
             | Request::StartInstallation { .. }
             | Request::ReportInstallation { .. }
             | Request::RegisterBootServer { .. }
+            | Request::ReportSightings { .. }
                 if self.person.user == collective_api::BOOT_USER =>
             {
                 Ok(())
+            }
+            // Discovery. A reported address decides where a BMC password is sent.
+            Request::Discover | Request::Sightings => somewhere(Look, "list discovered machines"),
+            Request::Scan { .. } | Request::ForgetSightings => everywhere(Edit, "scan for machines"),
+            Request::ReportSightings { .. } => everywhere(Secrets, "report machines"),
+            Request::Adopt { machines, .. } => {
+                somewhere(Edit, "adopt machines")?;
+                let has_bmc = machines.iter().any(|machine| machine.sighting.kind.is_bmc());
+                if has_bmc { everywhere(Secrets, "adopt a BMC") } else { Ok(()) }
+            }
+            // The remote API.
+            Request::CreateToken { .. } | Request::Tokens | Request::RevokeToken { .. } | Request::Endpoint => {
+                somewhere(Look, "use API tokens")
             }
             // Nodes and groups.
             Request::SetAttributes { target, assignments, .. }
@@ -125,7 +139,9 @@ impl Held<'_> {
                 }
                 self.check_secrets(assignments.iter().any(|text| attributes::sets_secret(text)))
             }
-            Request::DefineNodes { assignments, .. } | Request::DefineGroups { assignments, .. } => {
+            Request::DefineNodes { assignments, .. }
+            | Request::DefineGroups { assignments, .. }
+            | Request::Claim { assignments, .. } => {
                 somewhere(Edit, "define nodes and groups")?;
                 self.check_secrets(assignments.iter().any(|text| attributes::sets_secret(text)))
             }

@@ -37,6 +37,7 @@ impl CoreView<'_> {
             | Request::Changing { .. }
             | Request::History { .. }
             | Request::Log { .. }
+            | Request::Tokens
             | Request::PlanUndo { .. } => Some(ReadFilter {
                 person: person.clone(),
                 values: self.data.documents.values().clone(),
@@ -76,6 +77,9 @@ impl ReadFilter {
             }
             Response::History(history) if !held.has_everywhere(&Right::Secrets) => {
                 history.written.iter_mut().for_each(|entry| entry.sealed = None);
+            }
+            Response::Tokens(found) if !held.has_everywhere(&Right::All) => {
+                found.tokens.retain(|token| token.owner == self.person.user);
             }
             Response::UndoPlan(plan) if !held.has_everywhere(&Right::Secrets) => hide_secrets(plan),
             _ => {}

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Person, Refusal, Right, WARNING_PREFIX};
-use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, RIGHT_PREFIX};
+use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX};
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::addresses;
 use collective_nodes::attributes::derived::Resolver;
@@ -133,6 +133,8 @@ impl Held<'_> {
     fn check_settings(&self, puts: &[Put]) -> Result<(), Refusal> {
         for put in puts.iter().filter(|put| put.entity == Entity::Settings) {
             let right = match &*put.attribute {
+                // Users manage their own tokens, which the plan has checked.
+                name if name.starts_with(TOKEN_PREFIX) => continue,
                 name if name.starts_with(RIGHT_PREFIX) => Right::All,
                 name if name.starts_with(HOOK_PREFIX) || name.starts_with(ACTION_PREFIX) => Right::Programs,
                 _ => Right::Members,

@@ -19,6 +19,7 @@ use collective_nodes::addresses::{Address, AddressIndex, AddressReader, BMC_PORT
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{EVERYTHING, Origin, Owner, Shown, Source, groups_of};
 use collective_nodes::expression::Expression;
+use collective_nodes::identity::{self, POLICY};
 use collective_nodes::schema::{self, CONTROLLER, bmc_password};
 use collective_types::name::{GroupName, MemberName, NodeName};
 use data_encoding::HEXLOWER;
@@ -70,6 +71,8 @@ pub(super) fn is_relevant(attribute: &str) -> bool {
         || attribute == CONTROLLER
         || BMC_SETTINGS.contains(&attribute)
         || NODE_ADDRESSES.contains(&attribute)
+        || attribute == POLICY
+        || identity::is_identifying(attribute)
 }
 
 /// The relevant attributes of a node or group.
@@ -90,6 +93,11 @@ fn routes_with(values: &Attributes<'_>, name: &str, text_of: impl Fn(&Shown<'_>)
     let mut routes = BTreeSet::new();
     for (&secret, value) in values.iter().filter(|(name, value)| is_transmitted(name) && !value.text().is_empty()) {
         let mut destinations = vec![(CONTROLLER, text(CONTROLLER), BMC_SETTINGS.map(text).to_vec())];
+        // Any BMC with this identity would be adopted, and get the secret.
+        if text(CONTROLLER).is_empty() && identity::is_automatic(&text(POLICY), true) {
+            let keys = identity::keys_of(values.iter().map(|(name, value)| (*name, value.text())));
+            destinations.extend(keys.iter().map(|key| (POLICY, format!("{key:?}"), Vec::new())));
+        }
         if !BMC_SECRETS.contains(&secret) {
             destinations.extend(NODE_ADDRESSES.map(|via| (via, text(via), Vec::new())));
             if NODE_ADDRESSES.iter().all(|via| text(via).is_empty()) {

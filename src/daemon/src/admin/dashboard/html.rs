@@ -34,6 +34,7 @@ pub(super) fn page(content: &Content) -> String {
                         section #members.panel data-live { (members::panel(status, &content.view)) }
                         section #monitors.panel data-live {
                             @if let Some(nodes) = &content.nodes { (nodes.deployments) }
+                            @if let Some(discovered) = &content.discovered { (discovered.as_ref()) }
                             (monitors::panel(&status.machines))
                         }
                     }

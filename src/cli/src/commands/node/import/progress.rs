@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::io::{IsTerminal, Write};
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,7 +11,8 @@ use collective_client::Client;
 use collective_types::name::NodeName;
 use tokio::runtime::Runtime;
 
-use crate::context::ANSWER_TIMEOUT;
+use crate::context::{ANSWER_TIMEOUT, runtime};
+use crate::destination::Destination;
 
 /// How often the line on a terminal is updated, and how often another line is printed without a terminal.
 const RENEWED: Duration = Duration::from_secs(1);
@@ -30,11 +30,11 @@ struct Line {
 
 impl Progress {
     /// Starts to print the progress of the import in a request.
-    pub(super) fn start(socket: PathBuf, request: Arc<Request>, file: String) -> Self {
+    pub(super) fn start(daemon: Destination, request: Arc<Request>, file: String) -> Self {
         let line = Arc::new(Mutex::new(Line::default()));
         let shown = Arc::clone(&line);
         // The thread is not joined: it may still be reading a large inventory when the import is done.
-        thread::spawn(move || show(&shown, &socket, &request, &file));
+        thread::spawn(move || show(&shown, &daemon, &request, &file));
         Self(line)
     }
 }
@@ -49,7 +49,7 @@ impl Drop for Progress {
     }
 }
 
-fn show(line: &Mutex<Line>, socket: &Path, request: &Request, file: &str) {
+fn show(line: &Mutex<Line>, daemon: &Destination, request: &Request, file: &str) {
     let Request::Import(import) = request else { return };
     let is_terminal = std::io::stderr().is_terminal();
     let begun = Instant::now();
@@ -70,7 +70,7 @@ fn show(line: &Mutex<Line>, socket: &Path, request: &Request, file: &str) {
     if !print("importing") {
         return;
     }
-    let mut counter = Counter::new(socket, import);
+    let mut counter = Counter::new(daemon, import);
     while print(&counter.as_mut().map_or_else(|| "importing".to_owned(), Counter::state)) {
         thread::sleep(pause);
     }
@@ -91,10 +91,10 @@ struct Counter {
 impl Counter {
     /// Creates a counter; none if the file is not an inventory or the daemon does not answer. The import reports such
     /// errors.
-    fn new(socket: &Path, import: &Import) -> Option<Self> {
+    fn new(daemon: &Destination, import: &Import) -> Option<Self> {
         let wanted: BTreeSet<NodeName> = collective_inventory::read(import).ok()?.nodes.into_keys().collect();
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
-        let mut client = runtime.block_on(Client::connect(socket)).ok()?;
+        let runtime = runtime().ok()?;
+        let mut client = runtime.block_on(daemon.connect()).ok()?;
         let request = Request::ListNodes { nodes: None, stale: true };
         let Ok(Response::Nodes(found)) = runtime.block_on(client.request(&request, ANSWER_TIMEOUT)) else {
             return None;
@@ -146,16 +146,17 @@ mod tests {
             }
             _ => Refusal::new(collective_api::ErrorCode::Internal, "not expected", "").into(),
         });
+        let destination = Destination { socket: daemon.socket(), remote: None, option: None };
         let import = |dry_run| Import { format: ImportFormat::Csv, document: "node\nn1\nn2\nn3\n".to_owned(), dry_run };
 
-        let mut counter = Counter::new(&daemon.socket(), &import(false)).expect("an inventory");
+        let mut counter = Counter::new(&destination, &import(false)).expect("an inventory");
 
         assert_data_eq!(counter.state(), str!["imported 1 of 3 nodes"]);
         assert_data_eq!(counter.state(), str!["imported 2 of 3 nodes"]);
         assert_data_eq!(counter.state(), str!["imported all 3 nodes; storing their attributes"]);
-        let mut dry = Counter::new(&daemon.socket(), &import(true)).expect("an inventory");
+        let mut dry = Counter::new(&destination, &import(true)).expect("an inventory");
         assert_eq!(dry.state(), "comparing 3 nodes");
         let torn = Import { document: "{".to_owned(), ..import(false) };
-        assert!(Counter::new(&daemon.socket(), &torn).is_none());
+        assert!(Counter::new(&destination, &torn).is_none());
     }
 }

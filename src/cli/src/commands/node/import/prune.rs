@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Done, ErrorCode, NODES_UNASKED_MAX, Target, call};
+use collective_api::{Done, ErrorCode, NODES_UNASKED_MAX, Reservation, Target, call};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{EVERYTHING, GROUPS};
 use collective_types::count::count;
@@ -11,20 +11,46 @@ use collective_types::name::{GroupName, NodeName};
 use super::{IMPORT_TIMEOUT, ImportArgs, can_ask, confirm, note_undo};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
+use crate::text::shown;
 
 /// So many nodes a script may remove even if they are most of their groups.
 const FEW: usize = 10;
 
-/// Shows which nodes are to be removed, and returns them: those that the inventory lacks, in its groups or in the noderange
-/// of `--prune`. A terminal asks first. A script goes on, unless the file seems to be incomplete.
+/// The nodes that an inventory lacks, in its groups or in the noderange of `--prune`.
+#[derive(Default)]
+pub(super) struct Missing {
+    pub(super) nodes: Vec<NodeName>,
+    /// The number of all nodes there.
+    among: usize,
+}
+
+impl Missing {
+    pub(super) fn of(cx: &mut Context<'_, '_>, args: &ImportArgs, inventory: &Inventory) -> Result<Self, Failure> {
+        let Some(noderange) = &args.prune else { return Ok(Self::default()) };
+        let mut nodes = if noderange.is_empty() { in_groups(cx, inventory)? } else { expand(cx, noderange)? };
+        let among = nodes.len();
+        nodes.retain(|node| !inventory.nodes.contains_key(node));
+        Ok(Self { nodes, among })
+    }
+}
+
+/// Returns the words of `--prune` that may be groups. The nodes of the file leave them unless it lists them there.
+pub(super) fn named_groups(args: &ImportArgs) -> Vec<String> {
+    let words = args.prune.iter().flat_map(|noderange| noderange.split(','));
+    words.filter(|word| *word != EVERYTHING && GroupName::new(word).is_ok()).map(str::to_owned).collect()
+}
+
+/// Shows which nodes are to be removed, and returns them. A terminal asks first. A script goes on, unless the file seems
+/// to be incomplete.
 pub(super) fn plan(
     cx: &mut Context<'_, '_>,
     args: &ImportArgs,
     inventory: &Inventory,
+    Missing { nodes: mut gone, among }: Missing,
 ) -> Result<Vec<NodeName>, Failure> {
-    let Some(noderange) = &args.prune else { return Ok(Vec::new()) };
-    let within = if noderange.is_empty() { in_groups(cx, inventory)? } else { expand(cx, noderange)? };
-    let gone: Vec<NodeName> = within.iter().filter(|node| !inventory.nodes.contains_key(*node)).cloned().collect();
+    if !gone.is_empty() && !args.anyway {
+        keep_reserved(cx, args, &mut gone)?;
+    }
     if gone.is_empty() {
         return Ok(gone);
     }
@@ -36,9 +62,8 @@ pub(super) fn plan(
     let doubt = if inventory.is_partial {
         Some("the file has rows without a node name, or is only one page of a longer list".to_owned())
     } else {
-        let are_many = gone.len() > NODES_UNASKED_MAX || gone.len() > FEW && gone.len() * 2 > within.len();
-        (are_many || inventory.nodes.is_empty())
-            .then(|| format!("the file lacks {} of {} nodes", gone.len(), within.len()))
+        let are_many = gone.len() > NODES_UNASKED_MAX || gone.len() > FEW && gone.len() * 2 > among;
+        (are_many || inventory.nodes.is_empty()).then(|| format!("the file lacks {} of {among} nodes", gone.len()))
     };
     let question =
         doubt.as_ref().map_or_else(|| format!("Remove {nodes}?"), |doubt| format!("Remove {nodes}, although {doubt}?"));
@@ -48,6 +73,25 @@ pub(super) fn plan(
     let message =
         format!("{nodes} would be removed{}", doubt.map(|doubt| format!(", but {doubt}")).unwrap_or_default());
     Err(refuse(ErrorCode::NeedsForce, message, "nothing was changed; confirm with -y, or import without --prune"))
+}
+
+/// Takes the reserved nodes off the list, unless the user confirms their removal.
+fn keep_reserved(cx: &mut Context<'_, '_>, args: &ImportArgs, gone: &mut Vec<NodeName>) -> Result<(), Failure> {
+    let nodes = Some(collective_nodes::noderange::fold(gone.iter().map(NodeName::as_str)));
+    for reserved in cx.call(call::Machines { nodes, each: false }, IMPORT_TIMEOUT)?.summary.reserved {
+        let Reservation { by, reason, .. } = &reserved.reservation;
+        let what = format!("{}: missing from the file, but reserved by {by} ({reason})", reserved.folded);
+        if args.yes
+            || args.dry_run
+            || !can_ask(cx, args)
+            || !confirm(cx, args, &format!("{}. Remove anyway?", shown(&what)))?
+        {
+            cx.note(&format!("! {what}; not removed without --anyway"))?;
+            let kept: BTreeSet<_> = expand(cx, &reserved.folded)?.into_iter().collect();
+            gone.retain(|node| !kept.contains(node));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the nodes that are listed in groups of the inventory.

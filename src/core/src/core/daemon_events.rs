@@ -1,6 +1,6 @@
-//! Logs each read of secrets as an event.
+//! Logs the events that the daemon observes: reads of secrets, and newly discovered machines.
 
-use collective_api::{EventKind, Request, Target};
+use collective_api::{EventKind, Request, Sighting, Target};
 use collective_types::time::Now;
 
 use crate::context::About;
@@ -20,6 +20,21 @@ impl Core {
         self.cx.now = now;
         let about = self.cx.name.clone().map_or_else(About::nothing, About::member);
         self.cx.log(EventKind::SecretRead, about, format!("{by} asked for secrets of {of}"));
+        self.cx.out.take()
+    }
+
+    /// Logs the first sighting of a machine and returns the resulting effects.
+    pub fn log_sighting(&mut self, sighting: &Sighting, now: Now) -> Vec<Effect> {
+        let Sighting { hwaddr, switch, switchport, .. } = sighting;
+        let mut message = format!("discovered {}", sighting.label());
+        if sighting.address.is_some() && !hwaddr.is_empty() {
+            message += &format!(" with MAC {hwaddr}");
+        }
+        if !switchport.is_empty() {
+            message += &format!(" on port {switch}:{switchport}");
+        }
+        self.cx.now = now;
+        self.cx.log(EventKind::MachineDiscovered, About::nothing(), message);
         self.cx.out.take()
     }
 }

@@ -1,0 +1,83 @@
+//! The types of the remote API: its tokens, and the HTTPS endpoints of members.
+
+use collective_types::name::MemberName;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::responses::schema;
+use crate::{Right, TokenText};
+
+/// The beginning of the user name under which a token acts. No account name contains a slash.
+pub const TOKEN_USER_PREFIX: &str = "token/";
+/// The beginning of a token. Its name, a dot and the secret follow.
+pub const TOKEN_PREFIX: &str = "clt.";
+
+schema!(TokensSchema, "collective.tokens/1");
+schema!(CreatedTokenSchema, "collective.token/1");
+schema!(EndpointSchema, "collective.endpoint/1");
+
+/// Returns the name in a token; none if the text is not a token.
+pub fn token_name(token: &str) -> Option<&str> {
+    Some(token.strip_prefix(TOKEN_PREFIX)?.rsplit_once('.')?.0)
+}
+
+/// API tokens, without their secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Tokens {
+    /// `collective.tokens/1`.
+    pub schema: TokensSchema,
+    /// The tokens, ordered by name.
+    pub tokens: Vec<ApiToken>,
+}
+
+/// One API token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ApiToken {
+    /// Its name.
+    pub name: String,
+    /// The user who created it.
+    pub owner: String,
+    /// When it expires, in milliseconds since 1970.
+    pub expires_ms: u64,
+    /// Whether it has expired.
+    pub expired: bool,
+    /// Its rights, as far as its owner still has them.
+    pub rights: Vec<TokenRight>,
+    /// Whether an administrator gave it the right `all`.
+    pub administrator: bool,
+}
+
+/// One right of a token.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TokenRight {
+    /// The right.
+    pub right: Right,
+    /// Its nodes; none if it is for all.
+    pub noderange: Option<String>,
+}
+
+/// A new API token. Its secret cannot be read again.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct CreatedToken {
+    /// `collective.token/1`.
+    pub schema: CreatedTokenSchema,
+    /// The value for the header `Authorization: Bearer`.
+    pub token: TokenText,
+    /// When it expires, in milliseconds since 1970.
+    pub expires_ms: u64,
+}
+
+/// The HTTPS API of one member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Endpoint {
+    /// `collective.endpoint/1`.
+    pub schema: EndpointSchema,
+    /// The member.
+    pub member: MemberName,
+    /// Where it is reached, as `host:port`.
+    pub address: String,
+    /// The SHA-256 fingerprint of its certificate.
+    pub fingerprint: String,
+    /// The certificate, in PEM format.
+    pub certificate: String,
+}

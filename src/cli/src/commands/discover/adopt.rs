@@ -1,0 +1,120 @@
+//! `collective discover adopt`: stores discovered machines in nodes, and then reads the identity of each from its BMC.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use collective_api::{Adoption, DiscoveredMachine, Done, ErrorCode, Response, call};
+use collective_inventory::hardware_address;
+use collective_nodes::noderange;
+
+use crate::commands::hardware::store_identities;
+use crate::commands::node::import::{note_undo, summary};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
+use crate::polling::pause;
+use crate::prompts::is_interactive;
+use crate::text::Text;
+use crate::timeouts::MANY_TIMEOUT;
+
+/// How long the members may take to agree on the managers of adopted nodes.
+const MANAGED_WITHIN: Duration = Duration::from_secs(15);
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+The manager of each node then logs in to its BMC once, and stores the model, serial number and UUID.
+If the node already has another serial number, nothing of that is stored, and the exit code is 1.")]
+pub(super) struct AdoptArgs {
+    /// IP or MAC addresses from `collective discover` [default: all machines that match a node]
+    #[arg(value_name = "ADDRESS")]
+    addresses: Vec<String>,
+    /// Adopt it as this node, which is defined if necessary
+    #[arg(long = "as", value_name = "NODE", requires = "addresses")]
+    node: Option<String>,
+    /// Replace the node's certificate, MAC address, UUID or serial number, after a hardware replacement
+    #[arg(long, requires = "addresses")]
+    replace: bool,
+    /// Do not log in to the BMCs
+    #[arg(long)]
+    no_inventory: bool,
+    /// Show what would change without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Failure> {
+    let found = super::discovered(cx)?.machines;
+    let machines: Vec<Adoption> = if args.addresses.is_empty() {
+        found.iter().filter_map(DiscoveredMachine::pending_adoption).collect()
+    } else {
+        args.addresses.iter().map(|address| select(&found, address, args.node.as_deref())).collect::<Result<_, _>>()?
+    };
+    if machines.is_empty() {
+        cx.note("to adopt a machine that matches no node: collective discover adopt ADDRESS --as NAME")?;
+        return cx.print_change(&Response::unchanged("nothing to adopt"));
+    }
+    let request = |dry_run| call::Adopt { machines: machines.clone(), replace: args.replace, dry_run };
+    let is_asked = !args.dry_run && !args.yes && is_interactive(cx);
+    if is_asked {
+        let Done { changes, message, notes, changed, .. } = cx.call(request(true), MANY_TIMEOUT)?;
+        let question = format!("{}{message}. Continue?", Text::of_lines(changes.iter().chain(&notes)));
+        if changed != Some(false) && !cx.confirm(&question)? {
+            return Err(refuse(ErrorCode::NeedsForce, "nothing was adopted", "--yes skips the question"));
+        }
+    }
+    let mut done = cx.call(request(args.dry_run), MANY_TIMEOUT)?;
+    note_undo(&mut done);
+    if args.dry_run {
+        summary::shorten(cx, &mut done.changes);
+    }
+    cx.print_change(&Response::Done(done))?;
+    if args.dry_run || args.no_inventory { Ok(0) } else { read_inventory(cx, &machines) }
+}
+
+/// Returns the adoption of the machine with an address, by the given node or else by the one that it matches.
+fn select(found: &[DiscoveredMachine], address: &str, node: Option<&str>) -> Result<Adoption, Failure> {
+    let mac = hardware_address(address).unwrap_or_else(|| address.to_owned());
+    let has_address = |machine: &&DiscoveredMachine| {
+        let seen = &machine.sighting;
+        seen.hwaddr == mac || seen.endpoint().as_deref() == Some(address)
+    };
+    let machine = match found.iter().filter(has_address).collect::<Vec<_>>()[..] {
+        [machine] => machine,
+        [] => {
+            return Err(refuse(ErrorCode::NotFound, format!("no machine was seen at {address}"), "collective discover"));
+        }
+        _ => {
+            let message = format!("several machines were seen at {address}");
+            return Err(refuse(ErrorCode::BadData, message, "specify its MAC address; see: collective discover"));
+        }
+    };
+    let node = node.map(one_node).transpose()?.or_else(|| machine.node.clone()).ok_or_else(|| {
+        let message = format!("{address}: {}", machine.problem.as_deref().unwrap_or("matches no node"));
+        refuse(ErrorCode::NotFound, message, format!("name it: collective discover adopt {address} --as NAME"))
+    })?;
+    Ok(machine.adoption_as(node))
+}
+
+/// Stores what the adopted BMCs report. Returns the exit code.
+fn read_inventory(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> Result<u8, Failure> {
+    let bmcs = machines.iter().filter(|machine| machine.sighting.kind.is_bmc());
+    let nodes = noderange::fold(bmcs.map(|machine| machine.node.as_str()));
+    if nodes.is_empty() {
+        return Ok(0);
+    }
+    let began = Instant::now();
+    while began.elapsed() < MANAGED_WITHIN {
+        let found = cx.call(call::Managers { nodes: Some(nodes.clone()), why: false }, ANSWER_TIMEOUT)?;
+        if found.nodes.iter().all(|node| node.manager == node.desired) {
+            break;
+        }
+        pause(Duration::from_millis(50))?;
+    }
+    let arguments = ["model", "serial", "uuid"].map(str::to_owned).to_vec();
+    let run =
+        call::Run { nodes, action: "inventory".to_owned(), arguments, number: None, anyway: false, part_of: None };
+    let ran = cx.call(run, INVENTORY_TIMEOUT)?;
+    Ok(u8::from(!store_identities(cx, ran)?))
+}

@@ -1,0 +1,62 @@
+//! Requests to a boot service through a member, for clients that cannot reach the boot network.
+
+use std::io::{self, Read};
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use http_body_util::channel::Channel;
+use http_body_util::{BodyExt, Either, Full, Limited};
+use hyper::header;
+
+use crate::Client;
+use crate::transport::BOOT_RELAY_ROUTE;
+
+const CHUNK_BYTES: usize = 256 << 10;
+const RESPONSE_BYTES_MAX: usize = 4 << 20;
+
+impl Client {
+    /// Gets a path from a boot service, or puts content of that many bytes there. Returns the body of the response.
+    ///
+    /// # Errors
+    /// The connection failed, or the response is an error.
+    pub async fn relay_to_boot_service(
+        &mut self,
+        service: SocketAddr,
+        path: &str,
+        mut content: Option<(u64, &mut dyn Read)>,
+    ) -> io::Result<Bytes> {
+        let (mut chunks, channel) = Channel::new(2);
+        let request = hyper::Request::builder().uri(format!("{BOOT_RELAY_ROUTE}/{service}/{path}"));
+        let request = request.header(header::HOST, "localhost");
+        let request = match &content {
+            Some((bytes, _)) => {
+                request.method("PUT").header(header::CONTENT_LENGTH, *bytes).body(Either::Right(channel))
+            }
+            None => request.body(Either::Left(Full::default())),
+        };
+        let mut request = request.map_err(io::Error::other)?;
+        self.identify(request.headers_mut());
+        let mut connection = match self.connection.take() {
+            Some(connection) if connection.is_usable() => connection,
+            _ => self.reconnect().await.map_err(io::Error::other)?,
+        };
+        let response = connection.sender.send_request(request);
+        while let Some((_, reader)) = &mut content {
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+            // A service that rejects the content stops reading, and its response says why.
+            if reader.take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0
+                || chunks.send_data(chunk.into()).await.is_err()
+            {
+                break;
+            }
+        }
+        drop(chunks);
+        let (head, body) = response.await.map_err(io::Error::other)?.into_parts();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?.to_bytes();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+        let refused = serde_json::from_slice::<collective_api::Refused>(&body).map(|refused| refused.error.message);
+        Err(io::Error::other(refused.unwrap_or_else(|_| String::from_utf8_lossy(&body).trim().to_owned())))
+    }
+}

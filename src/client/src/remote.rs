@@ -1,0 +1,221 @@
+//! Members on other hosts: the list of hosts, and failover between them.
+//!
+//! A request goes to the next host only if the current one cannot have executed it, or if executing it twice is harmless.
+
+use std::fmt;
+use std::os::fd::AsFd;
+use std::str::FromStr;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use collective_api::{ErrorCode, Refusal, Request, Response, TOKEN_USER_PREFIX, TokenText, token_name};
+use hyper::header::HeaderValue;
+
+use crate::ssh::{self, Login};
+use crate::tls::Trust;
+use crate::transport::HTTPS_PORT;
+use crate::{Client, ClientError, Connection};
+
+/// How one member is reached.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Host {
+    /// The HTTPS API, written as `HOST`, `HOST:PORT` or `https://HOST:PORT`.
+    Https(String, u16),
+    /// The Unix socket through SSH, written as `ssh://USER@HOST:PORT/SOCKET`. Only the host is required.
+    Ssh(Login),
+}
+
+impl FromStr for Host {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (scheme, rest) = text.split_once("://").unwrap_or(("https", text));
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let (user, address) = authority.rsplit_once('@').map_or((None, authority), |(user, rest)| (Some(user), rest));
+        let path = Some(path).filter(|path| path.len() > 1);
+        match (scheme, split_port(address)) {
+            ("https", Some((host, port))) if user.is_none() && path.is_none() => {
+                Ok(Self::Https(host.to_owned(), port.unwrap_or(HTTPS_PORT)))
+            }
+            ("ssh", Some((host, port))) => {
+                let (user, socket) = (user.map(str::to_owned), path.map(str::to_owned));
+                Ok(Self::Ssh(Login { user, host: host.to_owned(), port, socket }))
+            }
+            _ => Err("expected HOST[:PORT] for HTTPS, or ssh://[USER@]HOST[:PORT]".to_owned()),
+        }
+    }
+}
+
+/// Splits a host name or an IP address from its port. An IPv6 address needs brackets only before a port.
+fn split_port(address: &str) -> Option<(&str, Option<u16>)> {
+    let (host, port) = match address.rsplit_once(':') {
+        Some((host, port)) if host.ends_with(']') || !host.contains(':') => (host, Some(port.parse().ok()?)),
+        _ => (address, None),
+    };
+    let host = host.trim_matches(['[', ']']);
+    let is_valid = host.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-_:".contains(letter));
+    (is_valid && !host.is_empty() && !host.starts_with('-')).then_some((host, port))
+}
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Https(host, port) if host.contains(':') => write!(f, "[{host}]:{port}"),
+            Self::Https(host, port) => write!(f, "{host}:{port}"),
+            Self::Ssh(login) => write!(f, "ssh://{}", login.host),
+        }
+    }
+}
+
+/// Members on other hosts, with the credentials for them. Clones agree on which one is in use.
+#[derive(Clone, Debug)]
+pub struct Remote(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    hosts: Vec<Host>,
+    current: AtomicUsize,
+    token: Option<TokenText>,
+    trust: Trust,
+    /// The user as whom SSH has logged in.
+    ssh_user: OnceLock<String>,
+}
+
+impl Remote {
+    /// Creates a list of hosts, which are tried in order. HTTPS needs the token.
+    pub fn new(hosts: Vec<Host>, token: Option<TokenText>, trust: Trust) -> Self {
+        Self(Arc::new(Shared { hosts, current: AtomicUsize::new(0), token, trust, ssh_user: OnceLock::new() }))
+    }
+
+    /// Returns the user name under which the current member knows this client. For SSH, it needs a connection first.
+    pub fn user(&self) -> Option<String> {
+        match self.current()? {
+            Host::Https(..) => Some(format!("{TOKEN_USER_PREFIX}{}", token_name(&self.0.token.as_ref()?.0)?)),
+            Host::Ssh(_) => self.0.ssh_user.get().cloned(),
+        }
+    }
+
+    fn current(&self) -> Option<&Host> {
+        self.0.hosts.get(self.0.current.load(Ordering::Relaxed).checked_rem(self.0.hosts.len())?)
+    }
+
+    /// Moves on to the next host, unless another client has left this one already.
+    fn leave(&self, host: &str) {
+        if self.current().is_some_and(|current| current.to_string() == host) {
+            self.0.current.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    pub(crate) fn authorization(&self) -> Option<HeaderValue> {
+        let mut value = HeaderValue::from_str(&format!("Bearer {}", self.0.token.as_ref()?.0)).ok()?;
+        value.set_sensitive(true);
+        Some(value)
+    }
+
+    /// Connects to the first host that responds, beginning with the current one. Returns its name, too.
+    pub(crate) async fn connect(&self) -> Result<(Connection, String), ClientError> {
+        let mut failures = Vec::new();
+        for host in self.0.hosts.iter().filter_map(|_| self.current()) {
+            let name = host.to_string();
+            match self.connect_to(host).await {
+                Ok(connection) => return Ok((connection, name)),
+                Err(error) => failures.push(format!("{name}: {error}")),
+            }
+            self.leave(&name);
+        }
+        Err(ClientError::Hosts(failures.join("\n")))
+    }
+
+    async fn connect_to(&self, host: &Host) -> std::io::Result<Connection> {
+        let connection = match host {
+            Host::Https(host, port) => {
+                let stream = self.0.trust.connect(host, *port).await?;
+                let socket = stream.get_ref().0.as_fd().try_clone_to_owned()?;
+                Connection::over(stream, socket).await
+            }
+            Host::Ssh(login) => {
+                let (stream, user) = ssh::connect(login).await?;
+                self.0.ssh_user.get_or_init(|| user);
+                let socket = stream.as_fd().try_clone_to_owned()?;
+                Connection::over(stream, socket).await
+            }
+        };
+        connection.map_err(std::io::Error::other)
+    }
+}
+
+impl Client {
+    /// Connects to the first of several members that responds.
+    ///
+    /// # Errors
+    /// [`ClientError::Hosts`] with the reason for each. No request was sent.
+    pub async fn connect_remote(remote: &Remote) -> Result<Self, ClientError> {
+        let (connection, host) = remote.connect().await?;
+        let (remote, connection) = (Some(remote.clone()), Some(connection));
+        Ok(Self { path: host.into(), remote, read_only: false, command: None, user: None, connection })
+    }
+
+    pub(crate) async fn request_with_failover(
+        &mut self,
+        remote: &Remote,
+        request: &Request,
+        limit: Duration,
+    ) -> Result<Response, ClientError> {
+        let mut attempts = remote.0.hosts.len();
+        if attempts > 1 && request.changes_its_member() {
+            let message = format!("`{}` changes the member that receives it", request.kind());
+            return Ok(Refusal::new(ErrorCode::Usage, message, "name only that member with --host").into());
+        }
+        loop {
+            // Connecting has its own timeouts, and a failure to connect leaves no doubt about the outcome.
+            if !self.connection.as_ref().is_some_and(Connection::is_usable) {
+                self.connection = Some(self.reconnect().await?);
+            }
+            let result = self.request_once(request, limit).await;
+            if matches!(&result, Ok(response) if !was_not_executed(request, response)) {
+                return result;
+            }
+            let host = self.path.display().to_string();
+            self.connection = None;
+            remote.leave(&host);
+            attempts -= 1;
+            match result {
+                Err(cause @ (ClientError::Broken(_) | ClientError::Timeout(_))) if !request.is_repeatable() => {
+                    return Err(ClientError::Indeterminate { host, cause: cause.to_string() });
+                }
+                Ok(_) | Err(ClientError::Broken(_) | ClientError::Timeout(_)) if attempts > 0 => {}
+                result => return result,
+            }
+        }
+    }
+}
+
+/// Returns whether a member refused a request because of its own state, so that another one may execute it.
+fn was_not_executed(request: &Request, response: &Response) -> bool {
+    let Response::Error(refused) = response else { return false };
+    match refused.error.code {
+        ErrorCode::NoQuorum | ErrorCode::TryAgain => true,
+        // A member that shuts down says this of its running actions, too.
+        ErrorCode::Unreachable => request.is_write() || request.is_repeatable(),
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_are_parsed_and_none_can_become_an_option_of_ssh() {
+        for (text, expected) in [("mgt1", "mgt1:7464"), ("https://mgt1:1/", "mgt1:1"), ("fd00::1", "[fd00::1]:7464")] {
+            assert_eq!(text.parse::<Host>().map(|host| host.to_string()).as_deref(), Ok(expected));
+        }
+        let login =
+            Login { user: Some("ann".into()), host: "fd00::1".into(), port: Some(2), socket: Some("/a b".into()) };
+        assert_eq!("ssh://ann@[fd00::1]:2/a b".parse(), Ok(Host::Ssh(login)));
+        for text in ["", "http://mgt1", "mgt1:x", "ann@mgt1", "ssh://-oProxyCommand", "ssh://a;b"] {
+            assert!(text.parse::<Host>().is_err(), "{text}");
+        }
+    }
+}

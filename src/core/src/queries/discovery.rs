@@ -1,0 +1,169 @@
+//! Matches discovered machines to nodes, and computes what adopting one changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{Adoption, DiscoveredMachine, Sighting, SightingKind};
+use collective_db::Values;
+use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Endpoint, Role, Site};
+use collective_nodes::attributes::{Source, all_of, effective};
+use collective_nodes::identity::{self, IdentityIndex, Key, Match, POLICY, SERIAL, UUID};
+use collective_nodes::schema::CONTROLLER;
+use collective_types::name::{MemberName, NodeName};
+
+use crate::queries::lookups::fold;
+use crate::queries::stored_values::Stored;
+
+const CERTIFICATE: &str = "pubkeys.tls_hardwaremanager";
+const METHOD: &str = "hardwaremanagement.method";
+/// Hexadecimal digits in a SHA-256 fingerprint.
+const FINGERPRINT_DIGITS: usize = 64;
+
+/// The stored nodes, by their identities and by the addresses of some BMCs.
+pub(crate) struct KnownMachines<'a> {
+    pub(crate) identities: IdentityIndex,
+    addresses: AddressIndex<'a>,
+}
+
+impl<'a> KnownMachines<'a> {
+    /// Indexes what is needed to recognize these machines.
+    pub(crate) fn new<'s>(
+        values: &'a Values,
+        members: &'a BTreeSet<MemberName>,
+        sightings: impl Iterator<Item = &'s Sighting>,
+    ) -> Self {
+        let wanted: BTreeSet<_> = sightings.filter_map(|sighting| sighting.address.map(Address::Ip)).collect();
+        let addresses = AddressIndex::filtered(&AddressReader::new(values, members), |found| wanted.contains(found));
+        Self { identities: IdentityIndex::of(values), addresses }
+    }
+
+    /// Returns the nodes whose BMC has the address of a machine, at the site of the members that saw it.
+    pub(crate) fn at_address(&self, sighting: &Sighting, seen_by: &[MemberName]) -> Vec<NodeName> {
+        let site = Site::of(seen_by);
+        let usages = sighting.address.iter().flat_map(|address| self.addresses.find(&Address::Ip(*address)));
+        let bmcs = usages.filter(|usage| usage.role == Role::Bmc && usage.port() == sighting.port);
+        bmcs.filter(|usage| usage.site.overlaps(&site)).map(|usage| usage.node.clone()).collect()
+    }
+}
+
+/// What adopting a machine does to a node.
+#[derive(Debug, Default)]
+pub(crate) struct AdoptedValues {
+    /// The values that differ from the node's.
+    pub(crate) values: BTreeMap<String, String>,
+    /// The first of them that replaces the identity of another machine.
+    pub(crate) replaced: Option<String>,
+}
+
+impl AdoptedValues {
+    pub(crate) fn of(source: &impl Source, node: &NodeName, sighting: &Sighting) -> Self {
+        let stored = if source.node_exists(node) { all_of(source, node) } else { BTreeMap::new() };
+        let text = |attribute: &str| stored.get(attribute).map_or("", |value| value.text());
+        let known = identity::keys_of(stored.iter().map(|(name, value)| (*name, value.text())));
+        let is_known = |key: Option<Key>| key.is_none_or(|key| known.contains(&key));
+        let mut identity = Vec::new();
+        if !is_known(Key::mac(&sighting.hwaddr)) {
+            let port = Key::port(&sighting.switch, &sighting.switchport);
+            let mut networks = stored.keys().filter_map(|name| name.strip_suffix("switchport"));
+            let is_on_port = |prefix: &&str| matches!(&port, Some(Key::Port(_, port)) if text(&format!("{prefix}switchport")).eq_ignore_ascii_case(port));
+            let prefix = if sighting.kind.is_bmc() { "net.bmc." } else { networks.find(is_on_port).unwrap_or("net.") };
+            identity.push((format!("{prefix}hwaddr"), &sighting.hwaddr));
+        }
+        // The UUID of a Redfish service is rarely that of its system.
+        if !sighting.kind.is_bmc() && !is_known(Key::uuid(&sighting.uuid)) {
+            identity.push((UUID.to_owned(), &sighting.uuid));
+        }
+        if !is_known(Key::serial(&sighting.serial)) {
+            identity.push((SERIAL.to_owned(), &sighting.serial));
+        }
+        if !sighting.certificate.is_empty() && !may_be_fingerprint(text(CERTIFICATE), &sighting.certificate) {
+            identity.push((CERTIFICATE.to_owned(), &sighting.certificate));
+        }
+        let is_set = |name: &str| match name {
+            UUID => Key::uuid(text(name)).is_some(),
+            SERIAL => Key::serial(text(name)).is_some(),
+            _ => !text(name).is_empty(),
+        };
+        let mut adopted =
+            Self { replaced: identity.iter().map(|it| it.0.clone()).find(|it| is_set(it)), ..Self::default() };
+        adopted.values.extend(identity.into_iter().map(|(name, value)| (name, value.clone())));
+        if let Some(endpoint) = sighting.endpoint().filter(|_| sighting.kind.is_bmc()) {
+            let host = Endpoint::parse(text(CONTROLLER)).map(|stored| stored.host);
+            if host != sighting.address.map(Address::Ip) {
+                // A BMC that is recognized may have received another address by DHCP.
+                let is_recognized = sighting.keys().iter().any(|key| key.is_hardware() && known.contains(key));
+                if host.is_some() && !is_recognized {
+                    adopted.replaced.get_or_insert(CONTROLLER.to_owned());
+                }
+                adopted.values.insert(CONTROLLER.to_owned(), endpoint);
+            }
+            // A BMC that is in use keeps its protocol.
+            let method = if sighting.kind == SightingKind::Redfish { "redfish" } else { "ipmi" };
+            if text(METHOD).is_empty() && adopted.values.contains_key(CONTROLLER) {
+                adopted.values.insert(METHOD.to_owned(), method.to_owned());
+            }
+        }
+        adopted
+    }
+}
+
+/// Returns whether a stored pin may be that of a certificate. One in another hash function cannot be compared, and stays.
+fn may_be_fingerprint(pin: &str, fingerprint: &str) -> bool {
+    let digits = pin.rsplit('$').next().unwrap_or_default().replace(':', "");
+    !digits.is_empty() && (digits.len() != FINGERPRINT_DIGITS || digits.eq_ignore_ascii_case(fingerprint))
+}
+
+impl Stored {
+    /// Sets the node that each machine matches, or the reason why it cannot simply be adopted.
+    pub fn match_machines(&self, machines: &mut [DiscoveredMachine], members: &BTreeSet<MemberName>) {
+        if machines.is_empty() {
+            return;
+        }
+        let known = KnownMachines::new(&self.values, members, machines.iter().map(|machine| &machine.sighting));
+        // A node has a BMC and a boot NIC, which do not compete for it.
+        let class = |machine: &DiscoveredMachine| machine.sighting.kind.min(SightingKind::Ipmi);
+        for kind in [SightingKind::Dhcp, SightingKind::Pxe, SightingKind::Ipmi] {
+            let rivals: Vec<_> = machines.iter_mut().filter(|machine| class(machine) == kind).collect();
+            let keys: Vec<_> = rivals.iter().map(|machine| machine.sighting.keys()).collect();
+            for (machine, found) in rivals.into_iter().zip(known.identities.match_all(&keys)) {
+                self.describe(machine, found, &known);
+            }
+        }
+    }
+
+    fn describe(&self, machine: &mut DiscoveredMachine, found: Match, known: &KnownMachines<'_>) {
+        let (node, matched_by) = match found {
+            Match::Unique(node, key) => (node, key.kind()),
+            Match::Ambiguous(nodes) => return machine.problem = Some(format!("matches {}", fold(&nodes))),
+            Match::Contested(node) => return machine.problem = Some(format!("one of several that match {node}")),
+            Match::None => match &known.at_address(&machine.sighting, &machine.seen_by)[..] {
+                [] => return,
+                [node] => (node.clone(), "address"),
+                nodes => return machine.problem = Some(format!("the BMC of {}", fold(nodes))),
+            },
+        };
+        let AdoptedValues { values, replaced } = AdoptedValues::of(&self.values, &node, &machine.sighting);
+        machine.adopted = values.is_empty();
+        if machine.sighting.kind == SightingKind::Dhcp {
+            (machine.adopted, machine.problem) = (false, Some("not known to be a BMC or a boot NIC".to_owned()));
+        } else if let Some(attribute) = replaced {
+            machine.problem = Some(format!("{attribute} differs"));
+        }
+        (machine.node, machine.matched_by) = (Some(node), Some(matched_by.to_owned()));
+    }
+
+    /// Returns whether any node or group sets the policy for automatic adoption.
+    pub fn has_discovery_policy(&self) -> bool {
+        self.values.groups().any(|group| self.values.group_attribute(group, POLICY).is_some())
+            || self.values.rows().any(|(_, row)| row.get(POLICY).is_some())
+    }
+
+    /// Returns the adoption of a matched machine if the policy of its node allows that without a command. A node that has
+    /// a BMC address keeps it.
+    pub fn automatic_adoption(&self, machine: &DiscoveredMachine) -> Option<Adoption> {
+        let adoption = machine.pending_adoption()?;
+        let text = |attribute| effective(&self.values, &adoption.node, attribute).map_or("", |found| found.value);
+        let is_bmc = adoption.sighting.kind.is_bmc();
+        let is_allowed = identity::is_automatic(text(POLICY), is_bmc) && (!is_bmc || text(CONTROLLER).is_empty());
+        is_allowed.then_some(adoption)
+    }
+}

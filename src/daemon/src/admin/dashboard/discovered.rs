@@ -1,0 +1,52 @@
+//! The dashboard's summary of discovered machines that no node has adopted. It omits their addresses.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use collective_api::{DiscoveredMachine, Request, Response};
+use collective_nodes::noderange;
+use maud::{Markup, html};
+
+use super::super::api::Api;
+use super::text::{self, number};
+
+/// How long one list is shown, because each takes a query to all members.
+const REUSE_FOR: Duration = Duration::from_secs(5);
+/// How long the page waits for the first list.
+const LIST_WITHIN: Duration = Duration::from_millis(100);
+
+pub(super) async fn get(api: &Api) -> Option<Arc<Markup>> {
+    let own = api.clone();
+    let load = async move {
+        let Response::Discovered(found) = own.ask_as_daemon(Request::Discover, REUSE_FOR).await? else { return None };
+        Some(summary(&found.machines))
+    };
+    api.dashboard.discovered.get(REUSE_FOR, LIST_WITHIN, load).await
+}
+
+/// Returns a row for each kind of machine, with the nodes that they match; nothing without such machines.
+fn summary(machines: &[DiscoveredMachine]) -> Markup {
+    let mut rows = BTreeMap::<_, Vec<_>>::new();
+    for machine in machines.iter().filter(|machine| !machine.adopted) {
+        rows.entry((machine.node.is_none(), machine.sighting.kind.label())).or_default().push(&machine.node);
+    }
+    html! {
+        @if !rows.is_empty() {
+            h2 { "Discovered machines" small { "collective discover" } }
+            table {
+                @for ((is_unknown, kind), nodes) in &rows {
+                    tr {
+                        td { (kind) }
+                        td .nodes {
+                            @if *is_unknown { "no matching node" } @else {
+                                (text::range(&noderange::fold(nodes.iter().copied().flatten().map(|node| node.as_str()))))
+                            }
+                        }
+                        td .number { (number(nodes.len())) }
+                    }
+                }
+            }
+        }
+    }
+}

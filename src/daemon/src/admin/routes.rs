@@ -1,0 +1,447 @@
+//! The routes of the API, and the limits on the size of requests.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use axum::body::{Body, HttpBody};
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response as HttpResponse};
+use axum::routing::{get, post, put};
+use axum::{Extension, Router, middleware};
+use bytes::Bytes;
+use collective_api::{ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, Status};
+use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
+use collective_core::core::Answer;
+use futures_util::stream;
+use serde::Deserialize;
+use serde_json::Map;
+use tokio::time::{Instant, sleep};
+
+use super::api::{Access, Api, Handler};
+use super::caller::Caller;
+use super::json_stream::{Pieces, json};
+use super::limits::{Connection, Kind};
+use super::{FIRST_BYTE_TIMEOUT, SERVER, boot_relay, dashboard, metrics, scrape_targets, status_of, tokens};
+
+/// The route for all requests. With the name of a request after a slash, the body need not have it.
+const REQUESTS_ROUTE: &str = "/v1/requests";
+/// Bytes in the largest request that is no import.
+const REQUEST_BYTES_MAX: u64 = 1 << 20;
+/// Bytes in the largest import that is not a restore.
+const IMPORT_BYTES_MAX: u64 = 64 << 20;
+/// How often a stream checks for new events.
+const STREAM_INTERVAL: Duration = Duration::from_millis(250);
+/// How often an idle stream sends a comment, so that a disconnected client is noticed.
+const STREAM_KEEP_ALIVE: Duration = Duration::from_secs(15);
+
+/// The connection of a request. It is missing if another server than [`serve`] runs the [`router`].
+type ClientConnection = Option<Extension<Arc<Connection>>>;
+
+/// Creates the routes for people and programs that watch over the member, which anybody may read who reaches them.
+pub(super) fn watching() -> Router<Api> {
+    // Load balancers such as HAProxy send OPTIONS by default, and to `/` unless a path is configured.
+    Router::new()
+        .route("/", get(dashboard::page).options(livez))
+        .route("/page.css", get(dashboard::style))
+        .route("/page.js", get(dashboard::script))
+        .route("/metrics", get(metrics))
+        .merge(probes())
+}
+
+/// Creates the routes for load balancers.
+fn probes() -> Router<Api> {
+    Router::new().route("/livez", get(livez).options(livez)).route("/readyz", get(readyz).options(readyz))
+}
+
+async fn livez() -> &'static str {
+    "ok\n"
+}
+
+/// `GET /v1/openapi.json`.
+async fn openapi() -> HttpResponse {
+    static TEXT: LazyLock<String> = LazyLock::new(|| collective_api::openapi().to_string());
+    ([(header::CONTENT_TYPE, "application/json")], TEXT.as_str()).into_response()
+}
+
+/// Creates the routes for clients with that access.
+pub fn router(handler: Arc<dyn Handler>, access: Access) -> Router {
+    routes(Api::new(handler, access, Arc::default()))
+}
+
+pub(super) fn routes(api: Api) -> Router {
+    complete(watching().merge(api_routes()), api)
+}
+
+/// Creates the routes of the HTTPS API. Only the probes and the description need no token.
+pub(super) fn remote_routes(api: Api) -> Router {
+    let protected = api_routes().route("/metrics", get(metrics));
+    complete(
+        protected.route_layer(middleware::from_fn_with_state(api.clone(), tokens::require_token)).merge(probes()),
+        api,
+    )
+}
+
+fn complete(router: Router<Api>, api: Api) -> Router {
+    let router = router.route("/v1/openapi.json", get(openapi));
+    router.fallback(unknown_route).method_not_allowed_fallback(wrong_method).with_state(api)
+}
+
+fn api_routes() -> Router<Api> {
+    let mut router = Router::new()
+        .route(REQUESTS_ROUTE, post(requests))
+        .route(&format!("{REQUESTS_ROUTE}/{{name}}"), post(requests))
+        .route("/v1/events/stream", get(event_stream))
+        .route("/v1/prometheus/targets", get(scrape_targets::targets))
+        .route(&format!("{BOOT_RELAY_ROUTE}/{{address}}/status"), get(boot_relay::status))
+        .route(&format!("{BOOT_RELAY_ROUTE}/{{address}}/files/{{hash}}"), put(boot_relay::upload));
+    for (path, build) in VIEWS {
+        let view = move |api: State<Api>, caller: Caller, filter: Result<Query<Filter>, QueryRejection>| async move {
+            match read_filter(filter).and_then(build) {
+                Ok(request) => answer(api.ask(request, &caller).await),
+                Err(refusal) => answer(refusal),
+            }
+        };
+        router = router.route(path, get(view));
+    }
+    router
+}
+
+/// Creates a request from the parameters of a query.
+type BuildRequest = fn(Filter) -> Result<Request, Refusal>;
+
+/// The GET routes and the requests that they send.
+const VIEWS: [(&str, BuildRequest); 10] = [
+    ("/v1/show", |_| Ok(Request::Show)),
+    ("/v1/status", |_| Ok(Request::Status)),
+    ("/v1/members", |filter| Ok(Request::Members { expression: filter.expression })),
+    ("/v1/view", |_| Ok(Request::View)),
+    ("/v1/quorum", |filter| Ok(Request::Quorum { without: filter.without })),
+    ("/v1/managers", |filter| Ok(Request::Managers { why: on(&filter.why), nodes: filter.nodes })),
+    ("/v1/nodes", |filter| Ok(Request::ListNodes { stale: on(&filter.stale), nodes: filter.nodes })),
+    ("/v1/groups", |filter| Ok(Request::ListGroups { stale: on(&filter.stale) })),
+    ("/v1/invites", |_| Ok(Request::Invites)),
+    ("/v1/events", |filter| filter.events()),
+];
+
+/// The parameters of a query.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Filter {
+    expression: Option<String>,
+    without: Option<String>,
+    nodes: Option<String>,
+    why: Option<String>,
+    stale: Option<String>,
+    after: Option<u64>,
+    kind: Option<String>,
+    limit: Option<usize>,
+}
+
+impl Filter {
+    /// Creates the request for events.
+    fn events(self) -> Result<Request, Refusal> {
+        let words = self.kind.as_deref().unwrap_or_default().split(',').filter(|word| !word.is_empty());
+        let kinds = words.map(event_kind).collect::<Result<_, _>>()?;
+        Ok(Request::Events { after: self.after, kinds, limit: self.limit })
+    }
+}
+
+/// Parses the name of a kind of event.
+fn event_kind(word: &str) -> Result<EventKind, Refusal> {
+    EventKind::from_word(word).ok_or_else(|| {
+        Refusal::new(
+            ErrorCode::Usage,
+            format!("unknown event kind {word:?}"),
+            "list the kinds: collective events --help",
+        )
+    })
+}
+
+/// Returns whether a flag of a query is set: `?why`, `?why=true`, `?why=1`.
+fn on(flag: &Option<String>) -> bool {
+    flag.as_deref().is_some_and(|text| !matches!(text, "false" | "0" | "no"))
+}
+
+fn read_filter(filter: Result<Query<Filter>, QueryRejection>) -> Result<Filter, Refusal> {
+    filter.map(|Query(filter)| filter).map_err(|error| Refusal::new(ErrorCode::Usage, error.body_text(), ""))
+}
+
+/// `POST /v1/requests`: handles any request.
+async fn requests(
+    State(api): State<Api>,
+    caller: Caller,
+    connection: ClientConnection,
+    uri: Uri,
+    headers: HeaderMap,
+    body: Body,
+) -> HttpResponse {
+    let may_be_large = body.size_hint().upper().is_none_or(|bytes| bytes > REQUEST_BYTES_MAX);
+    let limit = if !may_be_large || !api.may_import(&caller).await {
+        REQUEST_BYTES_MAX
+    } else if headers.contains_key(RESTORE_HEADER) {
+        DATABASE_BYTES_MAX
+    } else {
+        IMPORT_BYTES_MAX
+    };
+    let name = uri.path().strip_prefix(REQUESTS_ROUTE).and_then(|rest| rest.strip_prefix('/')).map(str::to_owned);
+    let request = match read_request(body, name, limit).await {
+        Ok(request) => request,
+        Err(refusal) => {
+            let mut response = answer(refusal);
+            // The unread rest of the body must not be taken for the next request.
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            return response;
+        }
+    };
+    if let Some((connection, kind)) = connection.zip(Kind::of(&request))
+        && let Err(refusal) = connection.change_kind(kind)
+    {
+        return answer(refusal);
+    }
+    answer(api.ask(request, &caller).await)
+}
+
+/// Reads a request within limits of size and time.
+async fn read_request(body: Body, name: Option<String>, limit: u64) -> Result<Request, Refusal> {
+    let bytes = read_body(body, limit).await?;
+    if bytes.len() as u64 <= REQUEST_BYTES_MAX {
+        return parse_request(&bytes, name);
+    }
+    // Parsing a large request takes seconds, during which this thread must serve other clients.
+    let parsed = tokio::task::spawn_blocking(move || parse_request(&bytes, name)).await;
+    parsed.unwrap_or_else(|error| {
+        Err(Refusal::new(ErrorCode::Internal, error.to_string(), "nothing was changed; use another name or expression"))
+    })
+}
+
+/// Parses a request whose name is in its route, or else in its body.
+fn parse_request(bytes: &[u8], name: Option<String>) -> Result<Request, Refusal> {
+    let request = match name {
+        None => serde_json::from_slice(bytes),
+        Some(name) => {
+            serde_json::from_slice(if bytes.is_empty() { b"{}" } else { bytes }).and_then(|mut keys: Map<_, _>| {
+                keys.insert("request".to_owned(), name.into());
+                serde_json::from_value(keys.into())
+            })
+        }
+    };
+    let request: Request = request.map_err(|error| {
+        let hint = "POST /v1/requests expects a JSON document such as {\"request\":\"status\"}";
+        Refusal::new(ErrorCode::Usage, format!("invalid request: {error}"), hint)
+    })?;
+    let limit = match &request {
+        Request::Import(import) if import.format.reading().is_restore() => DATABASE_BYTES_MAX,
+        Request::Import(_) => IMPORT_BYTES_MAX,
+        _ => REQUEST_BYTES_MAX,
+    };
+    if bytes.len() as u64 > limit {
+        return Err(too_large(limit));
+    }
+    Ok(request)
+}
+
+/// Collects a body of at most `limit` bytes, from a client that sends fast enough.
+async fn read_body(body: Body, limit: u64) -> Result<Vec<u8>, Refusal> {
+    use http_body_util::BodyExt;
+    let mut body = body;
+    let mut bytes = Vec::new();
+    let mut budget = Instant::now() + FIRST_BYTE_TIMEOUT;
+    let mut paid = 0;
+    while let Ok(frame) = tokio::time::timeout_at(budget, body.frame()).await {
+        let Some(frame) = frame else { return Ok(bytes) };
+        let broken = |_| Refusal::new(ErrorCode::Usage, "the request body is incomplete", "");
+        let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
+        if (bytes.len() + data.len()) as u64 > limit {
+            return Err(too_large(limit));
+        }
+        bytes.extend_from_slice(&data);
+        if bytes.len() - paid >= 64 << 10 {
+            paid = bytes.len();
+            budget = Instant::now() + FIRST_BYTE_TIMEOUT;
+        }
+    }
+    Err(Refusal::new(ErrorCode::TimedOut, "timed out reading the request", ""))
+}
+
+fn too_large(limit: u64) -> Refusal {
+    let message = format!("the request is larger than {} MiB", limit >> 20);
+    Refusal::new(ErrorCode::BadData, message, "send it in smaller parts")
+}
+
+/// Returns an answer as HTTP. An answer in parts is computed as fast as its client reads it.
+pub(super) fn answer(answer: impl Into<Answer>) -> HttpResponse {
+    let headers = [(header::CONTENT_TYPE, "application/json"), (header::SERVER, SERVER)];
+    let response = match answer.into() {
+        Answer::Whole(response) => response,
+        Answer::Parts(parts) => {
+            let pieces = stream::unfold(Pieces::new(&parts.frame(), parts), |mut pieces| async move {
+                // Other tasks may run between two pieces.
+                tokio::task::yield_now().await;
+                pieces.next().map(|piece| (Ok::<_, std::convert::Infallible>(piece), pieces))
+            });
+            return (headers, Body::from_stream(pieces)).into_response();
+        }
+    };
+    let mut body = json(&response);
+    body.push(b'\n');
+    (status_of(&response), headers, body).into_response()
+}
+
+/// Answers a request for an unknown route, and lists the known ones.
+async fn unknown_route(uri: Uri) -> HttpResponse {
+    let mut routes = vec!["/", "POST /v1/requests", "/v1/events/stream", "/livez", "/readyz?verbose", "/metrics"];
+    routes.extend(["/v1/openapi.json", "/v1/prometheus/targets"]);
+    routes.extend(VIEWS.iter().map(|(path, _)| *path));
+    let message = format!("route {} not found", uri.path().chars().take(200).collect::<String>());
+    answer(Refusal::new(ErrorCode::NotFound, message, format!("routes: {}", routes.join(" "))))
+}
+
+/// Answers a request with the wrong method for its route.
+async fn wrong_method(uri: Uri) -> HttpResponse {
+    let hint = "use POST for /v1/requests, and GET for all other routes";
+    let message = format!("method not allowed for {}", uri.path());
+    let mut response = answer(Refusal::new(ErrorCode::Usage, message, hint));
+    *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
+    response
+}
+
+/// `GET /metrics`: returns what this member knows, for Prometheus.
+async fn metrics(State(api): State<Api>, caller: Caller) -> HttpResponse {
+    match api.ask(Request::Status, &caller).await.whole() {
+        Response::Status(mut status) => {
+            status.machines = api.machines(&caller).await;
+            ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], metrics::text(&status, &api.counts)).into_response()
+        }
+        other => answer(other),
+    }
+}
+
+/// Returns whether what is written would be stored, here and by a majority.
+fn stores(status: &Status) -> bool {
+    !status.health.iter().any(|finding| matches!(&*finding.code, "store" | "store-majority"))
+}
+
+/// `GET /readyz`: returns whether this member may write, and with `?verbose` one line for each part.
+async fn readyz(State(api): State<Api>, caller: Caller, uri: Uri) -> HttpResponse {
+    let parts = match api.ask(Request::Status, &caller).await.whole() {
+        Response::Status(status) => vec![
+            ("daemon", Ok("ok".to_owned())),
+            (
+                "quorum",
+                if status.quorum.quorate {
+                    Ok("ok".to_owned())
+                } else {
+                    Err(format!(
+                        "{} of {} votes, {} needed",
+                        status.quorum.votes, status.quorum.expected, status.quorum.needed
+                    ))
+                },
+            ),
+            (
+                "data",
+                match status.standing {
+                    Standing::Seated if !stores(&status) => Err("cannot write: a disk is full".to_owned()),
+                    Standing::Seated => Ok("ok".to_owned()),
+                    Standing::Rejoining => Err("resyncing".to_owned()),
+                    Standing::Isolated => Err("isolated".to_owned()),
+                },
+            ),
+        ],
+        Response::Error(Refused { error }) => vec![("daemon", Err(error.message))],
+        _ => vec![("daemon", Err("unexpected response".to_owned()))],
+    };
+    let ready = parts.iter().all(|(_, state)| state.is_ok());
+    let mut text = String::new();
+    if uri.query().is_some_and(|query| query.split('&').any(|flag| flag == "verbose" || flag.starts_with("verbose="))) {
+        for (part, state) in &parts {
+            match state {
+                Ok(word) => text.push_str(&format!("[+]{part} {word}\n")),
+                Err(word) => text.push_str(&format!("[-]{part} {word}\n")),
+            }
+        }
+    }
+    text.push_str(if ready { "ok\n" } else { "not ready\n" });
+    (if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, text).into_response()
+}
+
+/// `GET /v1/events/stream?after=&kind=`: streams events as they occur, as server-sent events, or as JSON lines for
+/// `Accept: application/x-ndjson`.
+async fn event_stream(
+    State(api): State<Api>,
+    caller: Caller,
+    connection: ClientConnection,
+    headers: HeaderMap,
+    filter: Result<Query<Filter>, QueryRejection>,
+) -> HttpResponse {
+    let (after, kinds) = match read_filter(filter).and_then(Filter::events) {
+        Ok(Request::Events { after, kinds, .. }) => (after, kinds),
+        Ok(_) => (None, Vec::new()),
+        Err(refusal) => return answer(refusal),
+    };
+    if let Some(connection) = connection
+        && let Err(refusal) = connection.change_kind(Kind::Events)
+    {
+        return answer(refusal);
+    }
+    let accept = headers.get(header::ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let lines = accept.contains("ndjson") || accept.contains("jsonl");
+    let follower = Follower { api, caller, after, kinds, lines, spoke: Instant::now(), caught_up_to: None };
+    let content = if lines { "application/x-ndjson" } else { "text/event-stream" };
+    let headers = [(header::CONTENT_TYPE, content), (header::CACHE_CONTROL, "no-store"), (header::SERVER, SERVER)];
+    (headers, Body::from_stream(stream::unfold(follower, Follower::next))).into_response()
+}
+
+/// A client that follows events.
+struct Follower {
+    api: Api,
+    caller: Caller,
+    after: Option<u64>,
+    kinds: Vec<EventKind>,
+    lines: bool,
+    spoke: Instant,
+    /// The latest event of any kind at the last query for this client.
+    caught_up_to: Option<u64>,
+}
+
+impl Follower {
+    /// Returns the events that the client has not received yet, or `None` if the daemon does not answer.
+    async fn new_events(&mut self) -> Option<Vec<LoggedEvent>> {
+        if let Some(bearer) = &self.caller.bearer {
+            self.api.authenticate(&bearer.text, self.caller.address()).await.ok()?;
+        }
+        let latest = self.api.latest_event(self.caller.deadline).await?;
+        if self.caught_up_to == Some(latest) {
+            return Some(Vec::new());
+        }
+        let request = Request::Events { after: self.after, kinds: self.kinds.clone(), limit: None };
+        let Response::Events(found) = self.api.ask(request, &self.caller).await.whole() else { return None };
+        self.caught_up_to = Some(latest);
+        Some(found.events)
+    }
+
+    /// Waits for the next piece of the stream; `None` ends the stream.
+    async fn next(mut self) -> Option<(Result<Bytes, std::convert::Infallible>, Self)> {
+        loop {
+            let mut text = String::new();
+            for event in &self.new_events().await? {
+                self.after = Some(event.seq);
+                let data = serde_json::to_string(event).unwrap_or_default();
+                if self.lines {
+                    text.push_str(&format!("{data}\n"));
+                } else {
+                    text.push_str(&format!("id: {}\ndata: {data}\n\n", event.seq));
+                }
+            }
+            if text.is_empty() && self.spoke.elapsed() >= STREAM_KEEP_ALIVE {
+                text.push_str(if self.lines { "\n" } else { ":\n\n" });
+            }
+            if !text.is_empty() {
+                self.spoke = Instant::now();
+                return Some((Ok(Bytes::from(text)), self));
+            }
+            sleep(STREAM_INTERVAL).await;
+        }
+    }
+}

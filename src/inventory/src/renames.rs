@@ -1,0 +1,58 @@
+//! Recognizes stored nodes that an inventory lists under new names.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use collective_nodes::attributes::Owner;
+use collective_nodes::identity::{self, IdentityIndex, Key, Match};
+use collective_types::name::NodeName;
+
+use super::Inventory;
+
+/// A stored node that the inventory has under another name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rename {
+    /// The stored name.
+    pub from: NodeName,
+    /// The name in the inventory.
+    pub to: NodeName,
+    /// What both have.
+    pub key: Key,
+}
+
+impl fmt::Display for Rename {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} is the same machine as {}: it has its {}", self.to, self.from, self.key)
+    }
+}
+
+impl Inventory {
+    /// Returns the MAC addresses, UUID and serial number of a node. Another machine may take over a switch port.
+    fn hardware_keys(&self, node: &NodeName) -> BTreeSet<Key> {
+        let values = self.assignments.get(&Owner::Node(node.clone())).into_iter().flatten();
+        let literal = values.filter(|(_, value)| !value.contains('{'));
+        let mut keys = identity::keys_of(literal.map(|(name, value)| (name.as_str(), value.as_str())));
+        keys.retain(Key::is_hardware);
+        keys
+    }
+
+    /// Returns whether any machine in it can be recognized.
+    pub fn has_identities(&self) -> bool {
+        self.scope.attributes.iter().any(|name| identity::is_identifying(name))
+    }
+
+    /// Returns the new nodes that are stored nodes which the inventory no longer lists.
+    pub fn renames(&self, stored: &IdentityIndex, exists: impl Fn(&NodeName) -> bool) -> Vec<Rename> {
+        let new: Vec<_> = self.nodes.keys().filter(|node| !exists(node)).collect();
+        let keys: Vec<_> = new.iter().map(|node| self.hardware_keys(node)).collect();
+        let mut renames = Vec::new();
+        for (to, found) in new.into_iter().zip(stored.match_all(&keys)) {
+            if let Match::Unique(from, key) = found
+                && !self.nodes.contains_key(&from)
+            {
+                renames.push(Rename { from, to: to.clone(), key });
+            }
+        }
+        renames
+    }
+}

@@ -1,0 +1,280 @@
+//! Recognizes machines by their MAC addresses, UUID, serial number and switch port. Discovery, `claim` and the import
+//! all match machines to nodes with [`IdentityIndex::match_all`].
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use collective_types::name::NodeName;
+
+use crate::attributes::Source;
+use crate::attributes::derived::Resolver;
+use crate::schema::address;
+
+/// The attribute with the serial number.
+pub const SERIAL: &str = "id.serial";
+/// The attribute with the SMBIOS UUID.
+pub const UUID: &str = "id.uuid";
+/// The attribute that allows adoption without a command.
+pub const POLICY: &str = "discovery.policy";
+/// Patterns that select all attributes for which [`is_identifying`] holds.
+pub const PATTERNS: [&str; 5] = [SERIAL, UUID, "net.*hwaddr", "net.*switch", "net.*switchport"];
+
+/// What firmware reports if the vendor set no serial number or UUID, in lowercase and without punctuation.
+const PLACEHOLDERS: &str = "tobefilledbyoem defaultstring notspecified notavailable notapplicable notset unknown none \
+    null empty invalid tbd todo oem serial serialnumber systemserialnumber chassisserialnumber 123456789 0123456789 \
+    1234567890 03000200040005000006000700080009";
+
+/// One fact that identifies a machine, in a canonical form.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Key {
+    /// The MAC address of a NIC or of the BMC.
+    Mac(String),
+    /// The system UUID, as hexadecimal digits.
+    Uuid(String),
+    /// The serial number, in uppercase.
+    Serial(String),
+    /// A switch and its port. It identifies a place, where another machine may be plugged in.
+    Port(String, String),
+}
+
+impl Key {
+    /// Parses a MAC address in any notation; none for a placeholder.
+    pub fn mac(text: &str) -> Option<Self> {
+        address::hardware_address(text).filter(|mac| !is_placeholder(mac)).map(Self::Mac)
+    }
+
+    /// Parses a UUID; none for a placeholder. Firmware disagrees on the byte order of the first three fields, so both
+    /// orders give the same key.
+    pub fn uuid(text: &str) -> Option<Self> {
+        let digits = alphanumeric(text);
+        if digits.len() != 32 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+            return None;
+        }
+        let bytes = [3, 2, 1, 0, 5, 4, 7, 6].map(|byte| &digits[2 * byte..2 * byte + 2]);
+        let swapped = bytes.concat() + &digits[16..];
+        (!is_placeholder(&digits) && !is_placeholder(&swapped)).then(|| Self::Uuid(digits.min(swapped)))
+    }
+
+    /// Parses a serial number; none for a placeholder.
+    pub fn serial(text: &str) -> Option<Self> {
+        (!is_placeholder(text) && !text.eq_ignore_ascii_case("n/a")).then(|| Self::Serial(text.trim().to_uppercase()))
+    }
+
+    /// Creates the key of a switch port. The switch is a host name, an IP address or a MAC address.
+    pub fn port(switch: &str, port: &str) -> Option<Self> {
+        let (switch, port) = (switch.trim(), port.trim());
+        let by_address = address::hardware_address(switch).or_else(|| Some(address::read(switch)?.to_string()));
+        let switch = by_address.unwrap_or_else(|| switch.split('.').next().unwrap_or_default().to_lowercase());
+        (!switch.is_empty() && !port.is_empty()).then(|| Self::Port(switch, port.to_lowercase()))
+    }
+
+    /// Returns whether the key belongs to the machine itself.
+    pub const fn is_hardware(&self) -> bool {
+        !matches!(self, Self::Port(..))
+    }
+
+    /// Returns the name of its kind.
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::Mac(_) => "MAC",
+            Self::Uuid(_) => "UUID",
+            Self::Serial(_) => "serial number",
+            Self::Port(..) => "port",
+        }
+    }
+}
+
+impl fmt::Display for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Mac(mac) => write!(f, "MAC address {mac}"),
+            Self::Uuid(_) => f.write_str("UUID"),
+            Self::Serial(serial) => write!(f, "serial number {serial}"),
+            Self::Port(switch, port) => write!(f, "switch port {switch}:{port}"),
+        }
+    }
+}
+
+fn alphanumeric(text: &str) -> String {
+    text.chars().filter(|letter| letter.is_alphanumeric()).flat_map(char::to_lowercase).collect()
+}
+
+/// Returns whether a text is a known placeholder, or repeats a single character.
+fn is_placeholder(text: &str) -> bool {
+    let text = alphanumeric(text);
+    text.chars().min() == text.chars().max() || PLACEHOLDERS.split_whitespace().any(|known| known == text)
+}
+
+/// Returns whether the identity of a node depends on an attribute.
+pub fn is_identifying(attribute: &str) -> bool {
+    let last = attribute.strip_prefix("net.").and_then(|rest| rest.rsplit('.').next());
+    matches!(attribute, SERIAL | UUID) || matches!(last, Some("hwaddr" | "switch" | "switchport"))
+}
+
+/// Returns the keys in a node's attributes. Other attributes are ignored.
+pub fn keys_of<'a>(attributes: impl IntoIterator<Item = (&'a str, &'a str)>) -> BTreeSet<Key> {
+    let values: BTreeMap<_, _> = attributes.into_iter().filter(|(name, _)| is_identifying(name)).collect();
+    let mut keys = BTreeSet::new();
+    for (name, value) in &values {
+        match *name {
+            SERIAL => keys.extend(Key::serial(value)),
+            UUID => keys.extend(Key::uuid(value)),
+            _ if name.ends_with("hwaddr") => {
+                keys.extend(address::hardware_addresses(value).iter().filter_map(|mac| Key::mac(mac)));
+            }
+            _ => keys.extend(name.strip_suffix("port").and_then(|switch| Key::port(values.get(switch)?, value))),
+        }
+    }
+    keys
+}
+
+/// Returns whether a value of [`POLICY`] allows the automatic adoption of a BMC, or else of a NIC that boots by PXE.
+pub fn is_automatic(policy: &str, is_bmc: bool) -> bool {
+    policy.split(',').map(str::trim).any(|word| matches!(word, "permissive" | "open") || word == "pxe" && !is_bmc)
+}
+
+/// The result of matching one machine.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Match {
+    /// No node has any of its keys.
+    None,
+    /// One node has this key, and no other machine competes for the node.
+    Unique(NodeName, Key),
+    /// Its keys belong to several nodes.
+    Ambiguous(Vec<NodeName>),
+    /// Another machine matches the same node.
+    Contested(NodeName),
+}
+
+/// The nodes by their keys.
+#[derive(Debug, Default)]
+pub struct IdentityIndex(BTreeMap<Key, Vec<NodeName>>);
+
+impl IdentityIndex {
+    /// Indexes the effective values of all nodes. A switch that is a node is also found by its addresses, because a DHCP
+    /// relay often sends only one of those.
+    pub fn of(source: &impl Source) -> Self {
+        let resolver = Resolver::new(source);
+        let mut index = Self::default();
+        for node in source.nodes() {
+            let values = resolver.values(node, is_identifying);
+            index.insert(node, keys_of(values.iter().map(|(name, value)| (*name, value.text()))));
+        }
+        let names: BTreeMap<_, _> = index.0.keys().filter_map(|key| switch_node(key, source)).collect();
+        for (key, switch) in &names {
+            let Key::Port(_, port) = key else { continue };
+            let is_address = |name: &str| name.ends_with("hwaddr") || name.ends_with("ipv4_address");
+            let nodes = index.0[key].clone();
+            for value in resolver.values(switch, is_address).values() {
+                nodes.iter().for_each(|node| index.insert(node, Key::port(value.text(), port)));
+            }
+        }
+        index
+    }
+
+    /// Adds keys of a node.
+    pub fn insert(&mut self, node: &NodeName, keys: impl IntoIterator<Item = Key>) {
+        for key in keys {
+            let nodes = self.0.entry(key).or_default();
+            if nodes.last() != Some(node) {
+                nodes.push(node.clone());
+            }
+        }
+    }
+
+    /// Returns the nodes that have a key.
+    pub fn holders(&self, key: &Key) -> &[NodeName] {
+        self.0.get(key).map_or(&[], Vec::as_slice)
+    }
+
+    /// Matches each machine, given by its keys. A match must be unique in both directions, except that several NICs of
+    /// one node may each match by their own MAC address.
+    pub fn match_all(&self, machines: &[BTreeSet<Key>]) -> Vec<Match> {
+        let matches: Vec<_> = machines.iter().map(|keys| self.match_one(keys)).collect();
+        let mut rivals = BTreeMap::<&NodeName, Vec<&Key>>::new();
+        for found in &matches {
+            if let Match::Unique(node, key) = found {
+                rivals.entry(node).or_default().push(key);
+            }
+        }
+        let is_contested = |node: &NodeName, key: &Key| match key {
+            Key::Mac(_) => rivals[node].iter().filter(|other| **other == key).nth(1).is_some(),
+            _ => rivals[node].len() > 1,
+        };
+        let checked = matches.iter().map(|found| match found {
+            Match::Unique(node, key) if is_contested(node, key) => Match::Contested(node.clone()),
+            other => other.clone(),
+        });
+        checked.collect()
+    }
+
+    fn match_one(&self, keys: &BTreeSet<Key>) -> Match {
+        // Any number of nodes may share a key, and a few suffice to show that.
+        let nodes: BTreeSet<_> = keys.iter().flat_map(|key| self.holders(key).iter().take(3)).collect();
+        match (nodes.first(), keys.iter().find(|key| !self.holders(key).is_empty())) {
+            (Some(node), Some(key)) if nodes.len() == 1 => Match::Unique((*node).clone(), key.clone()),
+            (Some(_), _) => Match::Ambiguous(nodes.into_iter().cloned().collect()),
+            (None, _) => Match::None,
+        }
+    }
+}
+
+/// Returns the key of a port together with its switch, if that is a node.
+fn switch_node(key: &Key, source: &impl Source) -> Option<(Key, NodeName)> {
+    let Key::Port(switch, _) = key else { return None };
+    NodeName::new(switch).ok().filter(|node| source.node_exists(node)).map(|node| (key.clone(), node))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const UUID_1: &str = "4c4c4544-0042-3510-8052-b4c04f503732";
+
+    fn keys(attributes: &str) -> BTreeSet<Key> {
+        keys_of(attributes.split(';').filter_map(|pair| pair.split_once('=')))
+    }
+
+    fn matches(machines: &[&str]) -> Vec<String> {
+        let mut index = IdentityIndex::default();
+        for (node, attributes) in [
+            ("n1", "net.hwaddr=52:54:00:00:00:01;net.eth1.hwaddr=52:54:00:00:01:01"),
+            ("n2", &format!("id.serial=ab12;id.uuid={UUID_1}")),
+            ("n3", "net.eth0.switch=sw3.example.org;net.eth0.switchport=Et9;id.serial=To be filled by O.E.M."),
+        ] {
+            index.insert(&NodeName::new(node).expect("a name"), keys(attributes));
+        }
+        let describe = |found| match found {
+            Match::None => "none".to_owned(),
+            Match::Unique(node, key) => format!("{node} by {}", key.kind()),
+            Match::Ambiguous(nodes) => format!("{} nodes", nodes.len()),
+            Match::Contested(node) => format!("{node} contested"),
+        };
+        index.match_all(&machines.iter().map(|text| keys(text)).collect::<Vec<_>>()).into_iter().map(describe).collect()
+    }
+
+    #[test]
+    fn each_key_matches_in_any_notation() {
+        for (machine, expected) in [
+            ("net.hwaddr=5254.0000.0001", "n1 by MAC"),
+            ("id.serial= AB12", "n2 by serial number"),
+            ("id.uuid=44454C4C-4200-1035-8052-B4C04F503732", "n2 by UUID"),
+            ("net.switch=SW3;net.switchport=et9", "n3 by port"),
+            ("net.switch=sw4;net.switchport=et9", "none"),
+            ("id.serial=To be filled by O.E.M.", "none"),
+        ] {
+            assert_eq!(matches(&[machine]), [expected], "{machine}");
+        }
+        assert!(
+            keys("id.serial=0000;id.uuid=00020003-0004-0005-0006-000700080009;net.hwaddr=00:00:00:00:00:00").is_empty()
+        );
+    }
+
+    #[test]
+    fn a_match_is_unique_in_both_directions() {
+        assert_eq!(matches(&["net.hwaddr=52:54:00:00:00:01;id.serial=ab12"]), ["2 nodes"]);
+        assert_eq!(matches(&["id.serial=ab12", &format!("id.uuid={UUID_1}")]), ["n2 contested"; 2]);
+        assert_eq!(matches(&["net.hwaddr=52:54:00:00:00:01"; 2]), ["n1 contested"; 2]);
+        assert_eq!(matches(&["net.hwaddr=52:54:00:00:00:01", "net.hwaddr=52:54:00:00:01:01"]), ["n1 by MAC"; 2]);
+    }
+}
