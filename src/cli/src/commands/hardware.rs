@@ -28,7 +28,7 @@ pub(crate) use self::power::{PowerArgs, power};
 pub(crate) use self::sensors::{SensorsArgs, sensors};
 pub(crate) use self::setboot::{SetbootArgs, set_boot};
 pub(crate) use self::shell::{ShellArgs, shell};
-pub(crate) use self::store::store_identities;
+pub(crate) use self::store::{Identities, store_identities};
 use super::run::{Order, Run, RunOptions};
 use crate::context::{Context, Failure};
 

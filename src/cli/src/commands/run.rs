@@ -46,7 +46,7 @@ const VERDICT_CRITICAL: u8 = 2;
 const VERDICT_UNKNOWN: u8 = 3;
 
 /// How an action is run on many nodes.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct RunOptions {
     /// Ask for confirmation if more than N nodes would be affected
     #[arg(short, long, value_name = "N")]

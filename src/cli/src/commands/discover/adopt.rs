@@ -1,5 +1,6 @@
 //! `collective discover adopt`: stores discovered machines in nodes, and then reads the identity of each from its BMC.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -7,9 +8,10 @@ use collective_api::{Adoption, DiscoveredMachine, Done, ErrorCode, Response, cal
 use collective_inventory::hardware_address;
 use collective_nodes::noderange;
 
-use crate::commands::hardware::store_identities;
+use crate::commands::hardware::{BmcpasswordArgs, Identities, bmcpassword, store_identities};
 use crate::commands::node::import::{note_undo, summary};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
+use crate::hints::shell_word;
 use crate::polling::pause;
 use crate::prompts::is_interactive;
 use crate::text::Text;
@@ -36,6 +38,9 @@ pub(super) struct AdoptArgs {
     /// Do not log in to the BMCs
     #[arg(long)]
     no_inventory: bool,
+    /// Then give each BMC a new random password, as `collective bmcpassword` does
+    #[arg(long, conflicts_with = "no_inventory")]
+    new_password: bool,
     /// Show what would change without changing anything
     #[arg(long)]
     dry_run: bool,
@@ -56,6 +61,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         return cx.print_change(&Response::unchanged("nothing to adopt"));
     }
     let request = |dry_run| call::Adopt { machines: machines.clone(), replace: args.replace, dry_run };
+    let adopted = machines.iter().filter(|machine| machine.sighting.kind.is_bmc());
+    let bmcs: BTreeSet<_> = adopted.map(|machine| machine.node.to_string()).collect();
+    if args.new_password && !bmcs.is_empty() && (args.dry_run || !args.yes && is_interactive(cx)) {
+        cx.note(&format!("after the adoption, these nodes get new BMC passwords: {}", fold(&bmcs)))?;
+    }
     let is_asked = !args.dry_run && !args.yes && is_interactive(cx);
     if is_asked {
         let Done { changes, message, notes, changed, .. } = cx.call(request(true), MANY_TIMEOUT)?;
@@ -70,7 +80,31 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         summary::shorten(cx, &mut done.changes);
     }
     cx.print_change(&Response::Done(done))?;
-    if args.dry_run || args.no_inventory { Ok(0) } else { read_inventory(cx, &machines) }
+    if args.dry_run || args.no_inventory || bmcs.is_empty() {
+        return Ok(0);
+    }
+    let Identities { verified, mismatches } = read_inventory(cx, fold(&bmcs))?;
+    if args.new_password { change_passwords(cx, &bmcs, &verified) } else { Ok(u8::from(!mismatches.is_empty())) }
+}
+
+/// Changes the passwords of the verified BMCs. Another login to the others could lock an account, or change the password
+/// of the wrong machine.
+fn change_passwords(
+    cx: &mut Context<'_, '_>,
+    adopted: &BTreeSet<String>,
+    verified: &BTreeSet<String>,
+) -> Result<u8, Failure> {
+    let skipped = fold(&(adopted - verified));
+    if !skipped.is_empty() {
+        cx.note(&format!("! the BMC password of {skipped} is unchanged"))?;
+        cx.note(&format!("to change it later: collective bmcpassword {}", shell_word(&skipped)))?;
+    }
+    let code = if verified.is_empty() { 0 } else { bmcpassword(cx, BmcpasswordArgs::confirmed(fold(verified)))? };
+    Ok(code.max(u8::from(!skipped.is_empty())))
+}
+
+fn fold(nodes: &BTreeSet<String>) -> String {
+    noderange::fold(nodes.iter().map(String::as_str))
 }
 
 /// Returns the adoption of the machine with an address, by the given node or else by the one that it matches.
@@ -83,7 +117,11 @@ fn select(found: &[DiscoveredMachine], address: &str, node: Option<&str>) -> Res
     let machine = match found.iter().filter(has_address).collect::<Vec<_>>()[..] {
         [machine] => machine,
         [] => {
-            return Err(refuse(ErrorCode::NotFound, format!("no machine was seen at {address}"), "collective discover"));
+            return Err(refuse(
+                ErrorCode::NotFound,
+                format!("no machine was seen at {address}"),
+                "collective discover",
+            ));
         }
         _ => {
             let message = format!("several machines were seen at {address}");
@@ -97,13 +135,8 @@ fn select(found: &[DiscoveredMachine], address: &str, node: Option<&str>) -> Res
     Ok(machine.adoption_as(node))
 }
 
-/// Stores what the adopted BMCs report. Returns the exit code.
-fn read_inventory(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> Result<u8, Failure> {
-    let bmcs = machines.iter().filter(|machine| machine.sighting.kind.is_bmc());
-    let nodes = noderange::fold(bmcs.map(|machine| machine.node.as_str()));
-    if nodes.is_empty() {
-        return Ok(0);
-    }
+/// Stores what the BMCs of adopted nodes report.
+fn read_inventory(cx: &mut Context<'_, '_>, nodes: String) -> Result<Identities, Failure> {
     let began = Instant::now();
     while began.elapsed() < MANAGED_WITHIN {
         let found = cx.call(call::Managers { nodes: Some(nodes.clone()), why: false }, ANSWER_TIMEOUT)?;
@@ -112,9 +145,9 @@ fn read_inventory(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> Result<u8,
         }
         pause(Duration::from_millis(50))?;
     }
-    let arguments = ["model", "serial", "uuid"].map(str::to_owned).to_vec();
+    let arguments = vec!["model,serial,uuid".to_owned()];
     let run =
         call::Run { nodes, action: "inventory".to_owned(), arguments, number: None, anyway: false, part_of: None };
     let ran = cx.call(run, INVENTORY_TIMEOUT)?;
-    Ok(u8::from(!store_identities(cx, ran)?))
+    store_identities(cx, ran)
 }

@@ -31,6 +31,15 @@ pub(crate) struct BmcpasswordArgs {
     password: Option<String>,
 }
 
+impl BmcpasswordArgs {
+    /// Returns the arguments for random passwords, which the user has confirmed already.
+    pub(crate) fn confirmed(noderange: String) -> Self {
+        let mut options = RunOptions::default();
+        options.yes = true;
+        Self { options, noderange, user: None, password: None }
+    }
+}
+
 /// Changes BMC passwords.
 pub(crate) fn bmcpassword(cx: &mut Context<'_, '_>, args: BmcpasswordArgs) -> Result<u8, Failure> {
     let BmcpasswordArgs { options, noderange, user, password } = args;

@@ -80,9 +80,17 @@ pub(super) fn store(cx: &mut Context<'_, '_>, ran: &Ran, dry_run: bool) -> Resul
         .try_for_each(|change| cx.note(&format!("to undo it: collective attrib undo --change {change}")))
 }
 
-/// Stores the inventory of newly adopted nodes, and prints only notes. Returns false if a node has another serial number
-/// than its BMC reports; nothing is stored for that node.
-pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result<bool, Failure> {
+/// The result of comparing newly adopted nodes with their BMCs.
+#[derive(Debug, Default)]
+pub(crate) struct Identities {
+    /// The nodes whose BMC accepted the login and reported no other serial number.
+    pub(crate) verified: BTreeSet<String>,
+    /// The nodes that have another serial number than their BMC reports. Nothing is stored for them.
+    pub(crate) mismatches: BTreeSet<String>,
+}
+
+/// Stores the inventory of newly adopted nodes, and prints only notes.
+pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result<Identities, Failure> {
     let site = read_site(cx)?;
     let mut mismatches = BTreeSet::new();
     for Value { node, attribute, old, new } in compare(&ran, &site).values {
@@ -105,7 +113,8 @@ pub(crate) fn store_identities(cx: &mut Context<'_, '_>, mut ran: Ran) -> Result
         cx.note(&format!("! no inventory was read from {nodes} ({node}: {message})"))?;
         cx.note(&format!("to try again: collective inventory {} --store", shell_word(&nodes)))?;
     }
-    Ok(mismatches.is_empty())
+    let succeeded = ran.results.iter().filter(|result| result.status == Some(0));
+    Ok(Identities { verified: succeeded.map(|result| result.node.to_string()).collect(), mismatches })
 }
 
 /// Reads the identities of all nodes, because another node may have a machine's address.
