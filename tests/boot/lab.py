@@ -5,6 +5,8 @@ bios      SeaBIOS gets the installer once, and its disk afterwards, while all me
 uefi      the same with OVMF's own PXE client, which loads iPXE through TFTP
 failover  the serving member is killed between the script and the download
 relay     the machine is behind isc-dhcp-relay
+discovery five commands lead from a delivery list without MAC addresses of NICs to the installer, behind the relay
+scan      a scan of 4,096 addresses finds ipmi_sim and sushy-tools within 60 s, and sends no credentials
 proxy     dnsmasq assigns the address, and the members act as proxy DHCP servers
 media     the machine boots the CD image of `deploy --media`, and nobody answers DHCP
 media-uefi  the same with OVMF; it needs an ipxe.iso of 2021 or later in /etc/collective/loaders
@@ -26,6 +28,7 @@ from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
+from bmcs import PASSWORD, RMCP_IPMI, USER, IpmiBmc, RedfishBmc
 from mirror import serve_mirror
 from network import NETWORK, Failure, Host, Lab, Member, stop, until
 
@@ -95,15 +98,19 @@ class Machine:
         self.power_off()
 
 
-def deploy(lab: Lab, member: Member, *attributes: str) -> None:
+def write_profile(lab: Lab) -> Path:
     profile = lab.dir / "tiny"
     profile.mkdir()
     (profile / "profile.toml").write_text('kind = "install"\nfiles.linux.path = "vmlinuz"\n')
     (profile / "vmlinuz").write_bytes(os.urandom(1 << 20))
     (profile / "boot.ipxe").write_text(INSTALLER)
     (profile / "answers").write_text("{{ node.name }}\n")
+    return profile
+
+
+def deploy(lab: Lab, member: Member, *attributes: str) -> None:
     member.collective("node", "define", "n1", f"net.hwaddr={MAC}", "deployment.lock=autolock", *attributes)
-    member.collective("os", "add", profile)
+    member.collective("os", "add", write_profile(lab))
     member.collective("deploy", "n1", "tiny", "--prepare")
 
 
@@ -146,7 +153,8 @@ def failover(lab: Lab) -> None:
     finish(lab, machine, members[0], self_path)
 
 
-def relay(lab: Lab) -> None:
+def start_relayed_members(lab: Lab) -> list[Member]:
+    """Starts three members, and a router with a DHCP relay to the bridge br1."""
     members = lab.start_members(3, f"{NETWORK}, 10.89.0.0/24")
     lab.switch.ip("link add br1 type bridge", "link set br1 up")
     router = Host(lab, "router")
@@ -161,9 +169,60 @@ def relay(lab: Lab) -> None:
     router.spawn(
         "relay", "dhcrelay", "-d", "-a", "--no-pid", "-id", "eth1", "-iu", "eth0", *(it.address for it in members)
     )
+    return members
+
+
+def relay(lab: Lab) -> None:
+    members = start_relayed_members(lab)
     deploy(lab, members[0], "net.ipv4_address=10.89.0.1/24", "net.ipv4_gateway=10.89.0.254")
     machine = Machine(lab, "br1")
     finish(lab, machine, members[1], start_installer(machine, "10.89.0.1")[1])
+
+
+def discovery(lab: Lab) -> None:
+    first, second, third = start_relayed_members(lab)
+    bmc = IpmiBmc(lab, "10.88.3.17")
+    delivery = lab.dir / "delivery.csv"
+    delivery.write_text(
+        "Name,BMC MAC,Switch,Switch port,IP,Gateway,BMC user,BMC password\n"
+        f"n1,{bmc.mac},10.89.0.254,eth1,10.89.0.1/24,10.89.0.254,{USER},{PASSWORD}\n"
+    )
+    machine = Machine(lab, "br1")
+    machine.power_cycle()
+    until("the NIC is seen", lambda: MAC in first.collective("discover"))
+
+    first.collective("node", "import", delivery)
+    second.collective("discover", "scan", "10.88.3.0/24")
+    third.collective("discover", "adopt", "--new-password")
+    first.collective("os", "add", write_profile(lab))
+    first.collective("deploy", "n1", "tiny")
+
+    until("the BMC starts the machine", bmc.has_started_machine)
+    finish(lab, machine, second, start_installer(machine, "10.89.0.1")[1])
+
+
+def scan(lab: Lab) -> None:
+    member = lab.start_members(3)[0]
+    bmcs = [IpmiBmc(lab, "10.88.3.17"), RedfishBmc(lab, "10.88.15.200")]
+    for number, bmc in enumerate(bmcs):
+        member.collective(
+            "node", "define", f"n{number}", f"net.bmc.hwaddr={bmc.mac}", f"bmcuser={USER}", f"bmcpass={PASSWORD}"
+        )
+    capture = lab.dir / "scan.pcap"
+    bmcs[0].spawn("tcpdump", "tcpdump", "-Z", "root", "--immediate-mode", "-U", "-w", capture, "-i", "eth0", "udp")
+    until("tcpdump listens", lambda: "listening" in (lab.dir / f"{bmcs[0].name}-tcpdump.log").read_text())
+    began = time.monotonic()
+    found = member.collective("discover", "scan", "10.88.0.0/20")
+    seconds = time.monotonic() - began
+    print(f"{found}4,096 addresses in {seconds:.0f} s")
+    if seconds > 60 or found.count("(by MAC)") != len(bmcs):
+        raise Failure("the scan is slow or incomplete")
+    if RMCP_IPMI not in capture.read_bytes() or USER.encode() in capture.read_bytes():
+        raise Failure("the capture lacks the probe, or has the user name")
+    # A login sends the user name in the clear, so the capture would have shown one.
+    member.collective("discover", "adopt")
+    until("the capture shows the login", lambda: USER.encode() in capture.read_bytes(), 10)
+    member.collective("power", "n[0-1]")
 
 
 def proxy(lab: Lab) -> None:
@@ -248,6 +307,8 @@ SCENARIOS: dict[str, tuple[Callable[[Lab], None], list[str | Path]]] = {
     "uefi": (lambda lab: install(lab, is_uefi=True), [OVMF, Path("/usr/lib/ipxe")]),
     "failover": (failover, []),
     "relay": (relay, ["dhcrelay", "ethtool"]),
+    "discovery": (discovery, ["dhcrelay", "ethtool", "ipmi_sim"]),
+    "scan": (scan, ["ipmi_sim", "sushy-emulator", "openssl", "tcpdump"]),
     "proxy": (proxy, ["dnsmasq", OVMF, Path("/usr/lib/ipxe")]),
     "media": (lambda lab: media(lab, is_uefi=False), ["nft", Path("/usr/lib/ipxe/ipxe.iso")]),
     "media-uefi": (lambda lab: media(lab, is_uefi=True), ["nft", OVMF, Path("/etc/collective/loaders/ipxe.iso")]),

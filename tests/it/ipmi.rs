@@ -13,7 +13,7 @@ use tempfile::TempDir;
 use crate::site::{PATIENCE, clean, run, wait_for};
 
 const BMC: &str = env!("CARGO_BIN_EXE_bmc");
-const PASSWORD: &str = "hush-ipmi";
+pub(crate) const PASSWORD: &str = "hush-ipmi";
 
 /// The addresses of the controller, of another one behind it, and of one that is not there.
 const MAIN: u8 = 0x20;
@@ -170,7 +170,7 @@ fn numbers(bytes: &[u8]) -> String {
 }
 
 /// A simulated controller. It ends when it is dropped.
-struct Simulator {
+pub(crate) struct Simulator {
     process: Child,
     port: String,
     home: TempDir,
@@ -179,6 +179,20 @@ struct Simulator {
 impl Simulator {
     /// Starts one whose sensors have the numbers 1, 2 and so on. `more` are further commands for it.
     fn start(sensors: &[Sensor], more: &str) -> Self {
+        Self::start_at(0, sensors, more)
+    }
+
+    /// Starts one on the standard port, which is free in a new network namespace.
+    pub(crate) fn on_standard_port() -> Self {
+        Self::start_at(623, &[], "")
+    }
+
+    /// Returns whether this is the password of the account.
+    pub(crate) fn accepts(&self, password: &str) -> bool {
+        run(self.bmc("inventory").env("BMC_PASSWORD", password)).code == 0
+    }
+
+    fn start_at(port: u16, sensors: &[Sensor], more: &str) -> Self {
         let mut commands = format!("mc_setbmc {MAIN}\n");
         for address in [MAIN, BEHIND] {
             let _ =
@@ -188,7 +202,7 @@ impl Simulator {
         let _ = writeln!(commands, "{more}\nmc_enable {BEHIND}\nmc_enable {MAIN}");
         // Somebody else may take the port before the simulator has it.
         wait_for("the simulator answers", PATIENCE, || {
-            let mut simulator = Self::spawn(&commands);
+            let mut simulator = Self::spawn(port, &commands);
             wait_for("the simulator answers or ends", PATIENCE, || match simulator.process.try_wait() {
                 Ok(None) => (run(&mut simulator.bmc("inventory")).code == 0).then_some(true),
                 _ => Some(false),
@@ -197,9 +211,9 @@ impl Simulator {
         })
     }
 
-    fn spawn(commands: &str) -> Self {
+    fn spawn(port: u16, commands: &str) -> Self {
         let home = tempfile::tempdir().expect("a directory");
-        let free = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
+        let free = UdpSocket::bind(("127.0.0.1", port)).and_then(|socket| socket.local_addr());
         let port = free.expect("a free port").port().to_string();
         let settings = format!(
             "name \"test\"\nset_working_mc {MAIN}\nstartlan 1\naddr 127.0.0.1 {port}\npriv_limit admin\n\
@@ -249,7 +263,7 @@ impl Drop for Simulator {
     }
 }
 
-fn is_missing(program: &str) -> bool {
+pub(crate) fn is_missing(program: &str) -> bool {
     let is_missing = Command::new(program).arg("--help").stdin(Stdio::null()).output().is_err();
     if is_missing {
         test_support::skip(&format!("{program} is not installed"));

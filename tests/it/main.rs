@@ -13,6 +13,7 @@ mod consoles;
 mod damage;
 mod data;
 mod deployment;
+mod discovery;
 mod duplicate_addresses;
 mod failover_hooks;
 mod following;

@@ -18,9 +18,9 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use crate::site::{PATIENCE, Plan, wait_until};
 
 /// A service that records each request as text.
-struct Service {
+pub(crate) struct Service {
     address: String,
-    pin: String,
+    pub(crate) pin: String,
     requests: Arc<Mutex<Vec<String>>>,
 }
 
@@ -32,12 +32,19 @@ impl Service {
 
     /// Starts a service whose responses also have a body.
     fn serve(respond: impl Fn(&str) -> Option<(&'static str, String)> + Clone + Send + 'static) -> Self {
+        Self::serve_at("127.0.0.1:0", respond)
+    }
+
+    pub(crate) fn serve_at(
+        address: &str,
+        respond: impl Fn(&str) -> Option<(&'static str, String)> + Clone + Send + 'static,
+    ) -> Self {
         let identity = rcgen::generate_simple_self_signed(["bmc".to_owned()]).expect("a certificate");
         let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
         let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().expect("versions").with_no_client_auth();
         let config = Arc::new(config.with_single_cert(vec![identity.cert.der().clone()], key).expect("its own key"));
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let listener = TcpListener::bind(address).expect("a free port");
         let address = listener.local_addr().expect("it is bound").to_string();
         let requests = Arc::<Mutex<Vec<String>>>::default();
         let recorded = requests.clone();
@@ -62,7 +69,7 @@ impl Service {
         Self { address, pin: HEXLOWER.encode(digest(&SHA256, identity.cert.der()).as_ref()), requests }
     }
 
-    fn requests_with(&self, text: &str) -> Vec<String> {
+    pub(crate) fn requests_with(&self, text: &str) -> Vec<String> {
         self.requests.lock().expect("no panic").iter().filter(|request| request.contains(text)).cloned().collect()
     }
 }

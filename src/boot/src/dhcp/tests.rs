@@ -160,3 +160,38 @@ fn the_node_that_had_an_address_first_keeps_it() {
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: None }).is_some());
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: Some(HWADDR) }).is_none());
 }
+
+fn sighting_of(options: &[(u8, &[u8])]) -> collective_api::Sighting {
+    let mut bytes = packet(Kind::Discover, options);
+    bytes[24..28].copy_from_slice(&[10, 0, 0, 254]);
+    Request::parse(&bytes).expect("valid").sighting()
+}
+
+#[test]
+fn a_sighting_has_the_firmware_and_uuid_of_a_pxe_client_and_the_address_of_others() {
+    let id: Vec<u8> = (0..=16).collect();
+    let pxe = sighting_of(&[(60, b"PXEClient:Arch:00007"), (93, &[0, 7]), (97, &id), (50, &[10, 0, 0, 9])]);
+    assert_eq!((pxe.kind, pxe.address), (collective_api::SightingKind::Pxe, None));
+    assert_eq!([pxe.hwaddr, pxe.description], ["02:00:00:00:00:01", "UEFI"]);
+    assert_eq!(pxe.uuid, "04030201-0605-0807-090a-0b0c0d0e0f10");
+
+    let bmc = sighting_of(&[(60, b"iDRAC"), (97, &id[..9]), (50, &[10, 0, 0, 9])]);
+    assert_eq!((bmc.kind, bmc.address), (collective_api::SightingKind::Dhcp, Some([10, 0, 0, 9].into())));
+    assert_eq!([bmc.description, bmc.uuid], ["iDRAC", ""]);
+}
+
+#[test]
+fn a_sighting_has_the_switch_port_that_a_relay_added() {
+    let cases: [(&[u8], [&str; 2]); 6] = [
+        (b"\x01\x04swp9\x02\x03sw3", ["sw3", "swp9"]),
+        (b"\x01\x07sw3:et9", ["sw3", "et9"]),
+        (b"\x01\x04eth1", ["10.0.0.254", "eth1"]),
+        (b"\x01\x06\x00\x04\x00\x0a\x01\x11\x02\x08\x00\x06\x02\x00\x00\x00\x00\xff", ["0200000000ff", "1/17"]),
+        (b"\x01\x09short", ["", ""]),
+        (b"\x02\x03sw3", ["", ""]),
+    ];
+    for (information, expected) in cases {
+        let seen = sighting_of(&[(82, information)]);
+        assert_eq!([seen.switch, seen.switchport], expected, "{information:?}");
+    }
+}

@@ -1,0 +1,67 @@
+"""Simulated BMCs, each in a network namespace on the members' bridge."""
+
+from network import Host, Lab, until
+
+USER = "labadmin"
+PASSWORD = "factory-4711"
+# The header of an RMCP packet that carries IPMI.
+RMCP_IPMI = bytes([6, 0, 255, 7])
+
+# ipmi_sim calls it with `get NAME` or `set NAME VALUE`.
+CHASSIS = """#!/bin/sh
+cd "$(dirname "$0")"
+case $1 in
+get) echo "$2:$(cat "$2")" ;;
+set) echo "$3" >"$2"; echo "$2 $3" >>calls ;;
+esac
+"""
+
+
+class Bmc(Host):
+    """A host with its own directory."""
+
+    def __init__(self, lab: Lab, name: str, address: str) -> None:
+        super().__init__(lab, name)
+        self.connect(f"{address}/16")
+        self.mac = self.run("cat", "/sys/class/net/eth0/address").strip()
+        self.home = lab.dir / name
+        self.home.mkdir()
+
+
+class IpmiBmc(Bmc):
+    """OpenIPMI's simulator."""
+
+    def __init__(self, lab: Lab, address: str) -> None:
+        super().__init__(lab, "ipmi", address)
+        files = {
+            "settings": f'name "bmc"\nset_working_mc 0x20\nstartlan 1\naddr {address} 623\npriv_limit admin\n'
+            f'allowed_auths_admin md5\nguid {1:032x}\nendlan\nchassis_control "{self.home}/chassis"\n'
+            f'user 2 true "{USER}" "{PASSWORD}" admin 10 md5\n',
+            "commands": "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 2 0x34 0x9f 0 0\nmc_enable 0x20\n",
+            "chassis": CHASSIS,
+            "power": "1",
+            "boot": "default",
+            "calls": "",
+        }
+        for name, text in files.items():
+            (self.home / name).write_text(text)
+        (self.home / "chassis").chmod(0o755)
+        self.spawn("sim", "ipmi_sim", "-n", "-c", self.home / "settings", "-f", self.home / "commands", "-s", self.home)
+        until("ipmi_sim listens", lambda: ":623" in self.run("ss", "-lun"))
+
+    def has_started_machine(self) -> bool:
+        return bool({"power 1", "reset 1"} & set((self.home / "calls").read_text().splitlines()))
+
+
+class RedfishBmc(Bmc):
+    """The emulator of sushy-tools, with one system."""
+
+    def __init__(self, lab: Lab, address: str) -> None:
+        super().__init__(lab, "redfish", address)
+        key, certificate, config = self.home / "key", self.home / "certificate", self.home / "config"
+        request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=bmc"
+        self.run("openssl", *request.split(), "-keyout", key, "-out", certificate)
+        config.write_text(f"SUSHY_EMULATOR_STATE_DIR = '{self.home}'\n")
+        options = f"--fake -i {address} -p 443 --config {config} --ssl-key {key} --ssl-certificate {certificate}"
+        self.spawn("sushy", "sushy-emulator", *options.split())
+        until("sushy-tools responds", lambda: self.curl("-k", f"https://{address}/redfish/v1/"))

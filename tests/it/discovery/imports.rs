@@ -1,0 +1,68 @@
+//! Tests of repeated imports: renames by identity, `--prune` and `--check`.
+
+use super::{start, words};
+
+#[test]
+fn a_known_machine_under_a_new_name_is_offered_as_a_rename() {
+    let site = start();
+    site.import("list.csv", b"name,serial\nold1,AB12CD3\nn2,AB12CD4\n", &[]).good();
+    site.ok(&words("attrib old1 bmc=192.0.2.1 bmcpass=hush-1"));
+    let renamed = b"name,serial\nnew1,AB12CD3\nn2,AB12CD4\n";
+    let offer = site.import("list.csv", renamed, &["--dry-run"]);
+    assert!(offer.stderr.contains("old1") && offer.stderr.contains("with -y"), "{offer:?}");
+    assert!(site.import("list.csv", renamed, &["-y", "--dry-run"]).good().contains("node old1: renamed to new1"));
+    assert_eq!(site.ok(&words("-q node list")), "n2\nold1\n");
+
+    site.import("list.csv", renamed, &["-y"]).good();
+    assert_eq!(site.ok(&words("-q node list")), "n2\nnew1\n");
+    assert_eq!(site.attribute("new1", "hardwaremanagement.manager").as_deref(), Some("192.0.2.1"));
+    assert!(site.ok(&words("attrib new1 bmcpass --reveal")).contains("hush-1"));
+}
+
+#[test]
+fn prune_removes_only_the_memberships_and_values_that_left_the_file() {
+    let site = start();
+    site.import("list.csv", b"name,groups,rack,owner\nn1,web,r1,ann\nn2,db,r2,bob\n", &[]).good();
+    site.ok(&words("group define local"));
+    site.ok(&words("attrib n2 groups=db,local info.note=typed"));
+    let next = b"name,groups,rack\nn1,web,r1\nn2,web,\n";
+    site.import("list.csv", next, &[]).good();
+    assert_eq!(site.attribute("n2", "location.rack").as_deref(), Some("r2"));
+
+    site.import("list.csv", next, &["--prune"]).good();
+    assert_eq!((site.attribute("n2", "location.rack"), site.attribute("n1", "custom.owner")), (None, None));
+    assert_eq!(site.attribute("n2", "info.note").as_deref(), Some("typed"));
+    let groups = site.attribute("n2", "groups").expect("it has groups");
+    assert!(groups.contains("web") && groups.contains("local") && !groups.contains("db"), "{groups}");
+}
+
+#[test]
+fn prune_keeps_a_reserved_node_without_anyway() {
+    let site = start();
+    site.import("list.csv", b"name,groups\nn1,web\nn2,web\nn3,web\n", &[]).good();
+    site.ok(&words("reserve n2 --for 1h benchmark"));
+    let next = b"name,groups\nn1,web\n";
+    let kept = site.import("list.csv", next, &["--prune", "-y"]);
+    assert!(kept.stderr.contains("n2: missing from the file, but reserved"), "{kept:?}");
+    assert_eq!(site.ok(&words("-q node list")), "n1\nn2\n");
+    site.import("list.csv", next, &["--prune", "--anyway"]).good();
+    assert_eq!(site.ok(&words("-q node list")), "n1\n");
+}
+
+#[test]
+fn check_prints_the_differences_and_changes_nothing() {
+    let site = start();
+    let file = b"name,groups,rack\nn1,web,r1\n";
+    site.import("list.csv", file, &[]).good();
+    site.import("list.csv", file, &["--check", "--prune"]).good();
+    site.ok(&words("node define n2 groups=web"));
+    site.import("list.csv", file, &["--check"]).good();
+    let extra = site.import("list.csv", file, &["--check", "--prune"]);
+    assert!(extra.code == 1 && extra.stdout.contains("n2: removed"), "{extra:?}");
+
+    site.ok(&words("attrib n1 location.rack=r9"));
+    let changed = site.import("list.csv", file, &["--check"]);
+    assert!(changed.code == 1 && changed.stdout.contains("location.rack=r1"), "{changed:?}");
+    assert_eq!(site.attribute("n1", "location.rack").as_deref(), Some("r9"));
+    assert_eq!(site.ok(&words("-q node list")), "n1\nn2\n");
+}

@@ -1,0 +1,74 @@
+//! Three members adopt one machine under three names at the same time.
+
+use std::thread;
+
+use super::{mac, saw};
+use crate::lab::Lab;
+use crate::site::{PATIENCE, Site, settle, three, wait_until};
+
+/// Races for one machine while `disturb` runs. Returns the nodes whose adoption was acknowledged.
+fn race(sites: &[Site; 3], round: u32, disturb: impl FnOnce()) -> Vec<String> {
+    thread::scope(|scope| {
+        let attempts = sites.each_ref().map(|site| {
+            scope.spawn(move || {
+                let node = format!("{}-n{round}", site.name());
+                (site.run(&["discover", "adopt", &mac(round), "--as", &node]).code == 0).then_some(node)
+            })
+        });
+        disturb();
+        attempts.into_iter().filter_map(|attempt| attempt.join().expect("no panic")).collect()
+    })
+}
+
+/// Returns the nodes that have the MAC address of a round.
+fn holders(site: &Site, round: u32) -> Vec<String> {
+    let found = site.ok(&["attrib", "everything", "net.hwaddr"]);
+    let lines = found.lines().filter(|line| line.ends_with(&mac(round)));
+    lines.filter_map(|line| Some(line.split_once(':')?.0.to_owned())).collect()
+}
+
+#[test]
+fn exactly_one_of_three_adoptions_wins() {
+    let sites = three();
+    for round in 1..=50 {
+        sites.iter().for_each(|site| saw(site, round, ""));
+        let winners = race(&sites, round, || ());
+        assert_eq!(winners.len(), 1, "round {round}: {winners:?}");
+        assert_eq!(holders(&sites[round as usize % 3], round), winners);
+    }
+}
+
+/// Isolates each member in turn, alternately before and during the race.
+fn race_with_partitions(rounds: u32) {
+    let Some(lab) = Lab::build(3) else { return };
+    let sites = lab.three();
+    for round in 1..=rounds {
+        sites.iter().for_each(|site| saw(site, round, ""));
+        let isolated = round as usize % 3 + 1;
+        if round % 2 == 0 {
+            lab.isolate(isolated);
+        }
+        let winners = race(&sites, round, || lab.isolate(isolated));
+        lab.heal();
+        settle(&sites.each_ref());
+        wait_until("all members agree", PATIENCE, || {
+            sites.iter().all(|site| site.run(&["wait", "--converged"]).code == 0)
+        });
+        for site in &sites {
+            let holders = holders(site, round);
+            assert_eq!(holders.len(), 1, "round {round}: {holders:?}; acknowledged: {winners:?}");
+            assert!(winners.iter().all(|winner| holders.contains(winner)), "round {round}: {winners:?}, {holders:?}");
+        }
+    }
+}
+
+#[test]
+fn exactly_one_adoption_wins_in_a_partition() {
+    race_with_partitions(2);
+}
+
+#[test]
+#[ignore = "takes several minutes"]
+fn exactly_one_adoption_wins_in_fifty_partitions() {
+    race_with_partitions(50);
+}
