@@ -110,7 +110,10 @@ proptest! {
         }
         let inventory = read_bytes(file.as_bytes(), &Reading::default()).expect(&file);
         for (path, value) in &generated.values {
-            prop_assert!(is_accounted_for(&inventory, path, value), "{path} is lost in {file}");
+            // The import may take the other part for the nodes, and skip `results`.
+            let paths = [path.clone(), format!("results.{path}")];
+            let is_found = paths.iter().any(|path| is_accounted_for(&inventory, path, value));
+            prop_assert!(is_found, "{path} is lost in {file}");
         }
     }
 

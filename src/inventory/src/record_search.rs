@@ -44,7 +44,9 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     let form = |records: &[Record<'_>]| {
         records[0].1.entries().into_iter().map(|(name, _)| name.into_owned()).collect::<Vec<_>>()
     };
-    found.sort_by_key(|(path, records)| std::cmp::Reverse((named_list(path).is_some(), records.len())));
+    found.sort_by_key(|(path, records)| {
+        std::cmp::Reverse((named_list(path).is_some(), has_name(&records[0], &reading), records.len()))
+    });
     let Some(best) = found.first().map(|(_, records)| form(records)) else {
         let names = first
             .as_ref()
@@ -99,6 +101,13 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     table.table.read(builder)
 }
 
+/// Returns whether a record has a key or a field that may name a node.
+fn has_name(record: &Record<'_>, reading: &Reading) -> bool {
+    let mut sample = Records::new(reading);
+    sample.add(record);
+    sample.table.names.iter().any(|name| fields::rank(name).is_some() || reading.told(name) == Some(NODE))
+}
+
 /// Returns the position of a list's name among the known names of node lists.
 fn named_list(path: &str) -> Option<usize> {
     LISTS_OF_MACHINES
@@ -133,7 +142,7 @@ fn find<'a>(
             found.push((path.to_owned(), records.to_vec()));
         }
         is_taken |= is_meant;
-        is_meant && records.len() > 1
+        is_meant && (records.len() > 1 || records[0].0.is_some() && is_list_of_nodes(path))
     };
     if take(&listed) {
         return;
@@ -203,7 +212,10 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
             Value::Map(fields) => fields.is_empty(),
             other => matches!(other, Value::Nothing),
         };
-        if is_list_of_nodes(path) && records.len() > 1 && records.iter().all(|(_, tree)| !tree.entries().is_empty()) {
+        // A single key may also be a part of one node, such as `network` or `eth0`.
+        let is_name = |key: &str| key.contains(char::is_numeric) && !fields::is_known(key) && !fields::is_card(key);
+        let are_names = records.len() > 1 || records[0].0.as_deref().is_some_and(is_name);
+        if is_list_of_nodes(path) && are_names && records.iter().all(|(_, tree)| !tree.entries().is_empty()) {
             return true;
         }
         return shown > 0 && (shown + records.iter().take(LOOKED_AT).filter(is_bare).count()) * 2 > rows.len();

@@ -145,7 +145,10 @@ impl<'a, 'r> Records<'a, 'r> {
                 {
                     let value = item.get("Value").or_else(|| item.get("value"));
                     let by_index = format!("{path}.{index}");
-                    let is_mapped = self.reading.wants_below(&by_index) || self.reading.is_wanted(&by_index);
+                    // The items of an inner list must not take the indexes of this one.
+                    let is_mapped = self.reading.wants_below(&by_index)
+                        || self.reading.is_wanted(&by_index)
+                        || is_mapped_below && item.is_list();
                     let path = match label(item, value.is_some()) {
                         _ if is_mapped => by_index,
                         Some((is_plain, label)) if !is_plain || value.is_some() || !is_first => {
@@ -173,6 +176,10 @@ impl<'a, 'r> Records<'a, 'r> {
                 false
             }
             (_, Wanted::IfBmcAddress) => values::address_in(&text()).is_some(),
+            // This is the label of an interface, and no management method.
+            (_, Wanted::Always) if path.ends_with(".management.type") && fields::is_controller(&text()) => {
+                fields::names_bmc(&text())
+            }
             (_, Wanted::Always | Wanted::Address) => !text().is_empty(),
             (_, Wanted::IfAddress) => !self.has_address && text().lines().next().is_some_and(is_address),
             (_, wanted) => wanted == Wanted::IfNameless && !self.has_name && depth < 3,
@@ -235,6 +242,21 @@ fn is_private(item: &Tree<'_>) -> bool {
 /// Returns the items of a list, a line for each.
 fn lines(tree: &Tree<'_>) -> String {
     tree.items().iter().filter_map(|item| item.text().or_else(|| shown_value(item))).collect::<Vec<_>>().join("\n")
+}
+
+/// Returns the paths of the values in a list that its text lacks.
+pub(super) fn omitted_from_lines(path: &str, tree: &Tree<'_>) -> Vec<String> {
+    let mut paths = Vec::new();
+    for (index, item) in tree.items().iter().enumerate().filter(|(_, item)| item.text().is_none()) {
+        match shown_value(item) {
+            Some(shown) => {
+                let others = item.entries().into_iter().filter(|(_, value)| value.text().as_ref() != Some(&shown));
+                paths.extend(others.map(|(key, _)| format!("{path}.{index}.{key}")));
+            }
+            None => paths.push(format!("{path}.{index}")),
+        }
+    }
+    paths
 }
 
 /// Returns whether an object only stands for a record that the API has elsewhere, or for one choice of several.

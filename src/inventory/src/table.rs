@@ -10,7 +10,7 @@ use super::builder::{InventoryBuilder, Severity};
 use super::columns::{self, Column};
 use super::fields::{self, ADDRESS, HWADDR, NODE};
 use super::tree::Tree;
-use super::{InventoryError, ranges, values};
+use super::{InventoryError, ranges, records, values};
 
 /// The rows of a file, before anything is known about their meaning.
 #[derive(Debug, Default)]
@@ -235,11 +235,17 @@ fn take(
     let is_taken = |item: &str| is_address && !column.is_told && controller.is_some() && ip(item) == controller;
     let several =
         |sign: char| sign == '\n' || matches!(sign, ',' | ';') && (column.is_told || text.matches(':').count() > 9);
+    let is_whole =
+        to != Some(GROUPS) && (text.is_empty() || to.is_none_or(|to| to.starts_with("custom.")) || column.is_own);
+    if let Some(tree) = &cell.tree
+        && !is_whole
+        && to != Some("")
+    {
+        records::omitted_from_lines(name, tree).iter().for_each(|path| builder.skip(path));
+    }
     match &cell.tree {
         Some(_) if to == Some(GROUPS) => builder.set(owner, name, to, &format!("{text},"), place),
-        Some(tree) if text.is_empty() || to.is_none_or(|to| to.starts_with("custom.")) || column.is_own => {
-            builder.value(owner, name, tree, place);
-        }
+        Some(tree) if is_whole => builder.value(owner, name, tree, place),
         // Only who writes the name of an attribute means a blank, or a word such as `none`.
         _ if !(column.is_own && name.contains('.')) && values::is_no_value(text) && cell.tree.is_none() => {}
         _ if to == Some("") && !column.is_told => {
