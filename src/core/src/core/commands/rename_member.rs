@@ -47,7 +47,7 @@ impl Core {
                 );
                 Ok(None)
             }
-            Err(RosterError::NoChange) => Ok(Some(Response::done(format!("{name} already has this name")))),
+            Err(RosterError::NoChange) => Ok(Some(Response::unchanged(format!("{name} already has this name")))),
             Err(error @ RosterError::NameInUse(_)) => {
                 let hint = format!("choose another name, or, if that member is gone for good: collective delete {to}");
                 Err(Refusal::new(ErrorCode::Exists, error.to_string(), hint))

@@ -124,7 +124,8 @@ impl Planner {
         ttl_ms: u64,
     ) -> Result<PlannedWrite, Refusal> {
         self.check_new_token(name, ttl_ms)?;
-        let (range, _) = self.check_grant(rights, nodes)?;
+        let is_read_only = rights.is_empty() && nodes.is_none();
+        let range = if is_read_only { EVERYTHING } else { self.check_grant(rights, nodes)?.0 };
         let mut lines = String::new();
         for right in rights {
             for range in self.ranges_of_token(right, range)? {
