@@ -61,7 +61,7 @@ fn the_reference_lists_all_configuration_keys_with_their_defaults() {
 #[test]
 fn the_reference_lists_all_routes_and_requests() {
     let page = read("docs/reference/http.md");
-    let source = read("src/daemon/src/admin/server.rs");
+    let source = read("src/daemon/src/admin/routes.rs");
     let quoted = source.split('"').skip(1).step_by(2);
     let is_route = |text: &&str| ["/v1/", "/livez", "/readyz"].iter().any(|start| text.starts_with(start));
     let routes: BTreeSet<_> = quoted.filter(is_route).filter_map(|route| route.split('?').next()).collect();

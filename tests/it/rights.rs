@@ -11,13 +11,13 @@ use crate::actions::script;
 use crate::site::{COLLECTIVE, Output, PATIENCE, Plan, Site, assemble, clean, run, wait_until};
 
 /// Notes each call. As a console it greets, and repeats what is typed.
-const BMC: &str = r#"cd "$(dirname "$0")/.."
+pub(crate) const BMC: &str = r#"cd "$(dirname "$0")/.."
 echo "$COLLECTIVE_NODE" $* >>calls
 [ "$1" = console ] && { echo "login:"; exec cat; }
 echo on"#;
 
 /// Five people, each in one group. The system knows no names for these IDs, so they stand for themselves.
-const PEOPLE: [(u32, &str); 5] = [
+pub(crate) const PEOPLE: [(u32, &str); 5] = [
     (61_001, "look"),
     (61_002, "switch --nodes rack1"),
     (61_003, "edit --nodes rack1"),
@@ -26,7 +26,7 @@ const PEOPLE: [(u32, &str); 5] = [
 ];
 
 /// Commands, and for each of [`PEOPLE`] whether it is allowed.
-const COMMANDS: [(&str, &str); 32] = [
+pub(crate) const COMMANDS: [(&str, &str); 32] = [
     ("attrib n1 bmc", "+++++"),
     ("rights", "+++++"),
     ("power n1,n3 status", "+--+-"),
@@ -69,12 +69,12 @@ fn start(name: &str) -> Site {
     site
 }
 
-fn words(line: &str) -> Vec<&str> {
+pub(crate) fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 
 /// Defines two racks of two nodes, whose groups have the addresses and passwords of the controllers.
-fn define_racks(site: &Site) {
+pub(crate) fn define_racks(site: &Site) {
     for (rack, nodes) in [(1, "n[1-2]"), (2, "n[3-4]")] {
         site.ok(&words(&format!("group define rack{rack} bmc=10.0.{rack}.{{n1}} bmcpass=hush-{rack}")));
         site.ok(&words(&format!("node define {nodes} groups=rack{rack}")));

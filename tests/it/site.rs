@@ -136,6 +136,8 @@ pub(crate) struct Plan {
     /// Members that it joins by itself, and the file with the token.
     seeds: Option<(String, PathBuf)>,
     advertise: Option<String>,
+    /// Further variables of the daemon's environment.
+    variables: Vec<(&'static str, String)>,
 }
 
 impl Plan {
@@ -148,6 +150,7 @@ impl Plan {
             namespace: None,
             seeds: None,
             advertise: None,
+            variables: Vec::new(),
         }
     }
 
@@ -172,6 +175,12 @@ impl Plan {
     /// Publishes these addresses, names or networks.
     pub(crate) fn advertising(mut self, entries: &str) -> Self {
         self.advertise = Some(entries.into());
+        self
+    }
+
+    /// Sets a variable in the daemon's environment.
+    pub(crate) fn with_variable(mut self, name: &'static str, value: &str) -> Self {
+        self.variables.push((name, value.into()));
         self
     }
 
@@ -267,6 +276,7 @@ impl Site {
             .env("COLLECTIVE_ACTIONS_DIR", home.join("actions.d"))
             // Programs there take the place of those that shipped actions start.
             .env("PATH", format!("{}:{}", home.join("bin").display(), std::env::var("PATH").unwrap_or_default()))
+            .envs(self.plan.variables.iter().cloned())
             // A separate process group, so that Ctrl-C in the terminal of the tests does not reach it.
             .process_group(0);
         command.args(self.plan.advertise.iter().flat_map(|entries| ["--advertise", entries]));

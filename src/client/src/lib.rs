@@ -502,7 +502,8 @@ mod tests {
             for _ in 0..3 {
                 let stream = serve_one(&listener, Some(""));
                 answered.recv().expect("the test waits");
-                drop(stream);
+                // A child process of another test may briefly hold a copy of the socket, so dropping it is not enough.
+                stream.shutdown(std::net::Shutdown::Both).expect("connected");
                 closed.send(()).expect("the test waits");
             }
         });
