@@ -2,17 +2,43 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use h2::client::SendRequest;
 use hyper::http::Request;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
 
 use crate::PATIENCE;
+use crate::fleet::uses_tls;
 
 /// The first port for clients; that for the other members is ten higher.
 const PORT: usize = 23_790;
+
+/// The certificate of all members.
+static CERTIFICATE: LazyLock<rcgen::CertifiedKey<rcgen::KeyPair>> =
+    LazyLock::new(|| rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a valid name"));
+
+fn scheme() -> &'static str {
+    if uses_tls() { "https" } else { "http" }
+}
+
+fn pem(label: &str, der: &[u8]) -> String {
+    format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", data_encoding::BASE64.encode(der))
+}
+
+fn tls_connector() -> anyhow::Result<TlsConnector> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CERTIFICATE.cert.der().clone())?;
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let mut config = builder.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
+    config.alpn_protocols = vec![b"h2".to_vec()];
+    Ok(Arc::new(config).into())
+}
 
 /// A running cluster.
 #[derive(Debug)]
@@ -28,6 +54,8 @@ impl Etcd {
             return Ok(None);
         }
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
+        std::fs::write(folder.path().join("crt"), pem("CERTIFICATE", CERTIFICATE.cert.der()))?;
+        std::fs::write(folder.path().join("key"), pem("PRIVATE KEY", &CERTIFICATE.signing_key.serialize_der()))?;
         let processes = (0..3).map(|member| spawn(folder.path(), member)).collect::<anyhow::Result<_>>()?;
         let etcd = Self { folder, processes };
         for member in 0..3 {
@@ -90,9 +118,14 @@ fn spawn(folder: &Path, member: usize) -> anyhow::Result<Child> {
     let url = |member: usize, offset: usize| format!("http://127.0.0.1:{}", PORT + member + offset);
     let cluster: Vec<_> = (0..3).map(|member| format!("e{member}={}", url(member, 10))).collect();
     let log = std::fs::File::create(folder.join(format!("log{member}")))?;
-    Command::new("etcd")
+    let client_url = format!("{}://127.0.0.1:{}", scheme(), PORT + member);
+    let mut command = Command::new("etcd");
+    if uses_tls() {
+        command.arg("--cert-file").arg(folder.join("crt")).arg("--key-file").arg(folder.join("key"));
+    }
+    command
         .args(["--name", &format!("e{member}"), "--initial-cluster", &cluster.join(",")])
-        .args(["--listen-client-urls", &url(member, 0), "--advertise-client-urls", &url(member, 0)])
+        .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
         .args(["--listen-peer-urls", &url(member, 10), "--initial-advertise-peer-urls", &url(member, 10)])
         .arg("--data-dir")
         .arg(folder.join(format!("e{member}")))
@@ -115,6 +148,17 @@ impl Client {
         let authority = format!("127.0.0.1:{}", PORT + member);
         let stream = tokio::net::TcpStream::connect(&authority).await?;
         stream.set_nodelay(true)?;
+        if uses_tls() {
+            Self::over(tls_connector()?.connect("127.0.0.1".try_into()?, stream).await?, authority).await
+        } else {
+            Self::over(stream, authority).await
+        }
+    }
+
+    async fn over(
+        stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        authority: String,
+    ) -> anyhow::Result<Self> {
         let (requests, connection) = h2::client::handshake(stream).await?;
         tokio::spawn(connection);
         Ok(Self { requests, authority })
@@ -147,7 +191,7 @@ impl Client {
 
     /// Sends one message and returns the answer.
     async fn call(&mut self, path: &str, message: &[u8]) -> anyhow::Result<Vec<u8>> {
-        let request = Request::post(format!("http://{}{path}", self.authority));
+        let request = Request::post(format!("{}://{}{path}", scheme(), self.authority));
         let request = request.header("content-type", "application/grpc").header("te", "trailers").body(())?;
         let mut frame = vec![0];
         frame.extend_from_slice(&u32::try_from(message.len())?.to_be_bytes());

@@ -3,6 +3,8 @@
 //! `cargo bench --bench peers` prints a table with the ratio of each pair of results; `-- 10000` measures with that
 //! many nodes. Without etcd (`apt install etcd-server`) the table has one column.
 //!
+//! With `TLS=1` the clients of both systems use TLS. Those of Collective also present an API token.
+//!
 //! With `BEFORE=DIRECTORY` the baseline is the `collectived` in that directory. The benchmark then fails if a write
 //! takes 25% more CPU time than the baseline.
 
@@ -53,6 +55,10 @@ fn main() -> anyhow::Result<()> {
 async fn compare() -> anyhow::Result<()> {
     let nodes = std::env::args().skip(1).find_map(|word| word.parse().ok()).unwrap_or(NODES);
     println!("Three members each on one machine, {nodes} nodes with one value");
+    if fleet::uses_tls() {
+        anyhow::ensure!(std::env::var_os("BEFORE").is_none(), "TLS and BEFORE cannot be combined");
+        println!("Clients use TLS");
+    }
     let mut ours = Collective::start(fleet::program(), nodes).await?;
     if let Some(directory) = std::env::var_os("BEFORE") {
         let mut before = Collective::start(Path::new(&directory).join("collectived"), nodes).await?;

@@ -6,6 +6,10 @@ use std::time::Duration;
 use anyhow::Context;
 use collective::admin::Client;
 use collective::proto::request::{Request, Response, Target, Wait};
+use collective_api::Right;
+use collective_api::call::{self, Call};
+use collective_client::remote::Remote;
+use collective_client::tls::Trust;
 use futures_util::future::try_join_all;
 
 use crate::etcd::{self, Etcd};
@@ -45,7 +49,11 @@ pub(crate) trait Connection {
 }
 
 /// Members of a collective.
-pub(crate) struct Collective(Fleet);
+pub(crate) struct Collective {
+    fleet: Fleet,
+    /// The HTTPS API of each member; empty without TLS.
+    remotes: Vec<Remote>,
+}
 
 impl Collective {
     pub(crate) async fn start(program: PathBuf, nodes: usize) -> anyhow::Result<Self> {
@@ -56,8 +64,24 @@ impl Collective {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         fleet.converged().await?;
-        Ok(Self(fleet))
+        let remotes = if fleet::uses_tls() { remotes(&mut fleet).await? } else { Vec::new() };
+        Ok(Self { fleet, remotes })
     }
+}
+
+/// Creates a token that may edit nodes, and returns the HTTPS API of each member with it.
+async fn remotes(fleet: &mut Fleet) -> anyhow::Result<Vec<Remote>> {
+    let create =
+        Request::CreateToken { name: "bench".into(), rights: vec![Right::Edit], nodes: None, ttl_ms: 86_400_000 };
+    let token = call::CreateToken::parse(fleet.members[0].ask(&create).await?)?.token;
+    let mut remotes = Vec::new();
+    for member in &mut fleet.members {
+        let endpoint = call::Endpoint::parse(member.ask(&Request::Endpoint).await?)?;
+        let host = endpoint.address.parse().map_err(anyhow::Error::msg)?;
+        let trust = Trust { fingerprints: vec![endpoint.fingerprint], ca_file: None };
+        remotes.push(Remote::new(vec![host], Some(token.clone()), trust));
+    }
+    Ok(remotes)
 }
 
 fn set(nodes: String, value: &str) -> Request {
@@ -75,29 +99,32 @@ impl Side for Collective {
     type Connection = Client;
 
     async fn connect(&self, member: usize) -> anyhow::Result<Client> {
-        fleet::connect(&self.0.members[member].socket()).await
+        match self.remotes.get(member) {
+            Some(remote) => Ok(Client::connect_remote(remote).await?),
+            None => fleet::connect(&self.fleet.members[member].socket()).await,
+        }
     }
 
     async fn write_all(&mut self, nodes: usize, value: &str) -> anyhow::Result<()> {
-        self.0.members[0].ask(&set(format!("n[1-{nodes}]"), value)).await.map(drop)
+        self.fleet.members[0].ask(&set(format!("n[1-{nodes}]"), value)).await.map(drop)
     }
 
     async fn leader(&mut self) -> anyhow::Result<usize> {
-        let Response::Show(show) = self.0.members[0].ask(&Request::Show).await? else { anyhow::bail!("no answer") };
+        let Response::Show(show) = self.fleet.members[0].ask(&Request::Show).await? else { anyhow::bail!("no answer") };
         let is_leader = |member: &Daemon| Some(&member.name) == show.leader.as_ref();
-        self.0.members.iter().position(is_leader).context("no leader")
+        self.fleet.members.iter().position(is_leader).context("no leader")
     }
 
     fn process(&self, member: usize) -> u32 {
-        self.0.members[member].process()
+        self.fleet.members[member].process()
     }
 
     fn kill(&mut self, member: usize) {
-        self.0.members[member].kill();
+        self.fleet.members[member].kill();
     }
 
     async fn restart(&mut self, member: usize) -> anyhow::Result<()> {
-        self.0.members[member].restart().await
+        self.fleet.members[member].restart().await
     }
 }
 

@@ -256,6 +256,7 @@ fn spawn(program: &Path, name: &str, state: &Path, runtime: &Path) -> anyhow::Re
         .arg(state.join(STATE))
         .arg("--runtime-dir")
         .arg(runtime)
+        .envs(https_address(name).map(|address| ("COLLECTIVE_HTTPS", address)))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(log)
@@ -289,6 +290,17 @@ pub(crate) fn pause_after(look: Duration) -> Duration {
 /// Opens another connection.
 pub(crate) async fn connect(socket: &Path) -> anyhow::Result<Client> {
     Ok(Client::connect(socket).await?)
+}
+
+/// Returns whether clients use TLS, which the variable `TLS` selects.
+pub(crate) fn uses_tls() -> bool {
+    std::env::var_os("TLS").is_some()
+}
+
+/// Returns the address of a member's HTTPS API, if it has one.
+fn https_address(name: &str) -> Option<String> {
+    let number: u16 = name.strip_prefix("mgt")?.parse().ok()?;
+    uses_tls().then(|| format!("127.0.0.1:{}", 17_463 + number))
 }
 
 /// Sends a request. Returns a refusal as an error.
