@@ -10,6 +10,7 @@ mod explore;
 mod joiners;
 mod leases;
 mod lock;
+mod sites;
 mod write_order;
 mod writes;
 
@@ -18,6 +19,7 @@ use explore::{Explored, explore};
 use joiners::Joiners;
 use leases::{Bounds, Leases, Ticks, Watch};
 use lock::Lock;
+use sites::{Phase, Sites};
 use write_order::Above;
 use writes::Writes;
 
@@ -102,6 +104,14 @@ pub(crate) enum Rule {
     StopOnLoss,
     /// An assumption, not a rule: wall clocks differ by less than the time that the lock takes to change hands.
     WallClocks,
+    /// Half of a site's members are a quorum only with the collective's majority.
+    TieBreak,
+    /// A site takes part in handing its nodes back.
+    SiteConsents,
+    /// Under a joint roster, a command holds the locks of the collective and of the site.
+    BothLocks,
+    /// An assumption, not a rule: a site that is taken by force is off.
+    SiteIsOff,
 }
 
 /// One search: a model within its bounds, without some rules.
@@ -123,6 +133,7 @@ enum Subject {
     Above(write_order::Bounds),
     Joiners,
     Lock(lock::Bounds),
+    Sites(sites::Bounds),
 }
 
 impl Check {
@@ -134,6 +145,7 @@ impl Check {
             Subject::Above(_) => "above",
             Subject::Joiners => "joiners",
             Subject::Lock(_) => "lock",
+            Subject::Sites(_) => "sites",
         }
     }
 
@@ -146,6 +158,7 @@ impl Check {
             Subject::Above(bounds) => explore(&Above { bounds, without }, STATES_MAX),
             Subject::Joiners => explore(&Joiners { without }, STATES_MAX),
             Subject::Lock(bounds) => explore(&Lock { bounds, without }, STATES_MAX),
+            Subject::Sites(bounds) => explore(&Sites { bounds, without }, STATES_MAX),
         }
     }
 }
@@ -177,6 +190,10 @@ const fn joiners(name: &'static str, about: &'static str, without: &'static [Rul
 
 const fn lock(name: &'static str, about: &'static str, bounds: lock::Bounds, without: &'static [Rule]) -> Check {
     Check { name, about, subject: Subject::Lock(bounds), without }
+}
+
+const fn site(name: &'static str, about: &'static str, bounds: sites::Bounds, without: &'static [Rule]) -> Check {
+    Check { name, about, subject: Subject::Sites(bounds), without }
 }
 
 /// The limit on states. No search below comes near it.
@@ -223,6 +240,28 @@ const TWO_HOLDERS: lock::Bounds = lock::Bounds { holders: 2, skewed: false };
 const THREE_HOLDERS: lock::Bounds = lock::Bounds { holders: 3, ..TWO_HOLDERS };
 const SKEWED: lock::Bounds = lock::Bounds { skewed: true, ..TWO_HOLDERS };
 
+const THERE_AND_BACK: &[Phase] = &[Phase::Collective, Phase::Adding, Phase::Site, Phase::Ending, Phase::Collective];
+const ADDED_TWICE: &[Phase] = &[Phase::Collective, Phase::Adding, Phase::Collective, Phase::Adding, Phase::Site];
+const ENDED_TWICE: &[Phase] = &[Phase::Site, Phase::Ending, Phase::Site, Phase::Ending, Phase::Collective];
+const TAKEN: &[Phase] = &[Phase::Collective, Phase::Adding, Phase::Site, Phase::Forced];
+const TAKEN_MIDWAY: &[Phase] = &[Phase::Collective, Phase::Adding, Phase::Site, Phase::Ending, Phase::Forced];
+/// One of three voters is a site.
+const VOTING_SITE: sites::Bounds = sites::Bounds {
+    voters: 0b111,
+    site: 0b100,
+    holders: [0, 2],
+    phases: THERE_AND_BACK,
+    watch: sites::Watch::Managers,
+    restarts: 1,
+};
+const BRANCH: sites::Bounds = sites::Bounds { site: 0b1000, holders: [0, 3], ..VOTING_SITE };
+const PAIR: sites::Bounds = sites::Bounds { site: 0b11000, holders: [3, 4], restarts: 0, ..VOTING_SITE };
+const TRIO: sites::Bounds = sites::Bounds { site: 0b11100, holders: [0, 4], ..PAIR };
+const FORCED: sites::Bounds = sites::Bounds { phases: TAKEN, ..BRANCH };
+const SITE_LOCKS: sites::Bounds = sites::Bounds { watch: sites::Watch::Locks, restarts: 0, ..VOTING_SITE };
+const SITE_WRITES: sites::Bounds = sites::Bounds { watch: sites::Watch::Writes, ..SITE_LOCKS };
+const PAIR_WRITES: sites::Bounds = sites::Bounds { voters: 0b1, site: 0b110, ..SITE_WRITES };
+
 /// The searches with all rules on.
 const CHECKS: &[Check] = &[
     leases("grow", "Claims of two holders while three voters become four, then five.", EPOCHS, &[]),
@@ -261,6 +300,33 @@ const CHECKS: &[Check] = &[
         &[],
     ),
     lock("skewed-clocks", "Two members do so, and their wall clocks differ by any amount.", SKEWED, &[]),
+    site("voting-site", "A node goes to one of three voters and back, while a member restarts.", VOTING_SITE, &[]),
+    site("branch", "The same with a member that has no vote.", BRANCH, &[]),
+    site("pair", "A node goes to a site of two members and back.", PAIR, &[]),
+    site("trio", "The same with three members, one of which votes.", TRIO, &[]),
+    site(
+        "added-twice",
+        "Adding a site falls back, and is repeated.",
+        sites::Bounds { phases: ADDED_TWICE, ..BRANCH },
+        &[],
+    ),
+    site(
+        "ended-twice",
+        "Ending a site falls back, and is repeated.",
+        sites::Bounds { phases: ENDED_TWICE, ..BRANCH },
+        &[],
+    ),
+    site("forced", "A site is taken by force.", FORCED, &[]),
+    site("forced-midway", "The same while it ends.", sites::Bounds { phases: TAKEN_MIDWAY, ..VOTING_SITE }, &[]),
+    site("two-locks", "The write locks while a node goes to a site and back.", SITE_LOCKS, &[]),
+    site("moving-write", "A write while a node goes to a site and back.", SITE_WRITES, &[]),
+    site("pair-write", "The same with a site of two members.", PAIR_WRITES, &[]),
+    site(
+        "forced-write",
+        "A write while a site is taken by force.",
+        sites::Bounds { phases: TAKEN_MIDWAY, ..SITE_WRITES },
+        &[],
+    ),
 ];
 
 /// The searches with one rule off.
@@ -316,6 +382,36 @@ const ABLATIONS: &[Check] = &[
     ),
     lock("lock-lost", "A holder continues when it gets a lost lock back.", TWO_HOLDERS, &[Rule::StopOnLoss]),
     lock("lock-clocks", "The wall clock of a deposed holder is far ahead.", TWO_HOLDERS, &[Rule::WallClocks]),
+    site(
+        "site-joint",
+        "A node goes to a site without a joint roster.",
+        sites::Bounds { phases: &[Phase::Collective, Phase::Site], ..BRANCH },
+        &[],
+    ),
+    site("site-wait", "The joint roster ends before older grants have expired.", BRANCH, &[Rule::Spacing]),
+    site("site-consent", "The collective takes a node back without the site.", BRANCH, &[Rule::SiteConsents]),
+    site(
+        "site-direction",
+        "Ending a site falls back to the collective.",
+        sites::Bounds { phases: &[Phase::Site, Phase::Adding, Phase::Collective], ..BRANCH },
+        &[],
+    ),
+    site("site-data", "The data does not move with the node.", SITE_WRITES, &[Rule::Handover]),
+    site("site-half", "Half of a site is a quorum.", PAIR, &[Rule::TieBreak]),
+    site(
+        "site-restart",
+        "A member of a site grants as soon as it starts.",
+        sites::Bounds { phases: &[Phase::Site], ..BRANCH },
+        &[Rule::QuietStart],
+    ),
+    site("site-locks", "Under a joint roster, the collective's lock is enough.", SITE_LOCKS, &[Rule::BothLocks]),
+    site(
+        "site-force-wait",
+        "Claims do not wait after force.",
+        sites::Bounds { holders: [0, 1], ..FORCED },
+        &[Rule::Settling],
+    ),
+    site("site-not-off", "A site that is taken by force still runs.", FORCED, &[Rule::SiteIsOff]),
 ];
 
 /// Returns how many of these voters are a majority.
@@ -386,7 +482,7 @@ mod tests {
             let counterexample = counterexample.unwrap_or_else(|| panic!("{} does nothing", check.name));
             assert!(counterexample.steps.len() >= 2, "{}: {counterexample}", check.name);
         }
-        for rule in ["R1", "R2", "R3", "R4", "R5", "R6", "R7", "R13", "R14", "lock"] {
+        for rule in ["R1", "R2", "R3", "R4", "R5", "R6", "R7", "R13", "R14", "lock", "site"] {
             assert!(rules().iter().any(|name| name.starts_with(rule)), "{rule} is never off");
         }
     }
