@@ -58,7 +58,7 @@ impl Drop for Visitor {
     }
 }
 
-fn share_machine(sites: &[Site]) {
+pub(crate) fn share_machine(sites: &[Site]) {
     let file = sites[0].home().join("console.toml");
     std::fs::write(&file, MACHINE).expect("our own directory");
     sites[0].ok(&["action", "add", &file.to_string_lossy()]);

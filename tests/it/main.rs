@@ -40,6 +40,7 @@ mod power;
 mod rebalance;
 mod recovery;
 mod redfish;
+mod relay;
 mod remote;
 mod restoring;
 mod rights;

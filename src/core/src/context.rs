@@ -1,8 +1,8 @@
 //! The context passed to every component of the core with an event: the time, this member's identity, the current
 //! roster and the outbox for effects.
 //!
-//! A component reads the context and appends effects to the outbox. Components may also modify `clock`, `trouble`, `changed` and
-//! `requesters`; only `Core` modifies the rest.
+//! A component reads the context and appends effects to the outbox. Components may also modify `clock`, `trouble`, `changed`,
+//! `relays`, `relayed` and `requesters`; only `Core` modifies the rest.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -60,6 +60,10 @@ pub(crate) struct Context {
     pub(crate) stopping: Option<Instant>,
     /// The links to other members.
     pub(crate) links: BTreeMap<MemberId, Link>,
+    /// The relay through which calls reach a member without a link.
+    pub(crate) relays: BTreeMap<MemberId, MemberId>,
+    /// The pairs of members, in both orders, between which this one has relayed calls.
+    pub(crate) relayed: BTreeSet<(MemberId, MemberId)>,
     /// Why members cannot be reached or understood, for display.
     pub(crate) trouble: BTreeMap<MemberId, String>,
     /// The requesters of requests that are not answered yet.

@@ -158,6 +158,8 @@ impl Core {
                 removed: initial.removed,
                 stopping: None,
                 links: BTreeMap::new(),
+                relays: BTreeMap::new(),
+                relayed: Default::default(),
                 trouble: BTreeMap::new(),
                 requesters: BTreeMap::new(),
                 changed: Changed { all: true, ..Changed::default() },

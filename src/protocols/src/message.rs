@@ -4,7 +4,7 @@
 //! identifies the channel. Bodies are maps of numbered fields. Unknown fields are skipped, so later versions may add
 //! some.
 
-use collective_types::identity::{ClusterId, SessionId};
+use collective_types::identity::{ClusterId, MemberId, SessionId};
 use collective_types::roster::Version;
 use minicbor::{Decode, Encode};
 
@@ -126,6 +126,46 @@ pub enum Message {
     /// Announces that the sender waits for a write lock. Not sent to releases before 0.4.
     #[n(8)]
     LockQueue(#[n(0)] LockQueue),
+    /// A step of a remote call between two members without a link. Not sent to releases before 0.4.
+    #[n(9)]
+    Relay(#[n(0)] Relay),
+}
+
+/// The messages with which a third member, the relay, connects two members that have no link to each other.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum Relay {
+    /// Asks the relay to pass a frame to this member.
+    #[n(0)]
+    Forward(#[n(0)] MemberId, #[n(1)] Box<CallFrame>),
+    /// Passes on a frame from this member.
+    #[n(1)]
+    Deliver(#[n(0)] MemberId, #[n(1)] Box<CallFrame>),
+    /// Returns a frame, because the relay has no link to this member either.
+    #[n(2)]
+    Return(#[n(0)] MemberId, #[n(1)] Box<CallFrame>),
+    /// Reports that the relay lost its link to this member, and possibly frames with it.
+    #[n(3)]
+    Lost(#[n(0)] MemberId),
+}
+
+/// A message of a remote call. Only these are relayed: leases and probes must show whether a direct link works.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum CallFrame {
+    /// A request.
+    #[n(0)]
+    Request(#[n(0)] RemoteRequest),
+    /// A response.
+    #[n(1)]
+    Response(#[n(0)] RemoteResponse),
+}
+
+impl From<CallFrame> for Message {
+    fn from(frame: CallFrame) -> Self {
+        match frame {
+            CallFrame::Request(request) => Self::RemoteRequest(request),
+            CallFrame::Response(response) => Self::RemoteResponse(response),
+        }
+    }
 }
 
 /// A request that another member carries out.
@@ -244,7 +284,7 @@ impl Message {
             Self::LeaseRequest(_) | Self::LeaseAck(_) | Self::LeaseRelease(_) => Channel::Lease,
             Self::Epoch(_) => Channel::Epoch,
             Self::Sync(_) => Channel::Sync,
-            Self::RemoteRequest(_) | Self::RemoteResponse(_) | Self::LockQueue(_) => Channel::Request,
+            Self::RemoteRequest(_) | Self::RemoteResponse(_) | Self::LockQueue(_) | Self::Relay(_) => Channel::Request,
         }
     }
 
@@ -252,9 +292,12 @@ impl Message {
     pub const fn delivery(&self) -> Delivery {
         match self {
             Self::Swim(_) | Self::LeaseRequest(_) | Self::LeaseAck(_) | Self::LeaseRelease(_) => Delivery::Datagram,
-            Self::Epoch(_) | Self::Sync(_) | Self::RemoteRequest(_) | Self::RemoteResponse(_) | Self::LockQueue(_) => {
-                Delivery::Stream
-            }
+            Self::Epoch(_)
+            | Self::Sync(_)
+            | Self::RemoteRequest(_)
+            | Self::RemoteResponse(_)
+            | Self::LockQueue(_)
+            | Self::Relay(_) => Delivery::Stream,
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::invite::{Invite, JoinAnswer, JoinHello, JoinProof};
 use crate::lease::{
     ClaimOp, ClaimSet, LeaseAck, LeaseRelease, LeaseRequest, LockQueue, RefusalReason, RefusedClaim, Stamp, Verdict,
 };
-use crate::message::{Hello, Message, RemoteCommand, RemoteRequest, RemoteResponse};
+use crate::message::{CallFrame, Hello, Message, Relay, RemoteCommand, RemoteRequest, RemoteResponse};
 use crate::swim::SwimFrame;
 use crate::sync::{Changes, Encoding, SyncMessage, Tips};
 
@@ -95,6 +95,15 @@ fn leases() -> Samples {
         ("lease-rolled-back", ack(Verdict::RolledBack)),
         ("lease-outdated", ack(Verdict::Outdated)),
         ("lease-clock", Message::LeaseRequest(timed).encode()),
+        (
+            "relay-forward",
+            Message::Relay(Relay::Forward(
+                MemberId([1; 16]),
+                Box::new(CallFrame::Request(RemoteRequest { id: 7, what: RemoteCommand::Echo })),
+            ))
+            .encode(),
+        ),
+        ("relay-lost", Message::Relay(Relay::Lost(MemberId([1; 16]))).encode()),
         ("lock-queue", Message::LockQueue(LockQueue { lock: node(), since: Some(LogicalTime(9)) }).encode()),
         ("lease-release", Message::LeaseRelease(LeaseRelease { session: SESSION }).encode()),
     ]

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::{ActionResult, AuditQuery, ErrorCode, Gathered, Log, Ping, Ran, Refusal, Response};
-use collective_protocols::message::{Message, RemoteResponse};
+use collective_protocols::message::{CallFrame, RemoteResponse};
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
 use collective_types::time::Instant;
@@ -90,7 +90,7 @@ impl MemberQueries {
         } else if question == MemberQuery::Running {
             self.unsent.answer(cx, from, call, vec![running(cx)]);
         } else {
-            cx.send(from, Message::RemoteResponse(RemoteResponse { id: call, results: None, left: None }));
+            super::relay::send(cx, from, CallFrame::Response(RemoteResponse { id: call, results: None, left: None }));
         }
     }
 

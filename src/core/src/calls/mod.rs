@@ -6,17 +6,18 @@
 //!                 ── Continue, while chunks remain ──> Unsent::send_part
 //! ```
 //! `encoding` defines the calls. `member_queries` queries members about themselves. Calls that run actions on nodes
-//! are made in `ownership/actions.rs`.
+//! are made in `ownership/actions.rs`. `relay` carries calls between members without a link.
 
 pub(crate) mod chunks;
 pub(crate) mod encoding;
 pub(crate) mod member_queries;
+pub(crate) mod relay;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::ActionResult;
-use collective_protocols::message::{Message, RemoteCommand, RemoteRequest, RemoteResponse};
+use collective_protocols::message::{CallFrame, RemoteCommand, RemoteRequest, RemoteResponse};
 use collective_types::identity::MemberId;
 use collective_types::time::Instant;
 
@@ -157,14 +158,18 @@ pub(crate) fn send_part(
 ) -> usize {
     let part = Some(chunks::next_part(results));
     let left = results.len() + awaited;
-    cx.send(to, Message::RemoteResponse(RemoteResponse { id, results: part, left: (left > 0).then_some(left as u64) }));
+    relay::send(
+        cx,
+        to,
+        CallFrame::Response(RemoteResponse { id, results: part, left: (left > 0).then_some(left as u64) }),
+    );
     left
 }
 
 /// Sends a member a command whose answer nobody awaits. Returns its number.
 pub(crate) fn tell(cx: &mut Context, member: MemberId, what: RemoteCommand) -> u64 {
     let id = cx.next_number();
-    cx.send(member, Message::RemoteRequest(RemoteRequest { id, what }));
+    relay::send(cx, member, CallFrame::Request(RemoteRequest { id, what }));
     id
 }
 

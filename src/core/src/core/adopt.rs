@@ -73,7 +73,8 @@ impl Core {
     }
 
     fn forget_removed(&mut self) {
-        let gone: Vec<_> = self.cx.links.keys().copied().filter(|id| self.cx.roster.member(*id).is_none()).collect();
+        let reached = self.cx.links.keys().chain(self.cx.relays.keys());
+        let gone: Vec<_> = reached.copied().filter(|id| self.cx.roster.member(*id).is_none()).collect();
         gone.into_iter().for_each(|id| self.lose_calls(id, false));
         let roster = &self.cx.roster;
         let is_unknown = |id: MemberId, link: &Link| {

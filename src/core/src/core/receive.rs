@@ -1,5 +1,6 @@
 //! Routes network and storage events (messages, link changes, gossip, completed saves) to the components of the core.
 
+use crate::calls::relay::{self, Relayed};
 use std::net::SocketAddr;
 
 use collective_api::EventKind;
@@ -76,6 +77,11 @@ impl Core {
             }
             Message::LeaseRelease(release) => self.leases.on_release(&mut self.cx, from, &release),
             Message::LockQueue(queue) => self.leases.on_lock_queue(&self.cx, from, &queue),
+            Message::Relay(message) => match relay::on_message(&mut self.cx, from, message) {
+                Some(Relayed::Frame(origin, frame)) => return self.on_message(origin, frame.into()),
+                Some(Relayed::Lost(member)) => self.lose_calls(member, self.was_stopped(member)),
+                None => {}
+            },
             Message::Epoch(message) => {
                 self.membership.on_epoch_message(&mut self.cx, &mut self.peers, &self.leases, from, *message);
             }
@@ -115,6 +121,13 @@ impl Core {
     pub(super) fn lose_calls(&mut self, member: MemberId, was_stopped: bool) {
         self.actions.lose_calls(&mut self.cx, member, was_stopped);
         self.questions.lose_calls(&mut self.cx, member);
+        for behind in relay::on_link_down(&mut self.cx, member) {
+            self.lose_calls(behind, false);
+        }
+    }
+
+    fn was_stopped(&self, member: MemberId) -> bool {
+        self.peers.state_of(member) == Some(Liveness::Left)
     }
 
     pub(crate) fn on_link_up(&mut self, peer: Fingerprint, address: SocketAddr, hello: Hello) {
@@ -148,6 +161,7 @@ impl Core {
         let behind = hello.version > self.cx.roster.version;
         let is_earlier = release::is_earlier(&hello.software);
         self.cx.links.insert(id, Link { fingerprint: peer, address, is_earlier, reads_format_2 });
+        self.cx.relays.remove(&id);
         self.data.meet(&self.cx, id);
         self.peers.on_contact(&mut self.cx, id);
         self.data.compare_with(&mut self.cx, id);
@@ -172,8 +186,7 @@ impl Core {
         self.cx.links.remove(&id);
         self.data.comparisons.with.remove(&id);
         self.cx.trouble.insert(id, reason);
-        let was_stopped = matches!(self.peers.state_of(id), Some(Liveness::Left));
-        self.lose_calls(id, was_stopped);
+        self.lose_calls(id, self.was_stopped(id));
         self.peers.swim.link_down(id, self.cx.now.boot);
     }
 

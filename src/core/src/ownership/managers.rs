@@ -1,5 +1,6 @@
 //! Looks up the current manager of each node, as far as this member knows. `managers`, `run` and `status` all use it.
 
+use collective_types::quorum::Standing;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::{Entity, Values};
@@ -84,7 +85,14 @@ impl Ownership {
                     .collect()
             }
         };
-        let lacks_claims = |id: MemberId| !has_lease_table(cx, leases, now) || leases.voter.lacks_claims_of(id, now);
+        // A member in another segment holds its leases from other voters.
+        let is_elsewhere = |id: MemberId| {
+            let is_seated = peers.facts.get(&id).is_some_and(|(facts, _)| facts.standing == Standing::Seated);
+            is_seated && !cx.links.contains_key(&id) && leases.voter.session(id, now).is_none()
+        };
+        let lacks_claims = |id: MemberId| {
+            !has_lease_table(cx, leases, now) || leases.voter.lacks_claims_of(id, now) || is_elsewhere(id)
+        };
         let believed = others().filter(|id| lacks_claims(*id) && leases.is_live(cx, peers, *id)).collect();
         KnownManagers { claimed, refused, believed }
     }

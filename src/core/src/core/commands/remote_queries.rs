@@ -1,5 +1,6 @@
 //! Starts the requests that other members must answer: ping, running actions, forwarded queries and the audit log.
 
+use crate::calls::relay::is_reachable;
 use std::time::Duration;
 
 use collective_api::{AuditQuery, ErrorCode, LogFilter, Ran, Refusal, Request, Response};
@@ -35,7 +36,7 @@ impl Core {
         if member == self.cx.me {
             return Ok(Some(Response::Ran(Ran { results: vec![self.actions.running(&self.cx)], ..Ran::default() })));
         }
-        if !self.cx.links.contains_key(&member) {
+        if !is_reachable(&self.cx, &self.peers, member) {
             return Err(no_link(ErrorCode::TryAgain, name));
         }
         self.questions.ask(&mut self.cx, id, [member].into(), MemberQuery::Running, within);
@@ -55,7 +56,7 @@ impl Core {
             return Err(Refusal::new(ErrorCode::Usage, message, format!("leave out @{name}")));
         }
         let member = self.parts().member_named(name)?;
-        if !self.cx.links.contains_key(&member) {
+        if !is_reachable(&self.cx, &self.peers, member) {
             return Err(no_link(ErrorCode::Unreachable, name));
         }
         self.questions.ask(&mut self.cx, id, [member].into(), MemberQuery::Request(question), within);
@@ -74,7 +75,7 @@ impl Core {
             if let Resolved::Names(names, unknown) = resolved { (Some(names), unknown) } else { (None, None) };
         let collective = Some(self.cx.roster.cluster.to_string());
         let query = AuditQuery { names, since_ms, last: last.unwrap_or(LOG_LINES), collective, filter };
-        let others = self.cx.links.keys().copied().filter(|id| self.cx.roster.member(*id).is_some());
+        let others = self.cx.roster.ids().filter(|id| is_reachable(&self.cx, &self.peers, *id));
         let members = others.chain([self.cx.me]).collect();
         // The daemon needs the rest of the time to join the answers.
         self.questions.ask(&mut self.cx, id, members, MemberQuery::Receipts(query), within - within / 4);

@@ -78,7 +78,7 @@ impl Actions {
             let manager =
                 if parts.ownership.is_about_to_act(&node) { Some(cx.me) } else { parts.manager_of(cx, &node) };
             match manager {
-                Some(member) if member == cx.me || cx.links.contains_key(&member) => {
+                Some(member) if member == cx.me || calls::relay::is_reachable(cx, parts.peers, member) => {
                     by_manager.entry(member).or_default().push(node);
                 }
                 Some(member) => {

@@ -1,0 +1,48 @@
+//! Tests of remote calls between network segments that only a third member connects.
+
+use crate::actions::{action, manager};
+use crate::consoles::{Visitor, share_machine};
+use crate::lab::Lab;
+use crate::site::{PATIENCE, wait_until};
+
+#[test]
+fn actions_consoles_and_the_audit_log_reach_another_segment() {
+    let Some(lab) = Lab::build(3) else { return };
+    let mut sites = lab.three();
+    let started = sites[2].home().join("started");
+    action(&sites, "who", "echo $COLLECTIVE_MEMBER; seq 50000", "");
+    action(&sites, "slow", &format!("echo once >> {}; sleep 600", started.display()), "");
+    share_machine(&sites);
+    sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt3"]);
+    sites[0].ok(&["wait", "--managed", "--converged"]);
+
+    lab.cut(1, 3);
+    sites[0].kill();
+    sites[0].start();
+    wait_until("mgt1 knows the manager", PATIENCE, || {
+        sites[0].run(&["check"]).code < 2 && manager(&sites[0], "n1").as_deref() == Some("mgt3")
+    });
+    assert_ne!(sites[0].run(&["ping", "mgt3"]).code, 0, "there is no direct link");
+    let output = sites[0].ok(&["run", "n1", "who"]);
+    assert!(output.starts_with("n1: mgt3\nn1: 1\n") && output.ends_with("n1: 50000\n"), "{output:.100}");
+    assert_eq!(output.lines().count(), 50_001);
+    let log = sites[0].json(&["log", "n1"]);
+    assert!(log.to_string().contains("who") && log["silent"].as_array().is_none_or(Vec::is_empty), "{log}");
+    assert_eq!(sites[0].json(&["status", "@mgt3"])["me"], "mgt3");
+
+    let mut visitor = Visitor::enter(&sites[0], &["n1"]);
+    visitor.sees("mgt3 is connected");
+    visitor.type_line("hello");
+    visitor.sees("machine: hello");
+    drop(visitor);
+
+    // If the far link fails, the outcome is unknown, and the action is not repeated.
+    let output = std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| sites[0].run(&["run", "n1", "slow", "--timeout", "120s"]));
+        wait_until("the action has started", PATIENCE, || started.exists());
+        lab.cut(2, 3);
+        waiting.join().expect("the client ends")
+    });
+    assert!(output.code != 0 && output.stderr.contains("may or may not have completed"), "{output:?}");
+    assert_eq!(std::fs::read_to_string(started).expect("it exists"), "once\n");
+}
