@@ -2,10 +2,10 @@
 
 mod integrations;
 
-use std::io::{ErrorKind, Read};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering};
 
 use serde_json::Value;
@@ -260,6 +260,28 @@ fn oversized_requests_and_repeated_failed_logins_are_rejected() {
     // curl sends one request for each number.
     assert!(cluster.http_status(0, "clt.ci.wrong", "/v1/status?limit=[1-100]", &[]).contains("429"));
     assert_eq!(cluster.http_status(0, &token, "/v1/status", &[]), "200");
+}
+
+#[test]
+fn a_slow_request_is_cut_off_and_connections_over_the_limit_are_rejected() {
+    let cluster = Cluster::start(1, Plan::wan);
+    let token = cluster.token("ci");
+    let mut openssl = clean("openssl");
+    openssl.args(["s_client", "-quiet", "-connect", &cluster.hosts[0]]).stderr(Stdio::null());
+    let mut slow = openssl.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("openssl starts");
+    let head = format!(
+        "POST /v1/requests HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\ncontent-length: 99\r\n\r\n{{"
+    );
+    slow.stdin.as_mut().expect("a pipe").write_all(head.as_bytes()).expect("written");
+    let response = String::from_utf8(slow.wait_with_output().expect("openssl ends").stdout).expect("text");
+    assert!(response.starts_with("HTTP/1.1 504 "), "{response}");
+
+    wait_until("a further connection from the same address is rejected", PATIENCE, || {
+        let _idle: Vec<_> = (0..256).map(|_| TcpStream::connect(&cluster.hosts[0]).expect("accepted")).collect();
+        cluster.sites[0].ok(&["status"]);
+        cluster.http_status(0, &token, "/v1/status", &[]) == "503"
+    });
+    wait_until("the address is served again", PATIENCE, || cluster.http_status(0, &token, "/v1/status", &[]) == "200");
 }
 
 #[test]

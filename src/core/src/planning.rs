@@ -77,8 +77,8 @@ pub(crate) enum Plan {
     /// Reply without writing: the command is refused, or a dry run.
     Reply(Response),
     Write(PreparedWrite),
-    /// Write this step of a migration, and plan the command again.
-    Migrate(VecDeque<Batch>, Subject),
+    /// Write a step of a migration or the announcement of a removal, and plan the command again.
+    Prepare(VecDeque<Batch>, Subject),
     /// Create the first data key for secrets, and plan the command again.
     CreateKey(Subject),
     /// Execute a request that is allowed and writes no values.

@@ -7,6 +7,7 @@
 //! | [`PRESENT`] | node, group | marks that the entity exists |
 //! | [`NAME`] | node, group | its name, if that is not its ID, and then the name before |
 //! | [`LAST_HOLDER`], [`GONE`] | a name, whichever entity has it as its ID | what remains of the last entity with this name |
+//! | [`REMOVING`] | node, group | the command that has announced its removal; see `removal.rs` |
 //! | [`MOVED`] | group | a counter of changes to its nodes |
 //! | [`RENAMED_FROM`], [`RENAMED_TO`], [`FORMERLY`], [`EDITS`], [`NAME_FLAG`] | node, group, settings | written by release 0.3; see `migration.rs` |
 //! | [`FORMAT`] | settings | `2` once the migration is complete |
@@ -33,6 +34,8 @@ pub const NAME: &str = "!name";
 pub const LAST_HOLDER: &str = "!last-holder";
 /// Marks the name of a node that is gone, if the name would now select other nodes.
 pub const GONE: &str = "!gone";
+/// Announces the removal of a node or group.
+pub const REMOVING: &str = "!removing";
 /// The document format, once the data of earlier releases is migrated.
 pub const FORMAT: &str = "!format";
 /// The previous name of a node or group that release 0.3 renamed by copying it.

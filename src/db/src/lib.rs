@@ -33,6 +33,7 @@ mod logical_time;
 mod migration;
 mod read_map;
 mod record;
+mod removal;
 mod requester;
 mod reservation;
 pub mod restore;

@@ -219,6 +219,7 @@ pub fn read(import: &Import) -> Result<Inventory, InventoryError> {
     let file = reading.file.clone();
     let mut inventory = Inventory { replace, new_only, regroup, file, ..read_bytes(&bytes, &reading)? };
     inventory.scope.groups.extend(reading.prune_groups);
+    inventory.use_stored_names(reading.stored_names);
     if inventory.replace == Replace::All {
         // This group always exists, and may have attributes that the inventory lacks.
         inventory.groups.extend(GroupName::new(EVERYTHING));

@@ -1,5 +1,6 @@
 //! The options of an import, such as the file format, column overrides and what to replace.
 
+use collective_types::name::NodeName;
 use std::collections::BTreeMap;
 
 use collective_nodes::schema;
@@ -56,6 +57,10 @@ pub struct Reading {
     /// Further groups that they leave with `regroup`, unless the inventory lists them there.
     #[serde(skip_serializing_if = "is_default")]
     pub prune_groups: Vec<String>,
+    /// The stored names of nodes that the file lists under other names, by those names. This lets a dry run compare
+    /// nodes that are about to be renamed.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stored_names: BTreeMap<NodeName, NodeName>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {

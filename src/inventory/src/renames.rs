@@ -1,6 +1,6 @@
 //! Recognizes stored nodes that an inventory lists under new names.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use collective_nodes::attributes::Owner;
@@ -34,6 +34,18 @@ impl Inventory {
         let mut keys = identity::keys_of(literal.map(|(name, value)| (name.as_str(), value.as_str())));
         keys.retain(Key::is_hardware);
         keys
+    }
+
+    /// Replaces the names of nodes by those under which they are stored.
+    pub(crate) fn use_stored_names(&mut self, names: BTreeMap<NodeName, NodeName>) {
+        for (listed, stored) in names {
+            if let Some(values) = self.assignments.remove(&Owner::Node(listed.clone())) {
+                self.assignments.insert(Owner::Node(stored.clone()), values);
+            }
+            if let Some(groups) = self.nodes.remove(&listed) {
+                self.nodes.insert(stored, groups);
+            }
+        }
     }
 
     /// Returns whether any machine in it can be recognized.

@@ -10,7 +10,9 @@ fn a_known_machine_under_a_new_name_is_offered_as_a_rename() {
     let renamed = b"name,serial\nnew1,AB12CD3\nn2,AB12CD4\n";
     let offer = site.import("list.csv", renamed, &["--dry-run"]);
     assert!(offer.stderr.contains("old1") && offer.stderr.contains("with -y"), "{offer:?}");
-    assert!(site.import("list.csv", renamed, &["-y", "--dry-run"]).good().contains("node old1: renamed to new1"));
+    let preview = site.import("list.csv", renamed, &["-y", "--dry-run"]);
+    assert!(!preview.stderr.contains("new node") && !preview.stdout.contains("id.serial"), "{preview:?}");
+    assert!(preview.good().contains("node old1: renamed to new1"));
     assert_eq!(site.ok(&words("-q node list")), "n2\nold1\n");
 
     site.import("list.csv", renamed, &["-y"]).good();

@@ -87,6 +87,16 @@ fn the_fence_agent_succeeds_only_if_one_node_is_confirmed_off() {
 }
 
 #[test]
+fn the_metadata_of_the_fence_agent_matches_the_schema_of_fence_agents() {
+    const SCHEMA: &str = "/usr/share/cluster/relaxng/metadata.rng";
+    if is_missing("xmllint") || !Path::new(SCHEMA).exists() {
+        return test_support::skip("the packages fence-agents and libxml2-utils are not installed");
+    }
+    let line = format!("{EXAMPLES}/automation/fence_collective -o metadata | xmllint --noout --relaxng {SCHEMA} -");
+    run(clean("sh").args(["-c", &line])).good();
+}
+
+#[test]
 fn the_warewulf_template_reads_back() {
     let (cluster, token) = start("");
     let file = cluster.file("nodes.conf");

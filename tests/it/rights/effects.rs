@@ -168,6 +168,22 @@ fn running_actions_of_other_racks_and_their_output_stay_hidden() {
 }
 
 #[test]
+fn reservations_and_discovered_machines_of_other_racks_stay_hidden() {
+    let site = Limited::with(&["look --nodes rack1"]);
+    site.as_root(&["reserve n1,n3 --for 1h burn-in", "reserve n4 --for 1h repair"]);
+    for command in ["reserve", "status", "reserve -o json"] {
+        let listed = site.run(command).good();
+        assert!(listed.contains("burn-in") && !listed.contains("n[1,3]") && !listed.contains("repair"), "{listed}");
+    }
+    site.as_root(&["attrib n1 net.hwaddr=02:00:00:00:00:01", "attrib n3 net.hwaddr=02:00:00:00:00:03"]);
+    for last in ["01", "03", "09"] {
+        site.as_root(&[&format!("discover saw 02:00:00:00:00:{last} --pxe")]);
+    }
+    let listed = site.run("discover").good();
+    assert_eq!([":01", ":03", ":09"].map(|last| listed.contains(last)), [true, false, true], "{listed}");
+}
+
+#[test]
 fn a_rename_that_widens_a_right_warns() {
     let site = Limited::with(&[]);
     site.as_root(&["group define open noderange=rack1,-n1", "rights grant user:anna switch --nodes open"]);

@@ -271,6 +271,44 @@ fn a_write_whose_time_is_up_says_how_much_of_it_is_stored() {
 }
 
 #[test]
+fn a_write_after_an_interrupted_removal_stores_the_whole_node_again() {
+    let settle = |lone: &mut Lone| {
+        let mut saved = Vec::new();
+        for _ in 0..50 {
+            while let Some((_, records)) = lone.saves.front() {
+                for record in records {
+                    if let Record::Change { bytes, .. } = record {
+                        saved.extend_from_slice(bytes);
+                    }
+                }
+                lone.finish_save();
+            }
+            lone.wake_after(Duration::from_millis(100));
+        }
+        String::from_utf8_lossy(&saved).into_owned()
+    };
+    let name = |name| NodeName::new(name).expect("a valid name");
+    let web = Entity::Node(name("web"));
+    let mut lone = Lone::start();
+    lone.define("n1");
+    settle(&mut lone);
+    // The first rename migrates the database to logical times.
+    lone.request(Request::RenameNode { node: name("n1"), to: name("web") });
+    settle(&mut lone);
+    lone.request(Request::RemoveNodes { nodes: "web".into(), dry_run: false, yes: true });
+    // The lock expires while the announcement is being saved.
+    lone.wake_after(Duration::from_secs(30));
+    settle(&mut lone);
+    assert!(lone.core.parts().documents().values().is_removal_announced(&web), "{:?}", lone.replies);
+
+    lone.set("web", "custom.a=later");
+    assert!(settle(&mut lone).contains("location.room"));
+    let values = lone.core.parts().documents().values();
+    assert_eq!(["custom.a", "location.room"].map(|name| values.get(&web, name)), [Some("later"), Some("a")]);
+    assert!(!values.is_removal_announced(&web));
+}
+
+#[test]
 fn a_large_write_ends_when_the_lock_is_lost_and_repeating_it_completes_it() {
     let mut lone = Lone::start();
     lone.define(&format!("n[1-{NODES}]"));

@@ -77,7 +77,8 @@ impl CoreView<'_> {
         let parsed = parsed.chain(clear.iter().map(|name| attributes::parse_clear(name)));
         let attributes = parsed.map(|parsed| plain_attribute(&parsed.ok()?)).collect::<Option<Vec<_>>>()?;
         let (resolver, names) = (Resolver::new(values), attributes.iter().map(String::as_str).collect::<BTreeSet<_>>());
-        if nodes.iter().any(|node| needs_full_review(&resolver, node, &names)) {
+        let may_be_removed = |node: &NodeName| values.is_removal_announced(&Entity::Node(node.clone()));
+        if nodes.iter().any(|node| may_be_removed(node) || needs_full_review(&resolver, node, &names)) {
             return None;
         }
         let nodes = nodes.iter().map(|node| (node.clone(), values.node_id(node).clone())).collect();
@@ -132,6 +133,9 @@ impl CoreView<'_> {
                     return Err(unknown(format!(
                         "{node} was removed on another member, but the other nodes were changed"
                     )));
+                }
+                Some(name) if values.is_removal_announced(&Entity::Node(name.clone())) => {
+                    return Err(unknown(format!("another member began to remove {node} at the same time")));
                 }
                 Some(name) if name != node => done.notes.push(format!("{node} was renamed to {name} at the same time")),
                 Some(_) => {}

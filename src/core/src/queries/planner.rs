@@ -44,6 +44,7 @@ pub(crate) struct Planner {
     /// The candidates for elections, and random bytes. Plain writes need neither.
     pub(super) extras: Option<(ElectionSnapshot, [u8; 40])>,
     key: MemberKey,
+    id: RequestId,
     actor: Actor,
     pub(super) requester: Option<Requester>,
     /// The logical time of the write, and whether documents already have such times.
@@ -80,6 +81,7 @@ impl CoreView<'_> {
             extras: None,
             name: cx.name_of(cx.me),
             key: data.member_key().clone(),
+            id,
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),
             time,
@@ -109,19 +111,20 @@ impl Planner {
         if !is_write && !request.is_dry_run() {
             return self.resolve(&request).map(|resolved| Plan::Execute(request, resolved));
         }
-        if !request.is_dry_run() {
-            if let Some((puts, time)) = self.migration_before(&request) {
-                let batches = self.values.cut(puts, WriteOptions { time, ..WriteOptions::default() });
-                return Ok(Plan::Migrate(batches.map_err(|error| refuse_write(&error))?, Subject::Request(request)));
-            }
-            if !self.sealer().has_key() && sets_secrets(&request) {
-                return Ok(Plan::CreateKey(Subject::Request(request)));
-            }
+        let holds_nodes_lock =
+            !request.is_dry_run() && request.served_by() == ServedBy::Command(ReadBarrier::Locked(Lock::Nodes));
+        if holds_nodes_lock && let Some((puts, time)) = self.migration_before(&request) {
+            return self.write_first(puts, time, request);
+        }
+        if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
+            return Ok(Plan::CreateKey(Subject::Request(request)));
         }
         let is_import = matches!(request, Request::ImportParsed { .. });
         // Whatever an earlier release could store can be restored.
         let is_restore =
             matches!(&request, Request::ImportParsed { inventory, .. } if inventory.replace != Replace::Nothing);
+        // An import removes nothing, and is too large to copy.
+        let may_remove = (holds_nodes_lock && self.has_format_2 && !is_import).then(|| request.clone());
         let mut plan = self.plan(request)?;
         if !is_restore {
             check_capacity(&self.values, plan.stored_as.as_ref().unwrap_or(&plan.puts))?;
@@ -135,10 +138,26 @@ impl Planner {
             let done = Done { message, notes, changes, dry_run: true, changed, ..Done::default() };
             return Ok(Plan::Reply(Response::Done(done)));
         }
+        let stored = plan.stored_as.as_ref().unwrap_or(&plan.puts);
+        if let Some(request) = may_remove {
+            let announcements = self.values.announce_removals(stored, &command_label(self.actor, self.id.0));
+            if !announcements.is_empty() {
+                return self.write_first(announcements, self.time, request);
+            }
+        }
+        if holds_nodes_lock {
+            plan.redefined = self.values.cancel_removals(stored.iter().chain(&plan.unchanged));
+        }
         if !self.expects_late_writes {
             plan.unchanged.clear();
         }
         self.prepare(plan).map(Plan::Write)
+    }
+
+    /// Returns the step that writes puts, and then plans a request again.
+    fn write_first(&self, puts: Vec<Put>, time: LogicalTime, request: Request) -> Result<Plan, Refusal> {
+        let batches = self.values.cut(puts, WriteOptions { time, ..WriteOptions::default() });
+        Ok(Plan::Prepare(batches.map_err(|error| refuse_write(&error))?, Subject::Request(request)))
     }
 
     /// Plans a plain write, which needs no review.
@@ -172,7 +191,7 @@ impl Planner {
     /// Returns what must be written before a request, and its logical time: the next step of the migration to document
     /// format 2, or until then the group lists that members of release 0.3 have not merged.
     fn migration_before(&self, request: &Request) -> Option<(Vec<Put>, LogicalTime)> {
-        if self.values.is_migrated() || request.served_by() != ServedBy::Command(ReadBarrier::Locked(Lock::Nodes)) {
+        if self.values.is_migrated() {
             return None;
         }
         // A single member keeps format 1 for as long as it can, so that it can still be joined by release 0.3.
@@ -187,7 +206,7 @@ impl Planner {
 
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
     fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
-        let PlannedWrite { puts, stored_as, unchanged, message, mut notes, wait, output, .. } = plan;
+        let PlannedWrite { puts, stored_as, redefined, unchanged, message, mut notes, wait, output, .. } = plan;
         let differs = |put: &Put| self.values.get(&put.entity, &put.attribute) != put.value.as_deref();
         // The rename of a member changes the roster, even if no value mentions it.
         let changed = Some(stored_as.is_some() || puts.iter().any(differs));
@@ -196,6 +215,7 @@ impl Planner {
         let undo = change.as_ref().and_then(|change| undo_of(&puts, change, &mut notes));
         let audited = (!puts.is_empty()).then(|| self.audited(&puts, undo));
         let mut puts = stored_as.unwrap_or(puts);
+        puts.splice(..0, redefined);
         keep_newest_records(&mut puts, |node| self.record(node));
         let options = if self.has_format_2 {
             let rewrites = !unchanged.is_empty();

@@ -46,6 +46,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) puts: Vec<Put>,
     /// What is stored instead, if `puts` only shows the effect: a rename is one put, but moves all values to a new name.
     pub(crate) stored_as: Option<Vec<Put>>,
+    /// The present values of the nodes and groups that it writes to, if an interrupted removal of those may still arrive.
+    pub(crate) redefined: Vec<Put>,
     /// The requested values that are set already.
     pub(crate) unchanged: Vec<Put>,
     /// Internal values that are written with it. They need no right, and are no change to report.

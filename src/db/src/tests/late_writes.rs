@@ -68,6 +68,30 @@ fn a_late_definition_adds_nothing_to_a_later_one() {
 }
 
 #[test]
+fn a_late_removal_spares_a_node_that_was_written_after_its_announcement() {
+    let n1 = node("n1");
+    let mut before = vec![put(&n1, PRESENT, "1"), put(&n1, "id.serial", "kept")];
+    let removal = [delete(&n1, PRESENT), delete(&n1, "id.serial")];
+    let mut documents = Documents::new();
+    write_at(&mut documents, &before, actor(1), 10);
+    let announcement = documents.values().announce_removals(&removal, "first");
+    write_at(&mut documents, &announcement, actor(1), 11);
+    before.extend(announcement);
+    let announced = documents.values();
+    assert_eq!(announced.announce_removals(&removal, "first"), []);
+    assert_eq!(announced.announce_removals(&removal, "second").len(), 1);
+    assert_eq!(announced.cancel_removals(removal.iter()), []);
+
+    let write = vec![put(&n1, "custom.a", "later")];
+    assert!(healed(&before, &removal, &[&write]).iter().all(|values| values.nodes().count() == 0));
+    let protected = [announced.cancel_removals(write.iter()), write].concat();
+    for values in healed(&before, &removal, &[&protected]) {
+        assert_eq!((values.get(&n1, "id.serial"), values.get(&n1, "custom.a")), (Some("kept"), Some("later")));
+        assert!(!values.is_removal_announced(&n1));
+    }
+}
+
+#[test]
 fn a_command_that_is_dated_back_still_replaces_what_it_has_read() {
     let (mut documents, n1) = (Documents::new(), node("n1"));
     write_at(&mut documents, &[put(&n1, PRESENT, "1"), put(&n1, "custom.a", "read")], actor(1), 100);

@@ -165,7 +165,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         key,
         ..Reading::default()
     };
-    let import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
+    let mut import = Import { format: ImportFormat::As(Box::new(reading)), document, dry_run: args.dry_run };
     // If it cannot be read, the daemon refuses it, too, and says why.
     let (mut told, mut gone, mut renames) = (Vec::new(), Vec::new(), Vec::new());
     if let Ok(inventory) = collective_inventory::read(&import) {
@@ -192,6 +192,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     }
     if !args.dry_run {
         renames::apply(cx, &renames)?;
+    } else if let ImportFormat::As(reading) = &mut import.format {
+        reading.stored_names = renames.iter().map(|rename| (rename.to.clone(), rename.from.clone())).collect();
     }
     let request = Arc::new(Request::Import(import));
     if !args.yes {

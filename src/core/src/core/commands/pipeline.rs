@@ -332,7 +332,7 @@ impl Core {
                     core.cx.reply(id, response);
                     return Ok(None);
                 }
-                Plan::Migrate(batches, subject) => (batches, Then::PlanAgain(subject)),
+                Plan::Prepare(batches, subject) => (batches, Then::PlanAgain(subject)),
                 Plan::CreateKey(subject) => {
                     let puts = core.data.make_key(&core.cx, &core.peers)?;
                     let options = WriteOptions {

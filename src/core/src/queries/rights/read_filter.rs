@@ -1,4 +1,5 @@
-//! Filters responses for users who are not administrators: the history, the audit log, running actions and shared scripts.
+//! Filters responses for users who are not administrators: the history, the audit log, reservations, running actions,
+//! discovered machines and shared scripts.
 //!
 //! `needs` authorizes what a request names. This filter removes whatever else the response contains, for example nodes
 //! that matched the noderange only in the past, or an earlier node of the same name.
@@ -35,8 +36,10 @@ impl CoreView<'_> {
             Request::Actions
             | Request::AttributesAt { target: Target::Nodes(_), .. }
             | Request::Changing { .. }
+            | Request::Discover
             | Request::History { .. }
             | Request::Log { .. }
+            | Request::Machines { .. }
             | Request::Tokens
             | Request::PlanUndo { .. } => Some(ReadFilter {
                 person: person.clone(),
@@ -112,7 +115,12 @@ impl ReadFilter {
             (Request::Log { nodes: Some(range), .. }, Response::Log(log)) => {
                 visible.trim_log(log, self.has_only_visible_groups(&visible, range));
             }
-            (_, Response::Machines(found)) => visible.trim_running(found),
+            // A user without any right gets the public view of the status socket.
+            (Request::Machines { .. }, _) if held.giving(&Right::Look).next().is_none() => {}
+            (_, Response::Machines(found)) => visible.trim_reservations(found),
+            (_, Response::Discovered(found)) => {
+                found.machines.retain(|machine| machine.node.as_ref().is_none_or(|node| visible.has(node.as_str())));
+            }
             _ => {}
         }
         Ok(())
@@ -208,12 +216,16 @@ impl Visible {
         }
     }
 
-    fn trim_running(&self, machines: &mut Machines) {
-        machines.summary.reserved.retain_mut(|running| {
-            let mut nodes = names_in(&running.folded);
+    /// Keeps the reservations and running actions of visible nodes.
+    fn trim_reservations(&self, machines: &mut Machines) {
+        for machine in machines.nodes.iter_mut().filter(|machine| !self.has(machine.node.as_str())) {
+            machine.reserved.clear();
+        }
+        machines.summary.reserved.retain_mut(|reserved| {
+            let mut nodes = names_in(&reserved.folded);
             nodes.retain(|node| self.has(node));
-            running.nodes = nodes.len();
-            running.folded = noderange::fold(nodes.iter().map(String::as_str));
+            reserved.nodes = nodes.len();
+            reserved.folded = noderange::fold(nodes.iter().map(String::as_str));
             !nodes.is_empty()
         });
     }

@@ -75,9 +75,6 @@ pub(super) fn report(renames: &[Rename], done: &mut Done) {
     if renames.is_empty() {
         return;
     }
-    // A dry run has compared the file with the old names.
-    let created: BTreeSet<_> = renames.iter().map(|rename| format!("node {}: created", rename.to)).collect();
-    done.changes.retain(|line| !created.contains(line));
     done.changes.extend(renames.iter().map(|Rename { from, to, .. }| format!("node {from}: renamed to {to}")));
     done.changed = Some(true);
     let renamed =
