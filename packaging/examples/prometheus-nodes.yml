@@ -9,6 +9,7 @@ scrape_configs:
     http_sd_configs:
       - url: https://mgt1:7464/v1/prometheus/targets?port=9100
         authorization:
+          type: Bearer
           credentials_file: collective.token
         tls_config:
           ca_file: collective.pem
