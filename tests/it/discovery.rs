@@ -196,7 +196,9 @@ fn a_user_with_rights_for_one_rack_adopts_only_into_it() {
     };
     let denied = ask("attrib n2 info.note=x").code;
     assert_ne!(denied, 0);
-    for line in [&format!("discover adopt {}", mac(2)), &format!("discover saw {}", mac(3)), "discover clear"] {
+    // A machine that matches a node of another rack is not listed.
+    ask(&format!("discover adopt {}", mac(2))).refused(105);
+    for line in [&format!("discover adopt {} --as n2", mac(1)), &format!("discover saw {}", mac(3)), "discover clear"] {
         ask(line).refused(denied);
     }
     ask(&format!("discover adopt {}", mac(1))).good();

@@ -28,7 +28,7 @@ fn actions_consoles_and_the_audit_log_reach_another_segment() {
     assert_eq!(output.lines().count(), 50_001);
     let log = sites[0].json(&["log", "n1"]);
     assert!(log.to_string().contains("who") && log["silent"].as_array().is_none_or(Vec::is_empty), "{log}");
-    assert_eq!(sites[0].json(&["@mgt3", "status"])["me"], "mgt3");
+    assert_eq!(sites[0].json(&["@mgt3", "status"])["self"], "mgt3");
 
     let mut visitor = Visitor::enter(&sites[0], &["n1"]);
     visitor.sees("mgt3 is connected");

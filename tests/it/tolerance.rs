@@ -123,7 +123,7 @@ fn a_simulation_says_what_users_lose_with_the_votes_that_there_are() {
 fn the_man_page_of_bmc_has_all_that_its_help_names() {
     let pages = tempfile::tempdir().expect("a directory");
     run(clean(COLLECTIVE).args(["gen", "man"]).arg(pages.path())).good();
-    let page = std::fs::read_to_string(pages.path().join("bmc.1")).expect("a page");
+    let page = std::fs::read_to_string(pages.path().join("bmc.1")).expect("a page").replace("\\-", "-");
     let help = run(clean(env!("CARGO_BIN_EXE_bmc")).arg("--help")).good();
     let commands = help.lines().filter_map(|line| Some(&line[line.find("bmc ")?..]));
     for words in commands.chain(help.split([' ', ',', '.']).filter(|word| word.starts_with("BMC_"))) {

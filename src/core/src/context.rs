@@ -92,6 +92,8 @@ pub(crate) struct Changed {
     /// Whether everything must be checked: the roster, a group or this member's standing changed.
     pub(crate) all: bool,
     pub(crate) nodes: BTreeSet<NodeName>,
+    /// Names whose node was removed or renamed.
+    pub(crate) vacated: BTreeSet<NodeName>,
     /// Nodes with a new manager's record, which is mostly what this member expects.
     pub(crate) records: BTreeSet<NodeName>,
     /// The IDs of nodes that their holders have released at this member's voter.

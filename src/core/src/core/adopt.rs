@@ -75,7 +75,7 @@ impl Core {
     fn forget_removed(&mut self) {
         let reached = self.cx.links.keys().chain(self.cx.relays.keys());
         let gone: Vec<_> = reached.copied().filter(|id| self.cx.roster.member(*id).is_none()).collect();
-        gone.into_iter().for_each(|id| self.lose_calls(id, false));
+        gone.into_iter().for_each(|id| self.lose_calls(id));
         let roster = &self.cx.roster;
         let is_unknown = |id: MemberId, link: &Link| {
             roster.member(id).is_none_or(|member| !member.fingerprints.contains(&link.fingerprint))
@@ -85,7 +85,7 @@ impl Core {
         for id in gone {
             self.cx.links.remove(&id);
             self.data.comparisons.with.remove(&id);
-            self.lose_calls(id, false);
+            self.lose_calls(id);
         }
         let roster = &self.cx.roster;
         self.peers.facts.retain(|id, _| roster.member(*id).is_some());

@@ -79,7 +79,7 @@ impl Core {
             Message::LockQueue(queue) => self.leases.on_lock_queue(&self.cx, from, &queue),
             Message::Relay(message) => match relay::on_message(&mut self.cx, from, message) {
                 Some(Relayed::Frame(origin, frame)) => return self.on_message(origin, frame.into()),
-                Some(Relayed::Lost(member)) => self.lose_calls(member, self.was_stopped(member)),
+                Some(Relayed::Lost(member)) => self.lose_calls(member),
                 None => {}
             },
             Message::Epoch(message) => {
@@ -118,16 +118,13 @@ impl Core {
     }
 
     /// Ends the calls to a member from which no response can arrive.
-    pub(super) fn lose_calls(&mut self, member: MemberId, was_stopped: bool) {
+    pub(super) fn lose_calls(&mut self, member: MemberId) {
+        let was_stopped = self.peers.state_of(member) == Some(Liveness::Left);
         self.actions.lose_calls(&mut self.cx, member, was_stopped);
         self.questions.lose_calls(&mut self.cx, member);
         for behind in relay::on_link_down(&mut self.cx, member) {
-            self.lose_calls(behind, false);
+            self.lose_calls(behind);
         }
-    }
-
-    fn was_stopped(&self, member: MemberId) -> bool {
-        self.peers.state_of(member) == Some(Liveness::Left)
     }
 
     pub(crate) fn on_link_up(&mut self, peer: Fingerprint, address: SocketAddr, hello: Hello) {
@@ -186,7 +183,7 @@ impl Core {
         self.cx.links.remove(&id);
         self.data.comparisons.with.remove(&id);
         self.cx.trouble.insert(id, reason);
-        self.lose_calls(id, self.was_stopped(id));
+        self.lose_calls(id);
         self.peers.swim.link_down(id, self.cx.now.boot);
     }
 

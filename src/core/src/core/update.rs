@@ -24,6 +24,7 @@ const FORGOTTEN_MAX: u64 = 1 << 16;
 impl Core {
     /// Derives everything that follows from the state, in a fixed order: a later step may rely on an earlier one.
     pub(crate) fn update(&mut self) {
+        self.actions.note_vacated(&std::mem::take(&mut self.cx.changed.vacated));
         if self.cx.removed.is_none() {
             self.peers.probe(&mut self.cx);
             self.heed_later_run();

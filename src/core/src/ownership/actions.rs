@@ -93,6 +93,8 @@ struct Batch {
     undispatched: std::vec::IntoIter<NodeName>,
     /// Nodes without a result yet.
     open: BTreeSet<NodeName>,
+    /// Those whose name was given up since the request. It may stand for another machine by now.
+    vacated: BTreeSet<NodeName>,
     strays: Unrouted,
     results: ActionResults,
     until: Instant,
@@ -193,6 +195,13 @@ impl Actions {
         Refusal::new(ErrorCode::TryAgain, "the action was not started because the client disconnected", "")
     }
 
+    /// Notes the names that were given up, so that no action starts on the next node with such a name.
+    pub(crate) fn note_vacated(&mut self, names: &BTreeSet<NodeName>) {
+        if !names.is_empty() {
+            self.batches.values_mut().for_each(|batch| batch.vacated.extend(batch.open.intersection(names).cloned()));
+        }
+    }
+
     /// Ends the actions of a batch, here and on other members. Their results no longer matter.
     fn end_actions(&mut self, cx: &mut Context, key: u64) {
         for id in self.jobs_of(key) {
@@ -236,6 +245,7 @@ impl Actions {
             permission: Permission::Unneeded,
             undispatched: Default::default(),
             open: order.nodes.into_iter().collect(),
+            vacated: BTreeSet::new(),
             strays: Unrouted::default(),
             results: ActionResults::default(),
             until: cx.now.boot + order.within,

@@ -169,7 +169,8 @@ impl Api {
         }
         caller.log(&request);
         let limited = match caller.known_person() {
-            _ if request.is_read_only() => None,
+            // Anybody may send these, but reservations are filtered by the user's rights.
+            _ if request.is_read_only() && !matches!(request, Request::Machines { .. }) => None,
             // Each keystroke on a console is a request, and must not wait for the list of rights.
             Some(person) if request.follows_action() => Some(person),
             _ => match self.limits_of(caller).await {

@@ -205,7 +205,7 @@ impl Caller {
     pub(super) async fn asker(&self, request: &Request, limited: Option<Arc<Person>>) -> RequestOrigin {
         let peer = self.process.peer;
         let user = match (self.token_user().or_else(|| self.person.clone()), peer.uid) {
-            _ if request.is_read_only() => return RequestOrigin { peer, requester: None },
+            _ if request.is_read_only() && limited.is_none() => return RequestOrigin { peer, requester: None },
             (Some(user), _) => user,
             (None, Some(uid)) => self.process.user.get_or_init(|| name_of(uid, peer.pid)).await.clone(),
             (None, None) => return RequestOrigin { peer, requester: None },

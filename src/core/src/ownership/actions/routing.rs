@@ -14,6 +14,7 @@ use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
+use super::starting::vacated;
 use super::{ActionInputs, Actions, Batch, Lane, Receipt, SEE_HOW_FAR};
 use crate::calls::encoding::{ActionRequest, Task};
 use crate::calls::{self, Arrived, Asker, Call, chunks};
@@ -75,6 +76,10 @@ impl Actions {
     fn dispatch(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64, nodes: Vec<NodeName>) {
         let mut by_manager: BTreeMap<MemberId, Vec<NodeName>> = BTreeMap::new();
         for node in nodes {
+            if self.batches.get(&key).is_some_and(|batch| batch.vacated.contains(&node)) {
+                self.close(key, ActionResult::not_run(node.clone(), None, vacated(&node)));
+                continue;
+            }
             let manager =
                 if parts.ownership.is_about_to_act(&node) { Some(cx.me) } else { parts.manager_of(cx, &node) };
             match manager {
@@ -164,12 +169,15 @@ impl Actions {
 
     /// Answers a manager that is about to begin on some nodes of a call: with no result if it may.
     pub(crate) fn on_may_begin(&mut self, cx: &mut Context, from: MemberId, id: u64, call: u64, nodes: Vec<NodeName>) {
+        // After an objection, the manager returns all nodes, and they are dispatched again.
+        let has_vacated =
+            |key| self.batches.get(key).is_some_and(|batch| nodes.iter().any(|node| batch.vacated.contains(node)));
         let results = match self.elsewhere.purpose_mut(call, from) {
-            Some(RemoteBatch { permitted, .. }) => {
+            Some(RemoteBatch { batch, permitted, .. }) if !has_vacated(&*batch) => {
                 permitted.iter_mut().for_each(|permitted| permitted.extend(nodes.iter().cloned()));
                 Vec::new()
             }
-            None => vec![ActionResult::not_run(cx.name_of(cx.me).as_node(), None, Self::nobody_waits())],
+            _ => vec![ActionResult::not_run(cx.name_of(cx.me).as_node(), None, Self::nobody_waits())],
         };
         self.unsent.answer(cx, from, id, results);
     }

@@ -125,6 +125,7 @@ impl Actions {
                 Permission::Given(nodes) => nodes.contains(&node),
             };
             let hindrance = match until {
+                _ if batch.vacated.contains(&node) => Some(vacated(&node)),
                 _ if is_early => None,
                 None => Some(not_managed(cx, &node)),
                 Some(_) => self.hindrance(cx, parts.data, key, &node),
@@ -234,4 +235,10 @@ fn not_managed(cx: &Context, node: &NodeName) -> Refusal {
         _ => format!("this member does not manage {node}"),
     };
     Refusal::new(ErrorCode::TryAgain, message, format!("to see why: collective managers {node} --why"))
+}
+
+/// Returns the result of a node whose name was given up.
+pub(super) fn vacated(node: &NodeName) -> Refusal {
+    let message = format!("{node} was removed or renamed before the action started");
+    Refusal::new(ErrorCode::NotFound, message, format!("collective attrib history {node}"))
 }
