@@ -3,7 +3,8 @@
 //! `cargo bench --bench peers` prints a table with the ratio of each pair of results; `-- 10000` measures with that
 //! many nodes. Without etcd (`apt install etcd-server`) the table has one column.
 //!
-//! With `TLS=1` the clients of both systems use TLS. Those of Collective also present an API token.
+//! With `TLS=1` only reads and writes are measured, and the clients of both systems use TLS. Those of
+//! Collective also present an API token.
 //!
 //! With `BEFORE=DIRECTORY` the baseline is the `collectived` in that directory. The benchmark then fails if a write
 //! takes 25% more CPU time than the baseline.
@@ -71,9 +72,11 @@ async fn compare() -> anyhow::Result<()> {
     }
     let mut etcd = etcd::Etcd::start().await?;
     let (mut our_figures, mut their_figures) = in_turn(&mut ours, etcd.as_mut(), nodes).await?;
-    our_figures.extend(measure(ours, nodes).await?);
-    if let Some(etcd) = etcd {
-        their_figures.extend(measure(etcd, nodes).await?);
+    if !fleet::uses_tls() {
+        our_figures.extend(measure(ours, nodes).await?);
+        if let Some(etcd) = etcd {
+            their_figures.extend(measure(etcd, nodes).await?);
+        }
     }
     print(&our_figures, "etcd", &their_figures);
     Ok(())

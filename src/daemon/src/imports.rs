@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Import, Refusal, Request};
+use collective_api::{ErrorCode, Import, Refusal, Request, WARNING_PREFIX};
 use collective_core::core::Stored;
-use collective_inventory::{Inventory, InventoryError, InventoryProblem, Replace};
+use collective_inventory::{Inventory, InventoryError, InventoryProblem, Rename, Replace};
 use collective_nodes::attributes::Owner;
 use collective_nodes::secrets::passwords::{self, Salt};
 
@@ -29,6 +29,15 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
     inventory.find_groups(&stored.values);
     inventory.leave_visible(&stored.values);
     inventory.note_doubles(&stored.values);
+    let moved = inventory.moved_identities(&stored.values);
+    if let Some(Rename { from, to, key }) = moved.first() {
+        let others =
+            if moved.len() > 1 { format!(" (and {} more nodes likewise)", moved.len() - 1) } else { String::new() };
+        inventory.warnings.push(format!(
+            "{WARNING_PREFIX}{to} gets the {key} of {from}{others}, but keeps its own BMC address and secrets; if the \
+             machines were renumbered, use `collective node rename` first"
+        ));
+    }
     if inventory.replace == Replace::Nothing {
         inventory.note_differences(&stored.values);
     }

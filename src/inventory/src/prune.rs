@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use collective_nodes::attributes::{GROUPS, Owner, Source};
-use collective_nodes::schema;
+use collective_nodes::{identity, schema};
 use collective_types::name::AttributeName;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +26,13 @@ impl Scope {
     }
 }
 
+/// Returns whether adoption stores an attribute. A delivery list has these for some machines at most.
+fn is_discovered(name: &str) -> bool {
+    const OTHERS: [&str; 3] =
+        ["hardwaremanagement.manager", "hardwaremanagement.method", "pubkeys.tls_hardwaremanager"];
+    name.starts_with("id.") || name.ends_with(".hwaddr") || OTHERS.contains(&name)
+}
+
 impl Inventory {
     /// With [`Self::regroup`], removes the memberships and clears the own values within the scope that the inventory does
     /// not give to its nodes and groups. Secrets stay, because files often omit them.
@@ -44,7 +51,9 @@ impl Inventory {
         let mut cleared = Vec::new();
         for owner in self.nodes.keys().cloned().map(Owner::Node).chain(groups).filter(|owner| owner.exists(source)) {
             let own = owner.all_own(source).map(|(name, _)| name);
-            let left = own.filter(|name| is_covered(name) && self.value_of(&owner, name).is_none());
+            let is_adopted = owner.own(source, identity::ADOPTED).is_some();
+            let covered = own.filter(|name| is_covered(name) && !(is_adopted && is_discovered(name)));
+            let left = covered.filter(|name| self.value_of(&owner, name).is_none());
             let names: Vec<_> = left.filter_map(|name| AttributeName::new(name).ok()).collect();
             if !names.is_empty() {
                 cleared.push((owner.clone(), names));

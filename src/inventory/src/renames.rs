@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use collective_nodes::attributes::Owner;
+use collective_nodes::attributes::{Owner, Source};
 use collective_nodes::identity::{self, IdentityIndex, Key, Match};
 use collective_types::name::NodeName;
 
@@ -51,6 +51,25 @@ impl Inventory {
     /// Returns whether any machine in it can be recognized.
     pub fn has_identities(&self) -> bool {
         self.scope.attributes.iter().any(|name| identity::is_identifying(name))
+    }
+
+    /// Returns the stored nodes that the inventory gives the identity of another stored node, as when its rows have shifted.
+    pub fn moved_identities(&self, source: &impl Source) -> Vec<Rename> {
+        if !self.has_identities() {
+            return Vec::new();
+        }
+        let mut changed = Vec::new();
+        for node in self.nodes.keys().filter(|node| source.node_exists(node)) {
+            let own = identity::keys_of(Owner::Node(node.clone()).all_own(source));
+            changed.extend(self.hardware_keys(node).into_iter().find(|key| !own.contains(key)).map(|key| (node, key)));
+        }
+        // The index is expensive, and most imports change no identity.
+        let index = if changed.is_empty() { IdentityIndex::default() } else { IdentityIndex::of(source) };
+        let moved = changed.into_iter().filter_map(|(to, key)| match index.holders(&key) {
+            [from] if from != to => Some(Rename { from: from.clone(), to: to.clone(), key }),
+            _ => None,
+        });
+        moved.collect()
     }
 
     /// Returns the new nodes that are stored nodes which the inventory no longer lists.

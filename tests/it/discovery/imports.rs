@@ -1,6 +1,6 @@
 //! Tests of repeated imports: renames by identity, `--prune` and `--check`.
 
-use super::{start, words};
+use super::{UUID, mac, saw, start, words};
 
 #[test]
 fn a_known_machine_under_a_new_name_is_offered_as_a_rename() {
@@ -39,6 +39,26 @@ fn prune_removes_only_the_memberships_and_values_that_left_the_file() {
 }
 
 #[test]
+fn shifted_rows_are_reported() {
+    let site = start();
+    site.import("list.csv", b"name,serial\nn1,AB12CD1\nn2,AB12CD2\n", &[]).good();
+    let shifted = site.import("list.csv", b"name,serial\nn2,AB12CD1\nn3,AB12CD2\n", &["--dry-run"]);
+    assert!(shifted.stderr.contains("warning: n2 gets the serial number AB12CD1 of n1"), "{shifted:?}");
+}
+
+#[test]
+fn prune_keeps_what_adoption_stored() {
+    let site = start();
+    let file = format!("name,groups,mac,uuid\nn1,web,{},\nn2,web,{},\n", mac(1), mac(2));
+    site.import("list.csv", file.as_bytes(), &[]).good();
+    saw(&site, 1, &format!("--uuid {UUID}"));
+    site.ok(&words("discover adopt"));
+    site.ok(&words(&format!("attrib n2 id.uuid={}", UUID.replace('4', "5"))));
+    site.import("list.csv", file.as_bytes(), &["--prune"]).good();
+    assert_eq!((site.attribute("n1", "id.uuid").as_deref(), site.attribute("n2", "id.uuid")), (Some(UUID), None));
+}
+
+#[test]
 fn prune_keeps_a_reserved_node_without_anyway() {
     let site = start();
     site.import("list.csv", b"name,groups\nn1,web\nn2,web\nn3,web\n", &[]).good();
@@ -61,6 +81,8 @@ fn check_prints_the_differences_and_changes_nothing() {
     site.import("list.csv", file, &["--check"]).good();
     let extra = site.import("list.csv", file, &["--check", "--prune"]);
     assert!(extra.code == 1 && extra.stdout.contains("n2: removed"), "{extra:?}");
+
+    site.import("list.csv", b"name,groups,ip\nn1,web,999.1.1.1\n", &["--check"]).refused(65);
 
     site.ok(&words("attrib n1 location.rack=r9"));
     let changed = site.import("list.csv", file, &["--check"]);

@@ -73,6 +73,8 @@ fn the_fence_agent_succeeds_only_if_one_node_is_confirmed_off() {
     cluster.sites[0].ok(&words("reserve n1 --for 1h repair"));
     for (options, expected) in [
         ("action=monitor", 0),
+        ("action=validate-all power_timeout=20s", 0),
+        ("action=validate-all power_timeout=soon", 1),
         ("action=status plug=n1", 0),
         ("action=off plug=n1", 0),
         ("action=status plug=n1", 2),

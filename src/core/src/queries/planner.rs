@@ -206,10 +206,12 @@ impl Planner {
 
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
     fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
-        let PlannedWrite { puts, stored_as, redefined, unchanged, message, mut notes, wait, output, .. } = plan;
+        let PlannedWrite {
+            puts, stored_as, redefined, unchanged, message, mut notes, wait, output, is_precaution, ..
+        } = plan;
         let differs = |put: &Put| self.values.get(&put.entity, &put.attribute) != put.value.as_deref();
         // The rename of a member changes the roster, even if no value mentions it.
-        let changed = Some(stored_as.is_some() || puts.iter().any(differs));
+        let changed = Some(!is_precaution && (stored_as.is_some() || puts.iter().any(differs)));
         let request = self.requester.as_ref().and_then(|by| by.request);
         let change = if puts.is_empty() { None } else { request.map(|request| command_label(self.actor, request)) };
         let undo = change.as_ref().and_then(|change| undo_of(&puts, change, &mut notes));

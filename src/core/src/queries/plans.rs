@@ -58,6 +58,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) output: Option<Box<Response>>,
     pub(crate) wait: Wait,
     pub(crate) dry_run: bool,
+    /// Whether it only overrules writes that may still arrive, and so is no change to report.
+    pub(crate) is_precaution: bool,
     /// Whether it brings back what was there before.
     pub(crate) is_undo: bool,
 }

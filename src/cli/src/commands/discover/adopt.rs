@@ -52,6 +52,11 @@ pub(super) struct AdoptArgs {
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Failure> {
     let found = super::discovered(cx)?.machines;
     let machines: Vec<Adoption> = if args.addresses.is_empty() {
+        let skipped = found.iter().filter(|machine| machine.problem.is_some()).filter_map(|it| it.node.as_ref());
+        let skipped = fold(&skipped.map(ToString::to_string).collect());
+        if !skipped.is_empty() {
+            cx.note(&format!("! skipped the machines that match {skipped}; `collective discover` shows why"))?;
+        }
         found.iter().filter_map(DiscoveredMachine::pending_adoption).collect()
     } else {
         args.addresses.iter().map(|address| select(&found, address, args.node.as_deref())).collect::<Result<_, _>>()?

@@ -186,7 +186,7 @@ impl<'a> Stored<'a> {
                 kept.extend(old.map(|old| format!("kept {attribute}={old}: the BMC reported no value")));
                 continue;
             };
-            if old.is_some_and(|old| old == new || fact == "uuid" && old.eq_ignore_ascii_case(new)) {
+            if old.is_some_and(|old| old.eq_ignore_ascii_case(new)) {
                 continue;
             }
             if can_be_stored(attribute, new) {

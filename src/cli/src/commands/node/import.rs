@@ -77,12 +77,12 @@ pub(crate) struct ImportArgs {
     #[arg(long, requires = "prune")]
     anyway: bool,
     /// Reject the whole file if any entry is invalid, instead of skipping that entry
-    #[arg(long)]
+    #[arg(long, default_value_if("check", "true", "true"))]
     strict: bool,
     /// Show what would change without changing anything
     #[arg(long, default_value_if("check", "true", "true"))]
     dry_run: bool,
-    /// Like --dry-run, but exit with 1 if the database differs from the file
+    /// Like --dry-run --strict, but exit with 1 if the database differs from the file
     #[arg(long)]
     check: bool,
     /// File with the password of a Confluent dump [default: prompt if needed]

@@ -12,6 +12,7 @@ use collective_types::name::{AttributeName, MemberName, NodeName};
 
 use super::names::refuse_shared_name;
 use super::{PlannedWrite, parse_all};
+use crate::queries::boot::put;
 use crate::queries::discovery::{AdoptedValues, KnownMachines};
 use crate::queries::lookups::fold;
 use crate::queries::planner::Planner;
@@ -65,7 +66,10 @@ impl Planner {
             }
         }
         let verb = if dry_run { "would be adopted" } else { "adopted" };
-        self.plan_of(draft.changes(), format!("{} {verb}", count(nodes.len(), "node")))
+        let plan = self.plan_of(draft.changes(), format!("{} {verb}", count(nodes.len(), "node")))?;
+        let changed = nodes.iter().filter(|(_, values)| !values.is_empty());
+        let marks = changed.map(|(node, _)| put(node, identity::ADOPTED, Some("1")));
+        Ok(PlannedWrite { bookkeeping: marks.collect(), ..plan })
     }
 
     pub(super) fn plan_claim(&self, node: &NodeName, assignments: &[String]) -> Result<PlannedWrite, Refusal> {

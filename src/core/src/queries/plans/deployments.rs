@@ -233,7 +233,10 @@ impl Deployer<'_> {
                 }
             }
         }
-        plan(puts, format!("{} cancelled", count(cancelled, "deployment")))
+        PlannedWrite {
+            is_precaution: cancelled == 0,
+            ..plan(puts, format!("{} cancelled", count(cancelled, "deployment")))
+        }
     }
 
     fn start(
