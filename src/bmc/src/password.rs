@@ -195,7 +195,7 @@ fn generate(limits: LengthLimits) -> Result<String, BmcError> {
     let length = LENGTH.max(limits.min.unwrap_or(0)).min(max);
     if !(LENGTH_MIN..=LENGTH_MAX).contains(&length) {
         let range = format!("{LENGTH_MIN} to {LENGTH_MAX}");
-        return Err(BmcError::Refused(format!("the BMC asks for a password of {length} characters, not {range}")));
+        return Err(BmcError::Refused(format!("the BMC requires a password of {length} characters, not {range}")));
     }
     let alphabet = CLASSES.concat().into_bytes();
     loop {

@@ -257,7 +257,7 @@ impl<'a, 'io> Context<'a, 'io> {
             self.session = Some(Session { runtime, client });
         }
         let Some(Session { runtime, client }) = &mut self.session else {
-            return Err(refuse(ErrorCode::Internal, "no connection after connecting", ""));
+            return Err(refuse(ErrorCode::Internal, "the connection to the daemon was not initialized", ""));
         };
         match runtime.block_on(client.request(request, limit)) {
             Ok(Response::Error(Refused { error })) => Err(Failure::Refused(error)),

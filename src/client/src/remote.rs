@@ -164,7 +164,8 @@ impl Client {
     ) -> Result<Response, ClientError> {
         let mut attempts = remote.0.hosts.len();
         if attempts > 1 && request.changes_its_member() {
-            let message = format!("`{}` changes the member that receives it", request.kind());
+            let message =
+                format!("`{}` applies to one specific member, so it cannot fail over between hosts", request.kind());
             return Ok(Refusal::new(ErrorCode::Usage, message, "name only that member with --host").into());
         }
         loop {

@@ -55,7 +55,7 @@ pub fn initialise(config: &Config) -> anyhow::Result<(MemberName, bool)> {
     // Root may do this for the user that runs the daemon.
     let home = Box::new(StateDir::open_for_owner(&config.state_dir)?);
     let state = State::open_in(home, config, &Host::default())?;
-    let roster = state.kept.roster.as_ref().context("a roster was just made")?;
+    let roster = state.kept.roster.as_ref().context("the member list is missing after initialization")?;
     let name = state.kept.me.and_then(|me| roster.member(me)).map(|member| member.name.clone());
     Ok((name.unwrap_or(config.member_name()?), fresh))
 }

@@ -84,7 +84,7 @@ fn activate(session: &mut Session) -> Result<usize, BmcError> {
             return Ok(size.saturating_sub(HEAD_BYTES).clamp(TEXT_BYTES.0, TEXT_BYTES.1));
         }
         IN_USE => "somebody else has the console, and the BMC does not end that",
-        0x81 => "the BMC's console is switched off",
+        0x81 => "Serial over LAN (SOL) is disabled on the BMC",
         0x82 => "the BMC has no console left",
         0xc1 => "the BMC has no console",
         0xd4 => "the user may not use the console",
@@ -166,7 +166,7 @@ fn why_dropped(typed: &Typed, state: u8) -> Option<&'static str> {
     } else if state & MACHINE_OFF != 0 {
         Some("the machine is off")
     } else {
-        (typed.refusals > TRIES_MAX).then_some("the machine does not take what is typed")
+        (typed.refusals > TRIES_MAX).then_some("the node does not accept console input")
     }
 }
 

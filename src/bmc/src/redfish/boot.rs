@@ -46,7 +46,7 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError>
     let (document, system) = (document(machine)?, machine.system()?);
     let fields = [&document, &system].into_iter().filter_map(|owner| owner.at("/Boot")?.as_object()).flatten();
     if !fields.into_iter().any(|(name, _)| name.starts_with("BootSourceOverride")) {
-        return Err(BmcError::Refused("the BMC cannot tell this machine what to start from".to_owned()));
+        return Err(BmcError::Refused("the BMC does not support setting the boot device of this node".to_owned()));
     }
     let enabled = match boot {
         Boot { device: Device::Default, .. } => "Disabled",

@@ -168,12 +168,12 @@ fn refused(error: TlsError) -> BmcError {
         TlsError::InvalidMessage(_) => return BmcError::Refused("no TLS is spoken at this port".to_owned()),
         TlsError::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13)
         | TlsError::AlertReceived(AlertDescription::ProtocolVersion) => {
-            "the BMC offers only old encryption, such as TLS 1.1. Renew its firmware"
+            "the BMC supports only obsolete protocol versions, such as TLS 1.1; update its firmware"
         }
         TlsError::PeerIncompatible(_)
         | TlsError::AlertReceived(AlertDescription::HandshakeFailure | AlertDescription::InsufficientSecurity) => {
-            "the BMC offers only old encryption or a rare key. Switch on TLS 1.2 with ECDHE and GCM in it, give it \
-             an RSA, P-256 or P-384 key, renew its firmware"
+            "the BMC offers no supported cipher suite or key type; enable TLS 1.2 with ECDHE and GCM, install \
+             an RSA, P-256 or P-384 key, or update its firmware"
         }
         TlsError::InvalidCertificate(_) => {
             "the BMC cannot prove that it owns its certificate: its key may be too short. Give it a new certificate \

@@ -78,7 +78,10 @@ impl<'a> NodeRequest<'a> {
         };
         let Some(profile) = &settings.profile else { return Response::line(404, "the node has no profile to boot") };
         if profile.kind == ProfileKind::Install && (self.ticket.is_none() || name == BOOT_SCRIPT) {
-            return Response::line(403, "an installer's templates need its ticket, and only /boot starts it");
+            return Response::line(
+                403,
+                "installer templates require a deployment ticket, and the boot script is served only at /boot",
+            );
         }
         match self.render(&node, &settings, name, self.ticket) {
             None => Response::line(404, "the profile has no such template"),

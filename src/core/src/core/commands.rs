@@ -247,7 +247,8 @@ impl Core {
         if dry_run {
             let voters = self.cx.roster.voters().len() - usize::from(self.cx.roster.voters().contains(&member));
             let voters = count(voters, "voter");
-            let mut changes = vec![format!("{name} would be taken off the roster for good; {voters} would stay")];
+            let mut changes =
+                vec![format!("{name} would be permanently removed from the collective; {voters} would stay")];
             if self.parts().is_live(member) && !force {
                 changes.push(format!("{name} is alive, so it needs --force"));
             }

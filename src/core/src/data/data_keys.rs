@@ -168,11 +168,15 @@ impl Data {
         if voters.len() - lacking.len() < majority(voters.len()) {
             let names: Vec<_> = lacking.into_iter().map(|voter| cx.name_of(*voter).to_string()).collect();
             let message = format!(
-                "secrets need a majority of the voters that can open them, and {} cannot: not heard from since this member \
-                 started, or of an older release",
+                "a majority of the voters must be able to decrypt secrets, but these have not responded since this member \
+                 started, or run an older release: {}",
                 names.join(", ")
             );
-            return Err(Refusal::new(ErrorCode::TryAgain, message, "who runs what: collective members -o wide"));
+            return Err(Refusal::new(
+                ErrorCode::TryAgain,
+                message,
+                "list the members and their versions: collective members -o wide",
+            ));
         }
         let mut secret = Zeroizing::new([0; 32]);
         self.keys.random.fill_bytes(&mut secret[..]);

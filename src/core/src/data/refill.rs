@@ -44,7 +44,8 @@ impl Data {
         // If a crash loses this record, the documents are compared once more.
         cx.save(vec![Record::Refilled], Vec::new());
         if !leases.holder.has_old_disk(&cx.roster) {
-            let message = "what the disk had lost is here again; this member's vote counts".to_owned();
+            let message =
+                "the lost data has been restored from other members; this member's vote counts again".to_owned();
             cx.log(EventKind::ResyncDone, About::nothing(), message);
         }
     }

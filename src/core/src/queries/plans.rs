@@ -125,7 +125,7 @@ impl Planner {
             let nodes = boot::keep_deployments(self.boot_data(), &mut plan.puts);
             if !nodes.is_empty() {
                 plan.notes.push(format!(
-                    "! the deployment of {} is not armed again; use: collective deploy",
+                    "! the deployment of {} was not restarted; to start it: collective deploy",
                     some_of(&nodes)
                 ));
             }

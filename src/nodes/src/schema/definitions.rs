@@ -39,7 +39,7 @@ pub const DEFINITIONS: &[Definition] = &[
     one_of("deployment.apiarmed", &["once", "continuous"], "Deployment: whether the node may request an API key, once or continuously"),
     address("deployment.client_ip", "Deployment: IP address from which the node deploys"),
     one_of("deployment.encryptboot", &["tpm2", "tpm2:*", "none"], "Deployment: encryption method for the boot volume"),
-    some_of("deployment.lock", &["autolock", "locked", "unlocked"], "Deployment: whether pending profiles are blocked, now or after the current deployment"),
+    some_of("deployment.lock", &["autolock", "locked", "unlocked"], "Deployment: blocks new deployments, immediately (locked) or after the current one (autolock)"),
     any("deployment.pendingprofile", "Deployment: profile for the next network boot (PXE)"),
     any("deployment.profile", "Deployment: last deployed profile"),
     any("deployment.sealedapikey", "Deployment: the node's API key, sealed to its TPM"),

@@ -118,6 +118,6 @@ fn addresses_that_only_a_card_has_are_in_the_inventory() {
 fn a_machine_with_only_a_boot_order_gets_no_change() {
     let fake = well();
     set(&fake, "/Boot", json!({ "BootOrder": ["0001"] }));
-    assert_eq!(trouble(ask(&fake, "bootdev network")), "the BMC cannot tell this machine what to start from");
+    assert_eq!(trouble(ask(&fake, "bootdev network")), "the BMC does not support setting the boot device of this node");
     assert_eq!(fake.state().got, Vec::<String>::new());
 }

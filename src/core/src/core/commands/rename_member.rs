@@ -49,7 +49,8 @@ impl Core {
             }
             Err(RosterError::NoChange) => Ok(Some(Response::unchanged(format!("{name} already has this name")))),
             Err(error @ RosterError::NameInUse(_)) => {
-                let hint = format!("choose another name, or, if that member is gone for good: collective delete {to}");
+                let hint =
+                    format!("choose another name, or, if that member is permanently lost: collective delete {to}");
                 Err(Refusal::new(ErrorCode::Exists, error.to_string(), hint))
             }
             Err(error) => Err(refuse_change(&change, &error)),

@@ -112,7 +112,7 @@ impl Planner {
         }
         let others = held.iter().filter(|right| !revoked.contains(right));
         let including = others.filter(|other| revoked.iter().any(|right| other.includes(right)));
-        let notes = including.map(|other| format!("{from} keeps `{other}`, which includes it")).collect();
+        let notes = including.map(|other| format!("{from} keeps `{other}`, which includes a revoked right")).collect();
         let message = format!("{from} no longer has {}{place}", listed(&revoked));
         Ok(PlannedWrite { puts, message, notes, ..PlannedWrite::default() })
     }

@@ -81,7 +81,10 @@ pub(super) fn of(status: &Status, deployments: &[Deployment]) -> Vec<Alert> {
     }
     for spot in status.tolerance.iter().flat_map(|tolerance| &tolerance.accepted) {
         let member = text::names(spot.members.iter().map(|member| member.as_str()));
-        alerts.push(Alert::note(format!("Accepted risk: only {member} can manage {}", node_count(spot.nodes)), ""));
+        alerts.push(Alert::note(
+            format!("Accepted risk: no standby manager for {} on {member}", node_count(spot.nodes)),
+            "",
+        ));
     }
     alerts.sort_by_key(|alert| (alert.cause().unwrap_or(CAUSES.len()), alert.tone));
     for alert in &mut alerts {

@@ -58,7 +58,7 @@ pub(super) fn all(status: &Status, has_nodes: bool) -> Markup {
 fn quorum(status: &Status) -> Tile {
     let votes = status.quorum;
     let (tone, detail) = match votes.failure_tolerance {
-        _ if !votes.quorate => (Tone::Critical, format!("Lost: {} needed", votes.needed)),
+        _ if !votes.quorate => (Tone::Critical, format!("Quorum lost: {} votes needed", votes.needed)),
         0 if votes.expected > 1 => (Tone::Warning, format!("{} needed, none to spare", votes.needed)),
         spare => (Tone::Good, format!("{} needed, {spare} to spare", votes.needed)),
     };
