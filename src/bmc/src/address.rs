@@ -19,15 +19,15 @@ impl<'a> Address<'a> {
             let (host, port) = with_port(text);
             return Ok(Self { host, port, method: None, system: None });
         };
-        let wrong = |what: &str| Err(BmcError::Usage(format!("the URL of the BMC {what}")));
+        let wrong = |what: &str| Err(BmcError::Usage(format!("the BMC URL {what}")));
         let rest = rest.split(['?', '#']).next().unwrap_or_default();
         let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
         if rest.contains('@') {
-            return wrong("has a user in it: set bmcuser and bmcpass instead");
+            return wrong("must not contain a user name; set bmcuser and bmcpass instead");
         }
         let (host, port) = with_port(host);
         if host.is_empty() {
-            return wrong("names no host");
+            return wrong("has no host name");
         }
         // Metal3 and Ironic put a vendor and a transport around the protocol: `idrac-virtualmedia+https`.
         let scheme = scheme.to_ascii_lowercase();
@@ -35,7 +35,7 @@ impl<'a> Address<'a> {
         let method = match () {
             () if has("ipmi") => Method::Ipmi,
             () if ["redfish", "virtualmedia", "https", "http", "ilo5"].into_iter().any(has) => Method::Redfish,
-            () => return wrong("begins with none of https://, redfish:// and ipmi://"),
+            () => return wrong("must begin with https://, redfish:// or ipmi://"),
         };
         // The password is never sent without TLS, and the web page's port has none.
         let port = port.filter(|port| *port != 80 || !has("http"));

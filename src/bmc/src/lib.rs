@@ -72,10 +72,15 @@ pub enum BmcError {
     #[error("wrong user or password")]
     Login,
     /// The password is right, and the key K_G of IPMI is wrong or missing.
-    #[error("the password is right, but not the BMC's key K_G: collective attrib NODE -p secret.ipmikg")]
+    #[error(
+        "the password is correct, but the IPMI key K_G is wrong or missing; set it with: collective \
+        attrib NODE -p secret.ipmikg"
+    )]
     Key,
     /// No user is set, and the BMC wants one.
-    #[error("no user is set for the BMC: collective attrib NODE bmcuser=NAME, and -p bmcpass")]
+    #[error(
+        "no user is set for the BMC; run collective attrib NODE bmcuser=NAME, then collective attrib NODE -p bmcpass"
+    )]
     NoUser,
     /// The command line or the environment is wrong.
     #[error("{0}")]
@@ -84,7 +89,7 @@ pub enum BmcError {
 
 impl BmcError {
     fn cut_short() -> Self {
-        Self::Refused("the BMC's answer is cut short".to_owned())
+        Self::Refused("the BMC's response is truncated".to_owned())
     }
 
     fn silent() -> Self {
@@ -93,7 +98,7 @@ impl BmcError {
 
     /// The answer to a command that must not be repeated did not come.
     fn unknown_outcome() -> Self {
-        Self::Silent("no answer to the command: it may have been carried out".to_owned())
+        Self::Silent("the BMC did not respond to the command, but may have executed it".to_owned())
     }
 
     /// Returns the error if nobody has said who logs in. Some BMCs accept that.
@@ -179,7 +184,7 @@ impl Access {
             None => None,
             Some("ipmi") => Some(Method::Ipmi),
             Some("redfish") => Some(Method::Redfish),
-            Some(other) => return Err(usage(&format!("BMC_METHOD={other} is not known; there are: ipmi, redfish"))),
+            Some(other) => return Err(usage(&format!("unknown BMC_METHOD={other}; use ipmi or redfish"))),
         };
         let host = text("BMC_HOST").ok_or_else(|| usage("BMC_HOST is not set"))?;
         let address = Address::parse(&host)?;
@@ -189,7 +194,8 @@ impl Access {
         let usual_port = if method == Method::Ipmi { IPMI_PORT } else { 443 };
         // In Confluent the same attribute names the BMC's network socket, such as `dedicated`.
         let port = text("BMC_PORT").filter(|port| !port.starts_with(char::is_alphabetic));
-        let port = port.map(|port| port.parse().map_err(|_| usage(&format!("BMC_PORT={port} is no port"))));
+        let port =
+            port.map(|port| port.parse().map_err(|_| usage(&format!("BMC_PORT={port} is not a valid port number"))));
         Ok(Self {
             method,
             host: address.host.to_owned(),

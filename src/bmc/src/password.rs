@@ -51,7 +51,7 @@ impl<'a> Change<'a> {
             [] => Ok(Self::Random),
             ["finish"] => Ok(Self::Finish),
             ["set", user] => Ok(Self::Requested(user)),
-            _ => Err(usage(&format!("bmc password {} is not known", words.join(" ")))),
+            _ => Err(usage(&format!("unknown command: bmc password {}", words.join(" ")))),
         }
     }
 }
@@ -64,7 +64,11 @@ pub(crate) fn ask_caller(step: Value) -> Result<Value, BmcError> {
     let mut line = String::new();
     let _ = writeln!(std::io::stdout(), "{step}").and_then(|()| std::io::stdin().read_line(&mut line));
     let response: Value = serde_json::from_str(&line).map_err(|_| {
-        BmcError::Usage("bmc password needs a caller that stores it: collective bmcpassword".to_owned())
+        BmcError::Usage(
+            "bmc password cannot be run directly, because it does not store the new password; use \
+            collective bmcpassword"
+                .to_owned(),
+        )
     })?;
     match response["error"].as_str() {
         Some(error) => Err(BmcError::Refused(error.to_owned())),
@@ -86,10 +90,12 @@ pub(crate) fn change(access: &Access, change: Change<'_>, storage: Storage<'_>) 
         }
         (Change::Random | Change::Finish, Some(pending)) => resume(&old, &pending, storage)?,
         (Change::Requested(_), Some(_)) => {
-            return Err(BmcError::Refused("an earlier change is pending: collective bmcpassword NODE".to_owned()));
+            return Err(BmcError::Refused(
+                "an earlier change is pending; complete it with: collective bmcpassword NODE".to_owned(),
+            ));
         }
         (Change::Requested(user), None) => {
-            let new = field("requested").ok_or_else(|| BmcError::Usage("no password was requested".to_owned()))?;
+            let new = field("requested").ok_or_else(|| BmcError::Usage("no new password was specified".to_owned()))?;
             log_in(&old)?;
             old.report_login();
             if user == old.user { replace(&old, &new, false, storage)? } else { set(&old, user, &new)? }

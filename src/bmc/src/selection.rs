@@ -46,7 +46,7 @@ impl Selection {
         for word in Self::of_sensors(words).0 {
             let Some((_, lines)) = FACTS.iter().find(|(words, _)| words.contains(&word.as_str())) else {
                 let known = FACTS.map(|(words, _)| words[0]).join(", ");
-                return Err(BmcError::Usage(format!("an inventory has no {word:?}, but: {known}")));
+                return Err(BmcError::Usage(format!("unknown inventory category {word:?}; use one of: {known}")));
             };
             names.extend(lines.iter().map(|&name| name.to_owned()));
         }

@@ -56,7 +56,9 @@ pub(crate) fn relay(access: &Access, endpoint: &Endpoint) -> Result<(), BmcError
         Some(methods) if methods.contains("password") || methods.contains("keyboard-interactive") => {
             Err(BmcError::Login)
         }
-        Some(_) => Err(BmcError::Refused("the BMC does not allow SSH logins with a password; enable that".to_owned())),
+        Some(_) => Err(BmcError::Refused(
+            "the BMC does not allow SSH logins with a password; enable password authentication on the BMC".to_owned(),
+        )),
         None => {
             let reason = errors.lines().last().map(|line| format!(": {}", printable(line))).unwrap_or_default();
             Err(BmcError::Refused(format!("the SSH connection to the BMC ended{reason}")))
@@ -79,12 +81,12 @@ fn pinned_key(access: &Access, port: u16) -> Result<String, BmcError> {
     }
     let Some((_, found)) = keys.first() else {
         return Err(BmcError::Silent(format!(
-            "the BMC does not answer SSH on port {port}, or only with obsolete algorithms"
+            "the BMC does not answer SSH on port {port}, or supports only obsolete algorithms"
         )));
     };
     let what = match pin {
-        Some(_) => "the BMC's SSH host key is not the expected one. If it was replaced",
-        None => "the BMC's SSH host key is not known yet. If this is its fingerprint",
+        Some(_) => "the BMC's SSH host key is not the expected one. If it was replaced, trust the new one with",
+        None => "the BMC's SSH host key is not known yet. Verify its fingerprint, then trust it with",
     };
     Err(BmcError::Refused(format!("{what}: collective attrib NODE pubkeys.ssh_hardwaremanager=SHA256:{found}")))
 }

@@ -53,7 +53,7 @@ pub(super) enum Task {
 
 impl Task {
     pub(super) fn parse(words: &[&str]) -> Result<Self, BmcError> {
-        let unknown = || usage(&format!("bmc {} is not known", words.join(" ")));
+        let unknown = || usage(&format!("unknown command: bmc {}", words.join(" ")));
         Ok(match words {
             // Confluent's command has the short words, too.
             ["power"] => Self::Status,
@@ -190,7 +190,7 @@ fn switch(controller: &mut dyn Controller, power: Power, timeouts: Timeouts) -> 
             }
             on_or_off(wanted)
         }
-        None if !was_on => return Err(BmcError::Refused("the machine is off".to_owned())),
+        None if !was_on => return Err(BmcError::Refused("the node is powered off".to_owned())),
         None if power == Power::Reset && !controller.can_reset()? => {
             cycle(controller, until, timeouts)?;
             "on->reset"

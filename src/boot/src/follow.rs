@@ -20,7 +20,7 @@ pub(crate) fn run(service: &Service) {
         let began = Instant::now();
         let error = update(service).err().map(|refusal| refusal.message);
         if error != last_error {
-            eprintln!("{}", error.as_deref().unwrap_or("the daemon answers again"));
+            eprintln!("{}", error.as_deref().unwrap_or("the daemon is reachable again"));
         }
         // While the database changes all the time, the daemon spends at most half of a processor on this.
         sleep(if error.is_some() { RETRY_AFTER } else { POLL_EVERY.max(began.elapsed()).min(RETRY_AFTER) });
@@ -63,7 +63,10 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
         let changes = service.daemon.call(call::BootNodes { member: found.member.clone(), known })?;
         let conflicts = write(&service.table).update(changes.buckets);
         if let Some(first) = conflicts.first() {
-            eprintln!("{first}; the node that had it first keeps it, and neither is installed");
+            eprintln!(
+                "{first}; the address stays with the node that had it first, and neither node can be \
+                installed until this is fixed"
+            );
         }
         if !changes.more {
             break;

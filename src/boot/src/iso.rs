@@ -44,7 +44,7 @@ impl Template {
             places.push(file.start + place.ok_or_else(|| io::Error::other("its EFI partition is fragmented"))?);
         }
         if places.is_empty() {
-            return Err(io::Error::other("it is not a CD image of iPXE"));
+            return Err(io::Error::other("it is not an iPXE ISO image"));
         }
         Ok(Self { bytes, places })
     }

@@ -26,6 +26,6 @@ pub(crate) fn open(name: &str) -> Option<File> {
 
 pub(crate) fn warn_about_missing() {
     for (name, _) in LOADERS.iter().filter(|(name, _)| open(name).is_none()) {
-        eprintln!("there is no loader {name}; install the iPXE package, or put the file into {OWN_DIR}");
+        eprintln!("boot loader {name} not found; install the iPXE package, or copy the file to {OWN_DIR}");
     }
 }

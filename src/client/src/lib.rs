@@ -143,10 +143,12 @@ impl From<ClientError> for Refusal {
             }
             ClientError::Broken(_) => (ErrorCode::Unreachable, "see the daemon's log: journalctl -u collectived -e"),
             ClientError::Timeout(_) => (ErrorCode::TimedOut, "increase --timeout, or check: collective status"),
-            ClientError::Hosts(_) => (ErrorCode::Unreachable, "to list the hosts, on a member: collective token hosts"),
+            ClientError::Hosts(_) => {
+                (ErrorCode::Unreachable, "to list the hosts, run this on a member: collective token hosts")
+            }
             ClientError::Indeterminate { .. } => (
                 ErrorCode::Indeterminate,
-                "the request was not repeated; see what was done: collective log --since 10m",
+                "the request was not retried; check whether it took effect: collective log --since 10m",
             ),
             ClientError::Io { .. } => (ErrorCode::Unreachable, OTHER),
         };

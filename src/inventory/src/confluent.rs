@@ -27,7 +27,8 @@ impl UserRole {
             if !higher.is_empty() {
                 let who = if role.is_group { "a member of group" } else { "user" };
                 warnings.push(format!(
-                    "{who}:{} may get more than the role {} allowed, if also in {}: here the rights of all groups add up",
+                    "{who}:{} may get more rights than the Confluent role {} allowed, if also in {}: \
+                        Collective combines the rights of all groups",
                     role.name,
                     role.role,
                     higher.join(" or ")
@@ -35,8 +36,8 @@ impl UserRole {
             }
         }
         if roles.iter().any(|role| role.role == "Monitor") {
-            let warning =
-                "`look` allows more than the role Monitor did: watching consoles, and reading event logs and inventory";
+            let warning = "the right `look` allows more than the Confluent role Monitor: it includes watching \
+                    consoles and reading event logs and inventory";
             warnings.push(warning.to_owned());
         }
         warnings

@@ -91,7 +91,7 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         builder.report(Severity::Misfit, "", missing);
     }
     if let Some(path) = table.paths.keys().find(|path| path.ends_with("ipmi_target_address")) {
-        let message = "IPMI bridging is not supported: commands would reach the BMC in front of the node's own";
+        let message = "IPMI bridging is not supported: commands would go to the bridging BMC instead of the node's own";
         builder.report(Severity::Misfit, path, message.to_owned());
     }
     if table.table.format.is_none() {

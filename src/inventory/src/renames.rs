@@ -22,7 +22,7 @@ pub struct Rename {
 
 impl fmt::Display for Rename {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} is the same machine as {}: it has its {}", self.to, self.from, self.key)
+        write!(f, "{} is the same machine as {}: both have the {}", self.to, self.from, self.key)
     }
 }
 

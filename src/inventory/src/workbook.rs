@@ -155,10 +155,10 @@ fn check_unpacked(bytes: &[u8]) -> Result<(), String> {
         let size = UNPACKED_BYTES_MAX + 1 - entry.limit();
         total += size;
         if total > UNPACKED_BYTES_MAX {
-            return Err(too_large("the workbook holds", UNPACKED_BYTES_MAX));
+            return Err(too_large("the workbook contains", UNPACKED_BYTES_MAX));
         }
         if let Some((part, max)) = limit.filter(|(_, max)| size > *max) {
-            return Err(too_large(&format!("{part} in the workbook holds"), *max));
+            return Err(too_large(&format!("{part} in the workbook contains"), *max));
         }
     }
     Ok(())

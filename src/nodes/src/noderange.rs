@@ -242,10 +242,12 @@ pub enum NoderangeProblem {
     #[error("circular reference between dynamic groups: {}", .0.join(" -> "))]
     Loop(Vec<String>),
     /// Dynamic groups refer to one another in too long a chain.
-    #[error("groups that follow a noderange are nested more than {NESTING_MAX} deep")]
+    #[error("dynamic groups are nested more than {NESTING_MAX} deep")]
     TooDeep,
     /// Dynamic groups select each other by patterns in so many ways that the evaluation would not end in time.
-    #[error("too many groups select one another by patterns on `groups`; name the groups instead")]
+    #[error(
+        "too many dynamic groups refer to each other through patterns on `groups`; list the groups by name instead"
+    )]
     Entangled,
     /// The noderange of a dynamic group cannot be evaluated.
     #[error("cannot evaluate the noderange of the group {group}: {problem}")]

@@ -104,7 +104,7 @@ impl DirError {
             io::ErrorKind::ReadOnlyFilesystem => {
                 ": the daemon needs write access; a disk error can make a file system read-only, so check dmesg"
             }
-            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ": free disk space (check with df -h)",
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => ": free up disk space (check with df -h)",
             io::ErrorKind::PermissionDenied => ": it must be owned by the user who runs the daemon (check with ls -ld)",
             _ => "",
         };

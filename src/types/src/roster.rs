@@ -371,10 +371,13 @@ impl Roster {
             ensure(names.insert(&member.name), "two members have the same name")?;
             ensure(matches!(member.fingerprints.len(), 1 | 2), "a member must have one or two keys")?;
             ensure(member.fingerprints.iter().all(|key| keys.insert(*key)), "a key is listed twice")?;
-            ensure(member.role.votes() || !member.learner, "a learner's role has no vote")?;
+            ensure(member.role.votes() || !member.learner, "a learner has a non-voting role")?;
             ensure(!self.removed.contains_key(id), "a removed member is still listed")?;
         }
-        ensure(self.removed.values().all(|removed| removed.fingerprints.len() <= 2), "a member had too many keys")?;
+        ensure(
+            self.removed.values().all(|removed| removed.fingerprints.len() <= 2),
+            "a removed member has too many keys",
+        )?;
         ensure(self.members.values().any(Member::is_voter), "there is no voter")
     }
 }

@@ -151,5 +151,5 @@ fn close_session(id: u32) -> Vec<u8> {
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], BmcError> {
     let mut bytes = [0; N];
     let filled = SystemRandom::new().fill(&mut bytes);
-    filled.map(|()| bytes).map_err(|_| BmcError::Refused("the system gives no random bytes".to_owned()))
+    filled.map(|()| bytes).map_err(|_| BmcError::Refused("the system's random number generator failed".to_owned()))
 }

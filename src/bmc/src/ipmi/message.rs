@@ -163,17 +163,17 @@ pub(super) fn reason(status: u8) -> String {
     }
     let known = match status {
         0 => return BmcError::cut_short().to_string(),
-        UNKNOWN_COMMAND => "the BMC does not know this command",
-        TIMED_OUT => "the BMC got no answer from the part",
-        RESERVATION_LOST => "another program keeps interrupting it",
-        NOT_PRESENT => "it has no such sensor or record",
-        0xcc => "the BMC does not know this value",
-        FORBIDDEN => "the user may not do this",
-        0xd5 => "not possible in the present state",
+        UNKNOWN_COMMAND => "the BMC does not support this command",
+        TIMED_OUT => "the BMC timed out waiting for the component",
+        RESERVATION_LOST => "another IPMI client keeps canceling the reservation",
+        NOT_PRESENT => "the BMC has no such sensor or record",
+        0xcc => "the BMC does not support a value in the request",
+        FORBIDDEN => "the BMC user has insufficient privileges",
+        0xd5 => "the BMC cannot run this command in its current state",
         0xc0 | 0xc4 => "the BMC is busy",
         0xd0 | 0xd1 => "the BMC is being updated",
         0xd2 => "the BMC is starting",
-        _ => return format!("the BMC refuses with status {status:#04x}"),
+        _ => return format!("the BMC rejected the request with completion code {status:#04x}"),
     };
     known.to_owned()
 }

@@ -82,7 +82,7 @@ impl Controller for Session {
 
     fn set_device(&mut self, boot: Boot) -> Result<(), BmcError> {
         if boot.device == Device::Http {
-            return Err(BmcError::Refused("IPMI cannot start a machine from HTTP".to_owned()));
+            return Err(BmcError::Refused("IPMI does not support HTTP boot".to_owned()));
         }
         // Otherwise the BMC forgets the device if the machine starts more than a minute later. Some do not know this
         // setting.

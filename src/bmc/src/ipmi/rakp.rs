@@ -73,7 +73,8 @@ impl From<BmcError> for LoginFailure {
 pub(super) fn log_in(access: &Access, port: u16) -> Result<Login, BmcError> {
     if access.password.len() > PASSWORD_BYTES_MAX || access.user.len() > USER_BYTES_MAX {
         let what = format!(
-            "IPMI takes {USER_BYTES_MAX} bytes for a user and {PASSWORD_BYTES_MAX} for a password, and these are longer"
+            "the user name or password is too long: IPMI allows {USER_BYTES_MAX} bytes for a user \
+                name and {PASSWORD_BYTES_MAX} for a password"
         );
         return Err(BmcError::Refused(what));
     }
@@ -109,14 +110,15 @@ fn read_key(text: &str) -> Result<Option<Vec<u8>>, BmcError> {
     };
     let key = key.filter(|key| key.len() <= PASSWORD_BYTES_MAX).ok_or_else(|| {
         BmcError::Refused(format!(
-            "the key K_G has at most {PASSWORD_BYTES_MAX} bytes: text, or 0x and two hexadecimal digits for each"
+            "the IPMI key K_G must be at most {PASSWORD_BYTES_MAX} bytes, written as text or as 0x \
+                followed by two hexadecimal digits per byte"
         ))
     })?;
     Ok(key.iter().any(|byte| *byte != 0).then_some(key))
 }
 
 fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result<Login, BmcError> {
-    let mut refused = "the BMC knows neither cipher suite 17 nor 3";
+    let mut refused = "the BMC supports neither cipher suite 17 nor 3";
     let (began, mut late, mut tag) = (Instant::now(), 0, 0);
     for suite in &SUITES {
         let mut level = ADMINISTRATOR;
@@ -130,13 +132,13 @@ fn log_in_at(address: SocketAddr, access: &Access, key: Option<&[u8]>) -> Result
                 Err(LoginFailure::Late) => return Err(BmcError::silent()),
                 Err(LoginFailure::Full) if began.elapsed() < FULL_MAX => std::thread::sleep(access.timeouts.pause),
                 Err(LoginFailure::Full) => {
-                    return Err(BmcError::Refused("the BMC has no session left".to_owned()));
+                    return Err(BmcError::Refused("the BMC has reached its session limit".to_owned()));
                 }
                 Err(LoginFailure::OtherSuite) => break,
                 Err(LoginFailure::OtherLevel) if level > OPERATOR => level = OPERATOR,
                 Err(LoginFailure::OtherLevel) => {
                     // Each suite has a highest level of its own.
-                    refused = "the user may not be an operator";
+                    refused = "the BMC user needs at least Operator privilege";
                     break;
                 }
                 Err(LoginFailure::Failed(error)) => return Err(error),

@@ -83,12 +83,12 @@ fn activate(session: &mut Session) -> Result<usize, BmcError> {
             let size = answer.data.get(4..6).map_or(0, |size| usize::from(u16::from_le_bytes([size[0], size[1]])));
             return Ok(size.saturating_sub(HEAD_BYTES).clamp(TEXT_BYTES.0, TEXT_BYTES.1));
         }
-        IN_USE => "somebody else has the console, and the BMC does not end that",
+        IN_USE => "another session is using the console, and the BMC refuses to close it",
         0x81 => "Serial over LAN (SOL) is disabled on the BMC",
-        0x82 => "the BMC has no console left",
-        0xc1 => "the BMC has no console",
-        0xd4 => "the user may not use the console",
-        _ => "the BMC refuses the console",
+        0x82 => "the BMC has reached its limit of Serial over LAN (SOL) sessions",
+        0xc1 => "the BMC does not support Serial over LAN (SOL)",
+        0xd4 => "the BMC user has insufficient privileges for the console",
+        _ => "the BMC refused to open the console",
     };
     Err(BmcError::Refused(why.to_owned()))
 }
@@ -113,7 +113,9 @@ fn exchange(session: &mut Session, room: usize, input: BorrowedFd<'_>, output: &
             heard = Instant::now();
             let (CONSOLE, [number, confirmed, accepted, state, text @ ..]) = (kind, &packet[..]) else { continue };
             if state & ENDED != 0 {
-                return Err(BmcError::Refused("the BMC ended the console, or somebody else took it".to_owned()));
+                return Err(BmcError::Refused(
+                    "the BMC closed the console, or another session took it over".to_owned(),
+                ));
             }
             if *number != 0 {
                 print(output, &mut printed, *number, text)?;
@@ -164,7 +166,7 @@ fn why_dropped(typed: &Typed, state: u8) -> Option<&'static str> {
     if typed.text.is_empty() {
         None
     } else if state & MACHINE_OFF != 0 {
-        Some("the machine is off")
+        Some("the node is powered off")
     } else {
         (typed.refusals > TRIES_MAX).then_some("the node does not accept console input")
     }

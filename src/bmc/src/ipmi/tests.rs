@@ -260,7 +260,7 @@ fn power_is_switched_with_either_cipher_suite_and_any_password() {
             assert_eq!(ask(port, line), said(answer), "{line}");
         }
         ask(port, "power shutdown").expect("it is on");
-        assert_eq!(ask(port, "power reset"), Err(BmcError::Refused("the machine is off".to_owned())));
+        assert_eq!(ask(port, "power reset"), Err(BmcError::Refused("the node is powered off".to_owned())));
         assert!(fake.lock().expect("whole").got.contains(&(0x06, 0x3c)), "sessions are closed");
     }
 }
@@ -330,7 +330,7 @@ fn a_console_stays_open_while_the_machine_is_off() {
         printed
     });
     relay(&mut session, theirs.as_fd(), &mut &theirs).expect("the input ends");
-    assert_eq!(String::from_utf8_lossy(&typing.join().expect("it ends")), "\r\n[the machine is off]\r\nUP");
+    assert_eq!(String::from_utf8_lossy(&typing.join().expect("it ends")), "\r\n[the node is powered off]\r\nUP");
 }
 
 #[test]

@@ -93,6 +93,9 @@ fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, 
     // Firmware without a field for the mode has it in the name.
     names.sort_by_key(|name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
     names.into_iter().find(|name| knows(name)).ok_or_else(|| {
-        BmcError::Refused(format!("the machine cannot start from {usual}; it knows {}", printable(&known.join(", "))))
+        BmcError::Refused(format!(
+            "the node cannot boot from {usual}; supported boot devices: {}",
+            printable(&known.join(", "))
+        ))
     })
 }

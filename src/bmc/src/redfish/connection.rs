@@ -47,8 +47,8 @@ impl Connection {
         if !is_expected {
             let found = fingerprint(&certificate);
             let what = match access.pin {
-                Some(_) => "the BMC's certificate is not the expected one. If it was replaced",
-                None => "the BMC's certificate is not known yet. If this is its fingerprint",
+                Some(_) => "the BMC's certificate is not the expected one. If it was replaced, trust the new one with",
+                None => "the BMC's certificate is not known yet. Verify its fingerprint, then trust it with",
             };
             return Err(BmcError::Refused(format!(
                 "{what}: collective attrib NODE pubkeys.tls_hardwaremanager={found}"
@@ -165,7 +165,7 @@ fn config(offer: Offer) -> Result<ClientConfig, TlsError> {
 /// Explains why no keys were agreed on, and what helps.
 fn refused(error: TlsError) -> BmcError {
     let what = match error {
-        TlsError::InvalidMessage(_) => return BmcError::Refused("no TLS is spoken at this port".to_owned()),
+        TlsError::InvalidMessage(_) => return BmcError::Refused("the BMC does not use TLS on this port".to_owned()),
         TlsError::PeerIncompatible(PeerIncompatible::ServerDoesNotSupportTls12Or13)
         | TlsError::AlertReceived(AlertDescription::ProtocolVersion) => {
             "the BMC supports only obsolete protocol versions, such as TLS 1.1; update its firmware"
@@ -176,10 +176,10 @@ fn refused(error: TlsError) -> BmcError {
              an RSA, P-256 or P-384 key, or update its firmware"
         }
         TlsError::InvalidCertificate(_) => {
-            "the BMC cannot prove that it owns its certificate: its key may be too short. Give it a new certificate \
-             with an RSA key of 2048 bits"
+            "the BMC's TLS signature cannot be verified, possibly because its key is too short; \
+                install a certificate with a 2048-bit RSA key"
         }
-        error => &format!("the BMC's encryption cannot be used ({error}). Renew its firmware"),
+        error => &format!("the TLS handshake with the BMC failed ({error}); update its firmware"),
     };
     BmcError::Refused(format!("{what}, or use IPMI: collective attrib NODE hardwaremanagement.method=ipmi"))
 }

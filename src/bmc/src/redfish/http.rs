@@ -109,7 +109,7 @@ fn count_values(body: &[u8]) -> usize {
 }
 
 fn nonsense() -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, "this is not HTTP, or too long")
+    io::Error::new(ErrorKind::InvalidData, "the response is not valid HTTP, or is too long")
 }
 
 /// Reads a line without its end. The end of the stream within a line is an error.

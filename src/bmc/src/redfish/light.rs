@@ -13,7 +13,7 @@ pub(super) fn set(machine: &mut Machine<'_>, light: Light) -> Result<(), BmcErro
     let place = if let Some(system) = machine.system_if_any()?.filter(|system| has_light(system)) {
         system
     } else {
-        let path = machine.look_for("the BMC has no identification light", |tree, system| {
+        let path = machine.look_for("the BMC has no identify LED", |tree, system| {
             family::chassis(tree, system)
                 .iter()
                 .find(|chassis| has_light(chassis))

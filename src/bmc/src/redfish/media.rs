@@ -80,7 +80,10 @@ fn free_drive<'d>(drives: &'d [Resource], url: &str) -> Result<&'d Resource, Bmc
     };
     suitable.iter().copied().find(|drive| image(drive).is_none()).ok_or_else(|| {
         let image = without_credentials(image(first).unwrap_or_default());
-        BmcError::Refused(printable(&format!("{} has {image}; first: collective media NODE detach", name(first))))
+        BmcError::Refused(printable(&format!(
+            "{} already has {image} attached; detach it first: collective media NODE detach",
+            name(first)
+        )))
     })
 }
 
@@ -122,7 +125,8 @@ fn wait_until(machine: &mut Machine<'_>, drive: &Resource, has_image: bool) -> R
     let until = Instant::now() + timeouts.machine / 2;
     while image(&machine.service.get(drive.document().path)?).is_some() != has_image {
         if Instant::now() > until {
-            let state = if has_image { "is still empty; can the BMC reach the URL?" } else { "still has its image" };
+            let state =
+                if has_image { "is still empty; can the BMC reach the URL?" } else { "still has an image attached" };
             return Err(BmcError::Refused(format!("the BMC accepted the request, but {} {state}", name(drive))));
         }
         std::thread::sleep(timeouts.pause);

@@ -103,7 +103,7 @@ impl<'a> Machine<'a> {
     }
 
     fn system(&mut self) -> Result<Resource, BmcError> {
-        let none = "the BMC has no system: it manages an enclosure or a switch, not a machine";
+        let none = "the BMC has no system: it manages an enclosure or a switch, not a node";
         self.system_if_any()?.ok_or_else(|| BmcError::Refused(none.to_owned()))
     }
 
@@ -175,13 +175,13 @@ fn choose<'p>(wanted: Option<&str>, paths: &'p [String]) -> Result<&'p str, BmcE
     let what = match (wanted, paths) {
         (Some(wanted), _) => match paths.iter().find(|path| id_of(path) == wanted) {
             Some(path) => return Ok(path),
-            None => format!("the BMC has no system {wanted:?}; there are: {}", choices()),
+            None => format!("the BMC has no system {wanted:?}; available systems: {}", choices()),
         },
         (None, [only]) => return Ok(only),
         (None, []) => "the BMC lists no system".to_owned(),
         (None, _) => {
-            let what = "the BMC has several systems. Choose one: collective attrib NODE";
-            format!("{what} hardwaremanagement.deviceid=ID, with one of {}", choices())
+            let what = "the BMC has several systems; select one with: collective attrib NODE";
+            format!("{what} hardwaremanagement.deviceid=ID, where ID is one of {}", choices())
         }
     };
     Err(BmcError::Refused(what))
@@ -295,7 +295,7 @@ impl Controller for Machine<'_> {
     }
 
     fn restart(&mut self) -> Result<(), BmcError> {
-        let (path, json) = self.look_for("the BMC does not list itself", |tree, system| {
+        let (path, json) = self.look_for("the BMC lists no Redfish Manager resource for itself", |tree, system| {
             family::managers(tree, system).first().map(|manager| (manager.path.to_owned(), manager.json.clone()))
         })?;
         let manager = Document { path: &path, json: &json };

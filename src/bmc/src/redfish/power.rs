@@ -36,7 +36,7 @@ pub(super) fn is_on(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
             Some("Off" | "PoweringOn") => return Ok(false),
             // A BMC that starts does not know yet.
             _ if began.elapsed() < timeouts.recovery => std::thread::sleep(timeouts.pause),
-            _ => return Err(BmcError::Refused("the BMC does not know whether the machine is on".to_owned())),
+            _ => return Err(BmcError::Refused("the BMC does not report the node's power state".to_owned())),
         }
     }
 }
@@ -98,6 +98,9 @@ pub(super) fn choose(wanted: &[&'static str], known: Option<&[String]>) -> Resul
     let Some(known) = known else { return Ok(wanted.first().copied().unwrap_or_default()) };
     wanted.iter().copied().find(|kind| known.iter().any(|known| known == kind)).ok_or_else(|| {
         let known = printable(&known.join(", "));
-        BmcError::Refused(format!("the BMC knows no {}; it knows {known}", wanted.join(" or ")))
+        BmcError::Refused(format!(
+            "the BMC does not support the reset type {}; supported types: {known}",
+            wanted.join(" or ")
+        ))
     })
 }

@@ -92,7 +92,9 @@ impl Reply {
     pub(super) fn done(self) -> Result<(), BmcError> {
         match self {
             Self::Done => Ok(()),
-            Self::Begun => Err(BmcError::Silent("the BMC has begun, but not finished yet".to_owned())),
+            Self::Begun => {
+                Err(BmcError::Silent("the BMC accepted the request, but has not completed it yet".to_owned()))
+            }
             Self::Refused { reason, .. } => Err(BmcError::Refused(reason)),
         }
     }
@@ -325,7 +327,9 @@ impl<'a> Service<'a> {
             let (is_busy, error) = match self.send_within(path, Call::GET, self.time_left()) {
                 Ok(answer) => match found(path, &answer) {
                     Some(found) => return Ok(found),
-                    None if answer.status == 200 => (false, BmcError::Refused("the answer makes no sense".to_owned())),
+                    None if answer.status == 200 => {
+                        (false, BmcError::Refused("the BMC's response is not valid Redfish".to_owned()))
+                    }
                     None => (matches!(answer.status, 429 | 503), BmcError::Refused(reason(self.access, &answer))),
                 },
                 Err(Trouble::NoAnswer) => (false, BmcError::silent()),
@@ -393,8 +397,10 @@ impl<'a> Service<'a> {
             };
             let place = match (has_failed, &place) {
                 (Some(true), _) => {
-                    let words = own_words(self.access, &answer).unwrap_or_else(|| "it does not say why".to_owned());
-                    return Err(BmcError::Refused(format!("the BMC began, and failed: {words}")));
+                    let words = own_words(self.access, &answer).unwrap_or_else(|| "no reason given".to_owned());
+                    return Err(BmcError::Refused(format!(
+                        "the BMC accepted the request, but its task failed: {words}"
+                    )));
                 }
                 (Some(false), _) | (None, None) => return Ok(Reply::Done),
                 (None, Some(place)) => place,
@@ -425,7 +431,7 @@ impl<'a> Service<'a> {
             }
             path = local(self.access, answer.header("Location").unwrap_or_default())?;
         }
-        Err(BmcError::Refused("the BMC redirects in a circle".to_owned()).into())
+        Err(BmcError::Refused("the BMC sent too many redirects".to_owned()).into())
     }
 
     /// Sends a request with credentials. A wrong password costs one failed login, except on a service that advertises neither
@@ -495,7 +501,7 @@ impl<'a> Service<'a> {
             no_session()
         } else if demands_new_password(answer) {
             self.expired_account = account_in(answer);
-            BmcError::Refused("the BMC demands a new password first: collective bmcpassword NODE".to_owned())
+            BmcError::Refused("the BMC requires a password change first: collective bmcpassword NODE".to_owned())
         } else if at_login {
             self.is_rejected = true;
             BmcError::Login
@@ -615,10 +621,10 @@ fn is_expanded(path: &str) -> bool {
 }
 
 fn starting(path: &str) -> BmcError {
-    let what = "the BMC is starting, or has no Redfish: nothing useful is at";
+    let what = "the BMC is starting, or does not support Redfish: no valid resource at";
     BmcError::Silent(format!("{what} {}", printable(path)))
 }
 
 fn no_session() -> BmcError {
-    BmcError::Refused("the BMC has no session left".to_owned())
+    BmcError::Refused("the BMC has reached its session limit".to_owned())
 }

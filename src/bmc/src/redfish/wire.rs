@@ -74,17 +74,17 @@ pub(super) fn local(access: &Access, link: &str) -> Result<String, BmcError> {
     if path.starts_with('/') && !path.starts_with("//") && path.bytes().all(|byte| byte.is_ascii_graphic()) {
         Ok(path)
     } else {
-        Err(BmcError::Refused("the BMC gives a link that does not lead to itself".to_owned()))
+        Err(BmcError::Refused("the BMC returned a link that is not a valid path on this BMC".to_owned()))
     }
 }
 
 /// Returns why the service refuses, in its own words if it has some.
 pub(super) fn reason(access: &Access, answer: &Answer) -> String {
     match (own_words(access, answer), answer.status) {
-        (Some(words), 403) => format!("the user may not do this: {words}"),
-        (None, 403) => "the user may not do this".to_owned(),
-        (Some(words), _) => format!("the BMC refuses: {words}"),
-        (None, status) => format!("the BMC refuses with status {status}"),
+        (Some(words), 403) => format!("the BMC user has insufficient privileges: {words}"),
+        (None, 403) => "the BMC user has insufficient privileges".to_owned(),
+        (Some(words), _) => format!("the BMC rejected the request: {words}"),
+        (None, status) => format!("the BMC rejected the request with HTTP status {status}"),
     }
 }
 

@@ -58,7 +58,9 @@ fn script(request: &NodeRequest<'_>) -> Result<String, NoScript> {
             None => Ok(format!("#!ipxe\nchain --autofree {}/boot?mac=${{netX/mac:hexhyp}}\n", request.own_url())),
             Some(hwaddr) => {
                 let (hwaddr, address) = (hwaddr_text(hwaddr, ":"), request.client.address);
-                Err(NoScript::NextDevice(format!("no node has {hwaddr} at {address}")))
+                Err(NoScript::NextDevice(format!(
+                    "no node matches the MAC address {hwaddr} and the IP address {address}"
+                )))
             }
         };
     };
@@ -71,7 +73,10 @@ fn script(request: &NodeRequest<'_>) -> Result<String, NoScript> {
         return Err(if settings.stale { without_quorum(1) } else { nothing });
     };
     if !is_complete(service, profile) {
-        return Err(NoScript::TryOthers(format!("this member lacks files of {}", profile.name), ROUNDS));
+        return Err(NoScript::TryOthers(
+            format!("this member does not have all files of the profile {}", profile.name),
+            ROUNDS,
+        ));
     }
     match profile.kind {
         ProfileKind::Diskless => render(request, &node, &settings, None),
@@ -87,7 +92,7 @@ fn start_installer(request: &NodeRequest<'_>, node: &BootNode) -> Result<String,
     let id = read(&service.table).identify(request.client).and_then(|found| found.deployment.clone());
     let random = generate::<[u8; 16]>(&SystemRandom::new()).ok();
     let Some((id, random)) = id.zip(random) else {
-        return Err(NoScript::TryOthers("the node has changed".into(), ROUNDS));
+        return Err(NoScript::TryOthers("the node's deployment changed during the request".into(), ROUNDS));
     };
     let ticket = TokenText(id + &HEXLOWER.encode(&random.expose()));
     let start = call::StartInstallation { node: node.node.clone(), client: request.client, ticket: ticket.clone() };

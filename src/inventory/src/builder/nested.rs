@@ -125,7 +125,7 @@ impl InventoryBuilder {
                     sorted.remove(&*key);
                     self.leave_secret(
                         &format!("{name}.{key}"),
-                        "it may be the value of a secret that is named next to it",
+                        "it may be a secret, because a neighboring field contains the name of one",
                         at.1,
                     );
                 }

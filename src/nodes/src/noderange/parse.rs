@@ -66,8 +66,10 @@ fn spend(input: &mut Input<'_>) -> Read<()> {
 fn spend_large(input: &mut Input<'_>) -> Read<()> {
     input.state.parts += LARGE_PATTERN_COST - 1;
     if input.state.parts > COSTLY_MAX {
-        let cause =
-            format!("a pattern as large as this counts as {LARGE_PATTERN_COST} of the {COSTLY_MAX} that are allowed");
+        let cause = format!(
+            "this pattern is too large: it counts as {LARGE_PATTERN_COST} toward the limit of \
+                {COSTLY_MAX} patterns, conditions and parentheses"
+        );
         return refuse(input, format!("{cause}; [a-z0-9] is much smaller than \\w"));
     }
     Ok(())

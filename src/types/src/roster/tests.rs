@@ -289,7 +289,7 @@ fn an_unsound_roster_is_named_as_such() {
     assert_data_eq!(broken(|member| member.fingerprints = vec![key(1)]), str!["a key is listed twice"]);
     let mut learner = sound.clone();
     second(&mut learner, |member| (member.role, member.learner) = (Role::Nonvoting, true));
-    assert_eq!(learner.check(), Err(RosterDefect("a learner's role has no vote")));
+    assert_eq!(learner.check(), Err(RosterDefect("a learner has a non-voting role")));
 }
 
 #[test]

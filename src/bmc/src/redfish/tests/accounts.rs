@@ -109,7 +109,7 @@ fn the_bmc_has_a_stored_password_wherever_the_change_is_interrupted() {
 fn a_rejected_password_is_discarded_and_not_printed() {
     let ((fake, _), mut stored) = (service(Quirk::RejectsTheValue), Stored::new());
     let error = stored.run(&access(&fake), usize::MAX).expect_err("it is rejected").to_string();
-    assert_eq!(error, "the BMC refuses: ******** is too weak; the password is unchanged");
+    assert_eq!(error, "the BMC rejected the request: ******** is too weak; the password is unchanged");
     assert_eq!(stored, Stored::new());
 }
 

@@ -30,7 +30,7 @@ fn the_right_certificate_without_its_key_gets_no_request() {
         assert_eq!(ask(&signed_by(&own.signing_key), "power"), said("off"));
         let fake = signed_by(&other.signing_key);
         let what = trouble(ask(&fake, "power"));
-        assert!(what.contains("cannot prove that it owns") && what.ends_with("method=ipmi"), "{what}");
+        assert!(what.contains("signature cannot be verified") && what.ends_with("method=ipmi"), "{what}");
         assert_eq!(fake.state().read, Vec::<String>::new());
     }
 }

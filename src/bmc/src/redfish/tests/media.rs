@@ -45,7 +45,9 @@ fn an_image_is_attached_and_detached_by_action_or_by_patch() {
             assert_eq!(ask(&fake, &format!("media attach {URL}")), said("attached to CD"));
         }
         assert_eq!(ask(&fake, "media"), said(&format!("Floppy: empty\nCD: {URL}")));
-        assert!(trouble(ask(&fake, "media attach http://images/other.iso")).contains("CD has http://images/os.iso"));
+        assert!(
+            trouble(ask(&fake, "media attach http://images/other.iso")).contains("CD already has http://images/os.iso")
+        );
         assert_eq!(ask(&fake, "media detach"), said("detached from CD"));
         assert_eq!(ask(&fake, "media detach"), said("nothing is attached"));
     }
@@ -56,7 +58,7 @@ fn a_failure_to_attach_is_reported() {
     let attach = |fake: &Fake, url: &str| trouble(ask(fake, &format!("media attach {url}")));
     let unlicensed =
         service(&actions(), |request, _| if request.method == "POST" { error("No license.") } else { None });
-    assert_eq!(attach(&unlicensed, URL), "the BMC refuses: No license.");
+    assert_eq!(attach(&unlicensed, URL), "the BMC rejected the request: No license.");
     assert!(attach(&service(&actions(), |_, _| None), URL).contains("CD is still empty"));
     assert_eq!(attach(&Fake::good(), URL), "the BMC has no virtual media");
     for url in ["os.iso", "http://user:secret@images/os.iso"] {

@@ -85,7 +85,7 @@ fn the_words_and_answers_are_those_of_ipmi() {
     ] {
         assert_eq!(ask(&fake, line), said(answer), "{line}");
     }
-    assert_eq!(ask(&fake, "power reset"), Err(BmcError::Refused("the machine is off".to_owned())));
+    assert_eq!(ask(&fake, "power reset"), Err(BmcError::Refused("the node is powered off".to_owned())));
     assert_eq!(
         resets(&fake),
         ["On", "ForceRestart", "ForceRestart", "Nmi", "ForceOff", "On", "GracefulShutdown", "ForceRestart"]
@@ -142,7 +142,7 @@ fn one_of_several_systems_must_be_chosen() {
     assert!(what.contains("hardwaremanagement.deviceid=ID") && what.contains("GPU, 437XR1138R2"), "{what}");
     let chosen = |system: &str| Access { system: Some(system.to_owned()), ..access(&fake) };
     assert_eq!(ask_as(&chosen("437XR1138R2"), "power"), said("off"));
-    assert!(trouble(ask_as(&chosen("1"), "power")).ends_with("there are: GPU, 437XR1138R2"));
+    assert!(trouble(ask_as(&chosen("1"), "power")).ends_with("available systems: GPU, 437XR1138R2"));
 }
 
 /// Quirk 2.
@@ -190,7 +190,7 @@ fn a_session_is_opened_only_if_nothing_else_helps_and_is_closed() {
                 if request.method == "POST" { Some(Reply(400, Vec::new(), full.to_owned())) } else { status(401) }
             },
         );
-    assert_eq!(trouble(ask(&fake, "power")), "the BMC has no session left");
+    assert_eq!(trouble(ask(&fake, "power")), "the BMC has reached its session limit");
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn missing_kinds_of_reset_are_replaced_but_never_by_force() {
         assert_eq!(ask(&fake, "power boot"), said("on->reset"));
         assert_eq!(ask(&fake, "power"), said("on"));
         let what = trouble(ask(&fake, "power shutdown"));
-        assert!(what.ends_with("no GracefulShutdown or PushPowerButton; it knows ForceOn, ForceOff"), "{what}");
+        assert!(what.ends_with("GracefulShutdown or PushPowerButton; supported types: ForceOn, ForceOff"), "{what}");
         assert_eq!(resets(&fake), ["ForceOn", "ForceOff", "ForceOn"]);
         allow(&fake, json!(["PushPowerButton", "ForceOff"]), has_info);
         assert_eq!(ask(&fake, "power shutdown"), said("off"));
@@ -307,7 +307,7 @@ fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {
             if request.is("POST", RESET) { Some(Reply(409, Vec::new(), reason.clone())) } else { None }
         },
     );
-    assert_eq!(trouble(ask(&fake, "power on")), "the BMC refuses: not for ********");
+    assert_eq!(trouble(ask(&fake, "power on")), "the BMC rejected the request: not for ********");
 }
 
 /// Quirk 9.
@@ -413,8 +413,12 @@ fn the_password_goes_to_no_other_machine() {
     assert_eq!(ask(&fake, "power"), said("off"));
     for to in ["https://127.0.0.2/redfish/v1/Systems", "//127.0.0.2/", "http://127.0.0.1/", "/a\tb", ""] {
         let fake = Fake::start(moved(to.to_owned()));
-        assert_eq!(trouble(ask(&fake, "power")), "the BMC gives a link that does not lead to itself", "{to}");
+        assert_eq!(
+            trouble(ask(&fake, "power")),
+            "the BMC returned a link that is not a valid path on this BMC",
+            "{to}"
+        );
     }
     let fake = Fake::start(moved("/redfish/v1/Systems".to_owned()));
-    assert_eq!(trouble(ask(&fake, "power")), "the BMC redirects in a circle");
+    assert_eq!(trouble(ask(&fake, "power")), "the BMC sent too many redirects");
 }

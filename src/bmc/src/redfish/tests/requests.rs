@@ -58,7 +58,7 @@ fn a_controller_that_serves_one_connection_or_is_overrun_is_read_all_the_same() 
 
 #[test]
 fn what_could_not_be_read_is_named_and_a_failure_is_not_ok() {
-    let failure = "not read: S/3 (the BMC refuses with status 500)";
+    let failure = "not read: S/3 (the BMC rejected the request with HTTP status 500)";
     for (refusal, line, health) in [(404, "not read: S/3", ("ok; ", 0)), (500, failure, ("unknown: ", 3))] {
         let fake = many(move |request, _| if request.path.ends_with("/S/3") { status(refusal) } else { None });
         assert_eq!(ask(&fake, "sensors"), said(&format!("{}\n{line}", all().replace("T3: 3 V\n", ""))));
@@ -80,8 +80,8 @@ fn a_change_is_done_when_its_task_is() {
     let failed = json!({ "TaskState": "Exception", "Messages": [{ "Message": "The drive is locked." }] });
     for (end, outcome) in [
         (json!({ "TaskState": "Completed" }), Ok("network\n")),
-        (failed, Err("the BMC began, and failed: The drive is locked.")),
-        (json!({ "TaskState": "Running" }), Err("the BMC has begun, but not finished yet")),
+        (failed, Err("the BMC accepted the request, but its task failed: The drive is locked.")),
+        (json!({ "TaskState": "Running" }), Err("the BMC accepted the request, but has not completed it yet")),
     ] {
         let fake = Fake::start(move |request, _| match (&*request.method, &*request.path) {
             ("PATCH", SYSTEM) => Some(Reply(202, vec![("Location", "/task".to_owned())], String::new())),
@@ -97,9 +97,9 @@ fn a_change_is_done_when_its_task_is() {
 #[test]
 fn a_refusal_has_the_words_of_the_controller() {
     for (status, message, words) in [
-        (403, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "demands a new password first"),
-        (401, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "demands a new password first"),
-        (403, json!({ "Message": "No licence." }), "the user may not do this: No licence."),
+        (403, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "requires a password change first"),
+        (401, json!({ "MessageId": "Base.1.8.PasswordChangeRequired" }), "requires a password change first"),
+        (403, json!({ "Message": "No licence." }), "the BMC user has insufficient privileges: No licence."),
         (503, json!({ "Message": "All seats are taken." }), "starting or busy: All seats are taken."),
     ] {
         let error = json!({ "error": { "@Message.ExtendedInfo": [message] } });
