@@ -237,6 +237,11 @@ impl InventoryBuilder {
                         self.show(name, BMC_SYSTEM, system);
                         self.put(owner, found, system);
                     }
+                    if to == CONTROLLER {
+                        for part in values::unused_in_url(value) {
+                            self.report(Severity::Note, place, format!("{}: skipped in the URL: {part}", cut(name)));
+                        }
+                    }
                     self.keep(owner, name, attribute.as_deref().or(told), &read, place);
                 }
                 Err(_) if self.is_secret(name, None, value) => self.keep_secret(owner, name, None, value, place),

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_nodes::schema;
 use collective_types::name::NodeName;
 
-use super::builder::InventoryBuilder;
+use super::builder::{InventoryBuilder, Severity, cut};
 use super::hierarchy::Hierarchy;
 use super::tree::{Place, Tree};
 use super::{InventoryError, InventoryProblem, NODES_MAX, lists, ranges};
@@ -15,9 +15,12 @@ use super::{InventoryError, InventoryProblem, NODES_MAX, lists, ranges};
 const DEPTH_MAX: usize = 64;
 /// How many names the evaluation of all expressions may handle.
 const WORK_MAX: usize = 50 * NODES_MAX;
+/// The source of the groups in a file without sources.
+const LOCAL: &str = "local";
 
 /// A group as it is written.
 struct Definition {
+    source: String,
     name: String,
     nodes: String,
     place: String,
@@ -39,7 +42,12 @@ pub(super) fn read_lines(text: &str, builder: &mut InventoryBuilder) -> Result<(
         let place = format!("line {line}");
         match text.split_once(':') {
             Some((name, nodes)) => {
-                definitions.push(Definition { name: name.trim().into(), nodes: nodes.into(), place });
+                definitions.push(Definition {
+                    source: LOCAL.into(),
+                    name: name.trim().into(),
+                    nodes: nodes.into(),
+                    place,
+                });
             }
             None => builder.leave_out(&place, "expected GROUP: NODES"),
         }
@@ -53,25 +61,33 @@ pub(super) fn read_lines(text: &str, builder: &mut InventoryBuilder) -> Result<(
 /// [`InventoryError`] if groups contain one another.
 pub(super) fn read_sources(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     let mut definitions = Vec::new();
-    for (name, nodes) in tree.entries().iter().flat_map(|(_, source)| source.entries()) {
-        let words: Vec<_> = nodes.items().iter().chain([&nodes]).filter_map(Tree::text).collect();
-        let place = Place::TOP.key(&name, &nodes).to_string();
-        definitions.push(Definition { name: name.into_owned(), nodes: words.join(","), place });
+    for (source, groups) in tree.entries() {
+        for (name, nodes) in groups.entries() {
+            let words: Vec<_> = nodes.items().iter().chain([&nodes]).filter_map(Tree::text).collect();
+            let place = Place::TOP.key(&name, &nodes).to_string();
+            definitions.push(Definition {
+                source: source.to_string(),
+                name: name.into(),
+                nodes: words.join(","),
+                place,
+            });
+        }
     }
     read(&definitions, builder)
 }
 
 fn read(definitions: &[Definition], builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("ClusterShell groups", true);
-    let mut evaluator = Evaluator::default();
+    let (names, mut evaluator) = (Names::of(definitions, builder), Evaluator::default());
     for definition in definitions {
-        let terms = parse(definition, definitions, builder)?;
-        evaluator.terms.entry(&definition.name).or_default().extend(terms);
+        let terms = parse(definition, &names, builder)?;
+        evaluator.terms.entry(names.imported(definition)).or_default().extend(terms);
     }
     let mut groups = Hierarchy::default();
-    for Definition { name, place, .. } in definitions {
+    for definition in definitions {
+        let (name, place) = (names.imported(definition), &definition.place);
         groups.add(name, place);
-        let terms = &evaluator.terms[name.as_str()];
+        let terms = &evaluator.terms[name];
         if terms.iter().any(|(Term::Nodes(operator, _) | Term::Groups(operator, _))| *operator != ',') {
             let nodes = evaluator.evaluate(name, 0).map_err(|problem| InventoryError::at(place, problem))?;
             nodes.into_iter().for_each(|node| groups.add_node(name, node));
@@ -88,21 +104,81 @@ fn read(definitions: &[Definition], builder: &mut InventoryBuilder) -> Result<()
     groups.join(builder)
 }
 
-fn parse(group: &Definition, all: &[Definition], builder: &mut InventoryBuilder) -> Result<Vec<Term>, InventoryError> {
+/// The names under which groups are imported.
+struct Names<'a> {
+    definitions: &'a [Definition],
+    /// By the name in the file, and then by source.
+    imported: BTreeMap<&'a str, BTreeMap<&'a str, String>>,
+}
+
+impl<'a> Names<'a> {
+    /// Names the groups. If several sources have one name, the first keeps it and the others get their source in front.
+    fn of(definitions: &'a [Definition], builder: &mut InventoryBuilder) -> Self {
+        let mut taken: BTreeSet<String> = definitions.iter().map(|group| group.name.clone()).collect();
+        let mut imported: BTreeMap<&str, BTreeMap<&str, String>> = BTreeMap::new();
+        for Definition { source, name, place, .. } in definitions {
+            let sources = imported.entry(name).or_default();
+            if sources.is_empty() {
+                sources.insert(source, name.clone());
+            } else if !sources.contains_key(source.as_str()) {
+                let mut own = format!("{source}_{name}");
+                while !taken.insert(own.clone()) {
+                    own.push('_');
+                }
+                let message = format!("@{source}:{name} is imported as {own}, because another source also has {name}");
+                builder.report(Severity::Note, place, message);
+                sources.insert(source, own);
+            }
+        }
+        Self { definitions, imported }
+    }
+
+    fn imported(&self, group: &Definition) -> &str {
+        &self.imported[group.name.as_str()][group.source.as_str()]
+    }
+
+    /// Returns the groups that a reference such as `racks:r[1-2]` means within a group. Those not found are reported.
+    fn resolve(&self, reference: &str, within: &Definition, builder: &mut InventoryBuilder) -> Vec<String> {
+        let (source, pattern) = reference.split_once(':').unwrap_or((&within.source, reference));
+        if pattern.contains('*') {
+            let is_meant = |other: &&Definition| other.source == source && schema::matches(pattern, &other.name);
+            if !self.definitions.iter().any(|other| is_meant(&other)) {
+                builder.leave_out(&within.place, format!("@{} matches no group", cut(reference)));
+            }
+            // A group with a wildcard for this group's source would contain it in turn.
+            let others = self.definitions.iter().filter(is_meant).filter(|other| !other.has_wildcard(&within.source));
+            return others.map(|other| self.imported(other).to_owned()).collect();
+        }
+        let names =
+            if pattern.contains('[') { ranges::expand_noderange(pattern) } else { Ok(vec![pattern.to_owned()]) };
+        let mut found = Vec::new();
+        for name in names.inspect_err(|problem| builder.leave_out(&within.place, problem)).unwrap_or_default() {
+            let sources = self.imported.get(name.as_str());
+            // The file does not say which source is the default one.
+            let only =
+                sources.filter(|all| all.len() == 1 && !reference.contains(':')).and_then(|all| all.values().next());
+            match sources.and_then(|all| all.get(source)).or(only) {
+                Some(group) => found.push(group.clone()),
+                None => builder.leave_out(&within.place, format!("the source {source} has no group {:?}", cut(&name))),
+            }
+        }
+        found
+    }
+}
+
+impl Definition {
+    /// Returns whether it refers to the groups of a source by a wildcard.
+    fn has_wildcard(&self, source: &str) -> bool {
+        let references = split(&self.nodes).into_iter().filter_map(|(_, word)| word.strip_prefix('@'));
+        references.filter(|it| it.contains('*')).any(|it| it.split_once(':').map_or(&*self.source, |it| it.0) == source)
+    }
+}
+
+fn parse(group: &Definition, all: &Names<'_>, builder: &mut InventoryBuilder) -> Result<Vec<Term>, InventoryError> {
     let mut terms = Vec::new();
     for (operator, word) in split(&group.nodes) {
         if let Some(reference) = word.strip_prefix('@') {
-            // The sources share one set of names.
-            let pattern = reference.rsplit(':').next().unwrap_or_default();
-            let names = if pattern.contains('*') {
-                let others = all.iter().filter(|other| other.name != group.name && !other.nodes.contains('*'));
-                Ok(others.map(|other| other.name.clone()).filter(|name| schema::matches(pattern, name)).collect())
-            } else if pattern.contains('[') {
-                ranges::expand_noderange(pattern)
-            } else {
-                Ok(vec![pattern.to_owned()])
-            };
-            let names = names.inspect_err(|problem| builder.leave_out(&group.place, problem)).unwrap_or_default();
+            let names = all.resolve(reference, group, builder);
             builder.count_names(names.len(), &group.place)?;
             terms.push(Term::Groups(operator, names));
         } else if matches!(operator, '!' | '&') {

@@ -187,7 +187,11 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
     };
     let mut columns: Vec<Column> = table.names.iter().zip(&samples).map(column).collect();
     reassign_management_address(table, &samples, &mut columns, builder);
-    for (at, name) in table.names.iter().enumerate() {
+    // Columns that most rows fill have the first choice.
+    let mut order: Vec<usize> = (0..table.names.len()).collect();
+    order.sort_by_key(|at| samples[*at].len() * 2 <= table.rows.len().min(LOOKED_AT));
+    for at in order {
+        let name = &table.names[at];
         if at == naming || columns[at].to.is_some() || columns[at].is_secret || table.format.is_some() {
             continue;
         }
@@ -196,7 +200,18 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
             others.all(|(_, other)| are_apart(other, &samples[at]))
                 && is_unnamed(name) == is_unnamed(&table.names[naming])
         };
-        let guess = by_values(name, &samples[at]).filter(is_free);
+        // `MAC 2` is not the node's address just because the values of a fuller `MAC 1` are in doubt.
+        let is_second = || {
+            (0..at).any(|other| {
+                columns[other].to.is_none()
+                    && samples[other].len() > samples[at].len()
+                    && table.names[other].trim_end_matches(char::is_numeric) == name.trim_end_matches(char::is_numeric)
+            })
+        };
+        // A node that is listed twice may repeat its address.
+        let (mut sample, mut seen) = (samples[at].clone(), BTreeSet::new());
+        sample.retain(|(row, text)| seen.insert((table.rows[*row].text(naming), *text)));
+        let guess = by_values(name, &sample).filter(is_free).filter(|_| !is_second());
         if let Some(to) = guess
             && !table.rows.iter().any(|row| row.is_part && !row.text(at).is_empty())
         {

@@ -24,6 +24,8 @@ const MEMBERSHIPS_MAX: usize = 2_000_000;
 #[derive(Debug, Default)]
 pub(super) struct Hierarchy {
     groups: BTreeMap<String, Members>,
+    /// Whether `all` and `ungrouped` are groups like any other.
+    is_literal: bool,
 }
 
 #[derive(Debug, Default)]
@@ -37,6 +39,12 @@ struct Members {
 }
 
 impl Hierarchy {
+    /// Creates one for a format in which `all` and `ungrouped` are groups like any other.
+    pub(super) fn literal(builder: &mut InventoryBuilder) -> Self {
+        builder.has_own_all = true;
+        Self { is_literal: true, ..Self::default() }
+    }
+
     /// Adds a group, unless it exists.
     pub(super) fn add(&mut self, group: &str, place: &dyn std::fmt::Display) {
         if !self.groups.contains_key(group) {
@@ -113,7 +121,7 @@ impl Hierarchy {
             .groups
             .keys()
             .map(String::as_str)
-            .filter(|name| ![ALL, UNGROUPED, EVERYTHING].contains(name))
+            .filter(|name| *name != EVERYTHING && (self.is_literal || ![ALL, UNGROUPED].contains(name)))
             .collect();
         let priority = |name: &str| self.groups[name].priority.unwrap_or(1);
         names.sort_unstable_by_key(|name| std::cmp::Reverse((depths.get(name), priority(name), *name)));

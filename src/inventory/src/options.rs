@@ -134,6 +134,11 @@ impl Reading {
         self.told(column).is_some() || self.group_by.iter().any(|word| is_called(column, word))
     }
 
+    /// Returns whether the user maps a column to an attribute, or groups by it.
+    pub(super) fn gives_value(&self, column: &str) -> bool {
+        self.is_wanted(column) && !matches!(self.told(column), Some("" | NODE))
+    }
+
     /// Returns whether the user maps a value below a path, or groups by one.
     pub(super) fn wants_below(&self, path: &str) -> bool {
         let is_below = |name: &String| {

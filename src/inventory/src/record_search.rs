@@ -95,7 +95,9 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
         builder.report(Severity::Misfit, path, message.to_owned());
     }
     if table.table.format.is_none() {
-        note_unread("", tree, &read.iter().map(|(path, _)| &**path).collect::<Vec<_>>(), &mut table.table.skipped);
+        let parts: Vec<&str> = read.iter().map(|(path, _)| &**path).collect();
+        share_mapped("", tree, &parts, &mut table);
+        note_unread("", tree, &parts, &mut table.table.skipped);
     }
     builder.paths = table.paths.into_keys().collect();
     table.table.read(builder)
@@ -225,6 +227,21 @@ fn are_machines(path: &str, records: &[Record<'_>], reading: &Reading) -> bool {
     shown > 0
         || named_list(path).is_some() && names.iter().any(|name| fields::rank(name).is_some())
         || path.is_empty() && (names.iter().any(is_ours) || names.iter().all(|name| fields::is_known(name)))
+}
+
+/// Gives the records at `parts` the values that the user maps in the objects around all of them.
+fn share_mapped<'a>(prefix: &str, tree: &Tree<'a>, parts: &[&str], records: &mut Records<'a, '_>) {
+    if !parts.iter().all(|part| part.len() > prefix.len() && part.starts_with(prefix)) {
+        return;
+    }
+    for (key, inner) in tree.entries() {
+        let (path, below) = (format!("{prefix}{key}"), format!("{prefix}{key}."));
+        if parts.iter().any(|part| *part == path || part.starts_with(&below)) {
+            share_mapped(&below, &inner, parts, records);
+        } else {
+            records.add_shared(&path, &inner);
+        }
+    }
 }
 
 /// Collects the paths of the values that are outside the records at `parts`.

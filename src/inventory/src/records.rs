@@ -61,10 +61,9 @@ impl<'a, 'r> Records<'a, 'r> {
     }
 
     /// Splits the values that the user maps by their paths from a value. Returns them, and what is left of it.
-    pub(super) fn take_mapped(mut self, name: &str, tree: &Tree<'a>) -> (Entries<'a>, Option<Tree<'a>>) {
-        self.is_mapped_only = true;
+    pub(super) fn take_mapped(&self, name: &str, tree: &Tree<'a>) -> (Entries<'a>, Option<Tree<'a>>) {
         let mut mapped = Vec::new();
-        let rest = self.open(name, tree, 0, &mut mapped);
+        let rest = self.take_mapped_as(name, tree, 0, &mut mapped);
         (mapped, rest)
     }
 
@@ -110,17 +109,40 @@ impl<'a, 'r> Records<'a, 'r> {
             }
             flat.extend(inner.into_iter().chain(rest.map(|rest| (name, rest))));
         }
-        let cell = |(name, tree): (Cow<'a, str>, Tree<'a>)| {
-            let (text, tree) = tree.text().map_or_else(|| (lines(&tree), Some(tree)), |text| (text.into_owned(), None));
-            // Blanks may be meant where a value keeps its name.
-            let text = if self.wanted(&name) == Wanted::Never { text } else { text.trim().to_owned() };
-            Cell { column: self.table.column(&name), text, tree, is_typed: false }
-        };
-        let cells = flat.into_iter().map(cell).collect();
+        let cells = flat.into_iter().map(|(name, tree)| self.cell(&name, tree)).collect();
         let place = key
             .as_ref()
             .map_or_else(|| Place::TOP.item(self.table.rows.len(), record), |key| Place::TOP.key(key, record));
         self.table.rows.push(Row { place: place.to_string(), cells, ..Row::default() });
+    }
+
+    fn cell(&mut self, name: &str, tree: Tree<'a>) -> Cell<'a> {
+        let (text, tree) = tree.text().map_or_else(|| (lines(&tree), Some(tree)), |text| (text.into_owned(), None));
+        // Blanks may be meant where a value keeps its name.
+        let text = if self.wanted(name) == Wanted::Never { text } else { text.trim().to_owned() };
+        Cell { column: self.table.column(name), text, tree, is_typed: false }
+    }
+
+    /// Gives all nodes the values that the user maps in a part of the document that has no records. A column of the
+    /// records takes precedence.
+    pub(super) fn add_shared(&mut self, path: &str, tree: &Tree<'a>) {
+        let mut mapped = Vec::new();
+        self.take_mapped_as(path, tree, 1, &mut mapped);
+        for (name, tree) in mapped {
+            if !self.reading.gives_value(&name) || self.table.names.iter().any(|own| own.eq_ignore_ascii_case(&name)) {
+                continue;
+            }
+            let cell = self.cell(&name, tree);
+            self.table.rows.iter_mut().filter(|row| !row.is_group).for_each(|row| row.cells.push(cell.clone()));
+        }
+    }
+
+    /// Moves what the user maps at or below a path out of a value. Returns what is left of it, if anything.
+    fn take_mapped_as(&self, path: &str, tree: &Tree<'a>, depth: usize, out: &mut Entries<'a>) -> Option<Tree<'a>> {
+        if !self.reading.is_wanted(path) && !self.reading.wants_below(path) {
+            return Some(tree.clone());
+        }
+        Self { is_mapped_only: true, ..Self::new(self.reading) }.open(path, tree, depth, out)
     }
 
     /// Moves what becomes columns out of a value. Returns what is left of it, if anything.
@@ -145,12 +167,18 @@ impl<'a, 'r> Records<'a, 'r> {
                 {
                     let value = item.get("Value").or_else(|| item.get("value"));
                     let by_index = format!("{path}.{index}");
-                    // The items of an inner list must not take the indexes of this one.
-                    let is_mapped = self.reading.wants_below(&by_index)
-                        || self.reading.is_wanted(&by_index)
-                        || is_mapped_below && item.is_list();
+                    let mut rest = Some(value.clone().unwrap_or_else(|| item.clone()));
+                    if is_mapped_below {
+                        // The user may call an item by its index or by a label, whichever path it gets below.
+                        let labels = labels(item).filter(|label| label.parse::<usize>().is_err());
+                        for alias in [by_index.clone()].into_iter().chain(labels.map(|label| format!("{path}.{label}")))
+                        {
+                            rest = rest.and_then(|rest| self.take_mapped_as(&alias, &rest, depth + 1, out));
+                        }
+                    }
                     let path = match label(item, value.is_some()) {
-                        _ if is_mapped => by_index,
+                        // The items of an inner list must not take the indexes of this one.
+                        _ if is_mapped_below && item.is_list() => continue,
                         Some((is_plain, label)) if !is_plain || value.is_some() || !is_first => {
                             format!("{path}.{label}")
                         }
@@ -158,7 +186,9 @@ impl<'a, 'r> Records<'a, 'r> {
                         _ => by_index,
                     };
                     let (begin, is_rival) = (out.len(), value.is_none() && label(item, false).is_none_or(|it| it.0));
-                    self.open(&path, value.as_ref().unwrap_or(item), depth + 1, out);
+                    if let Some(rest) = rest {
+                        self.open(&path, &rest, depth + 1, out);
+                    }
                     rivals.extend((is_rival && !is_private(item)).then_some(begin..out.len()));
                 }
                 if let [first, _, ..] = &rivals[..] {
@@ -218,7 +248,6 @@ impl<'a, 'r> Records<'a, 'r> {
 /// Returns whether the name of a list's item says nothing, and that name. An item is called by what it says it is:
 /// `{"type": "bmc", ...}`, or as a pair `{"Key": "Name", "Value": ...}`.
 fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
-    let labels = ["Key", "key", "name", "label", "type", "interface"].iter().filter_map(|key| item.get(key)?.text());
     let is_ipmi = item.get("port").and_then(|port| port.text()).is_some_and(|port| port == "623");
     let judge = |label: Cow<'a, str>| match fields::column(&label) {
         Some(CONTROLLER) => (false, label),
@@ -226,7 +255,12 @@ fn label<'a>(item: &Tree<'a>, is_pair: bool) -> Option<(bool, Cow<'a, str>)> {
         _ if !is_pair && label.split([' ', '-', '_', '.']).any(fields::is_controller) => (false, "management".into()),
         _ => (!fields::is_controller(&label) && !fields::is_known(&label), label),
     };
-    is_ipmi.then(|| "bmc".into()).into_iter().chain(labels).map(judge).min_by_key(|label| label.0)
+    is_ipmi.then(|| "bmc".into()).into_iter().chain(labels(item)).map(judge).min_by_key(|label| label.0)
+}
+
+/// Returns the texts by which a list's item may be called.
+fn labels<'a>(item: &Tree<'a>) -> impl Iterator<Item = Cow<'a, str>> {
+    ["Key", "key", "name", "label", "type", "interface"].iter().filter_map(|key| item.get(key)?.text())
 }
 
 fn is_any_address(text: &str) -> bool {

@@ -3,11 +3,13 @@
 //!
 //! Partitions become groups. Of the other settings, those that describe the node's hardware are imported.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_nodes::attributes::Owner;
+use collective_types::name::NodeName;
 
-use super::builder::InventoryBuilder;
+use super::builder::{InventoryBuilder, Severity, cut};
+use super::fields::NODE;
 use super::hierarchy::Hierarchy;
 use super::{InventoryError, lists, ranges, values};
 
@@ -17,7 +19,9 @@ const KEPT: [&str; 7] = ["feature", "features", "availablefeatures", "gres", "cp
 /// How deep included files may include others.
 const INCLUDE_DEPTH_MAX: usize = 8;
 /// The keys that become names, addresses and groups.
-const USED: [&str; 7] = ["nodename", "nodeaddr", "partitions", "partitionname", "switchname", "nodeset", "nodes"];
+const USED: [&str; 6] = ["nodename", "nodeaddr", "partitions", "partitionname", "switchname", "nodes"];
+/// The keys whose values are ranges with one item for each node of the entry.
+const PER_NODE: [&str; 4] = ["nodename", "nodeaddr", "nodehostname", "bcastaddr"];
 
 /// A line of `key=value` pairs, with its number.
 struct Entry<'a> {
@@ -27,13 +31,33 @@ struct Entry<'a> {
 
 impl Entry<'_> {
     fn get(&self, name: &str) -> Option<&str> {
-        let (_, value) = self.values.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))?;
+        let (_, value) = self.values.iter().find(|(key, _)| is_same_key(key, name))?;
         (!values::is_no_value(value)).then_some(value)
+    }
+
+    fn place(&self) -> String {
+        format!("line {}", self.line)
+    }
+
+    /// Returns what the settings of an entry without nodes of its own describe: a partition's group, or all nodes if it
+    /// is a single setting of the cluster.
+    fn owners(&self, builder: &mut InventoryBuilder) -> Vec<Owner> {
+        match self.get("PartitionName") {
+            Some(partition) => builder.group(partition, self.place()).map(Owner::Group).into_iter().collect(),
+            None if self.values.len() == 1 => builder.plan.nodes.keys().cloned().map(Owner::Node).collect(),
+            None => Vec::new(),
+        }
     }
 
     fn unused(&self) -> impl Iterator<Item = &(&str, String)> {
         self.values.iter().filter(|(key, _)| !USED.contains(&&*key.to_ascii_lowercase()))
     }
+}
+
+/// Returns whether two keys name one setting.
+fn is_same_key(one: &str, other: &str) -> bool {
+    let is_features = |key: &str| key.eq_ignore_ascii_case("Feature") || key.eq_ignore_ascii_case("Features");
+    one.eq_ignore_ascii_case(other) || is_features(one) && is_features(other)
 }
 
 /// Returns whether a text has entries of Slurm.
@@ -87,66 +111,162 @@ pub(super) fn is_table(text: &str) -> bool {
 /// [`InventoryError`] if there are too many nodes.
 pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
     builder.taken_for("Slurm nodes and partitions", true);
-    let mut groups = Hierarchy::default();
     for (line, text) in (1..).zip(text.lines()) {
         if let Some(file) = included_file(text) {
             builder.leave_out(format!("line {line}"), format!("the included file {file}; import it separately"));
         }
     }
     let entries = with_defaults(entries(text));
-    for entry in &entries {
-        let place = format!("line {}", entry.line);
-        let Some(names) = entry.get("NodeName") else {
-            entry.unused().for_each(|(key, _)| builder.skip(key));
-            continue;
-        };
-        let addresses = entry.get("NodeAddr").map(|text| ranges::expand_noderange(text).unwrap_or_default());
-        for (index, node) in builder.nodes(names, true, &place)?.into_iter().enumerate() {
-            builder.check_room(0, 0, &place)?;
-            let owner = Owner::Node(node.clone());
-            let address = addresses.as_ref().and_then(|all| if all.len() == 1 { all.first() } else { all.get(index) });
-            if let Some(address) = address.filter(|address| *address != node.as_str()) {
-                builder.set(&owner, "NodeAddr", values::reached_at(address), address, &place);
+    let (of_nodes, others): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.get("NodeName").is_some());
+    let mut cluster = Cluster { groups: Hierarchy::literal(builder), ..Cluster::default() };
+    for entry in &of_nodes {
+        cluster.add_nodes(entry, builder)?;
+    }
+    for entry in &others {
+        cluster.add_set(entry, builder)?;
+    }
+    for entry in &others {
+        cluster.add_members(entry, builder)?;
+    }
+    // A key that nodes have, such as `State`, means something else in other entries.
+    let node_keys: BTreeSet<_> =
+        of_nodes.iter().flat_map(|entry| &entry.values).map(|(key, _)| key.to_ascii_lowercase()).collect();
+    for entry in &others {
+        let place = entry.place();
+        for (key, value) in entry.unused() {
+            let is_mapped = builder.reading.gives_value(key) && !node_keys.contains(&key.to_ascii_lowercase());
+            let owners = if is_mapped { entry.owners(builder) } else { Vec::new() };
+            if owners.is_empty() {
+                builder.skip(key);
             }
-            for (key, value) in entry.unused().filter(|(_, value)| !values::is_no_value(value)) {
-                if KEPT.contains(&&*key.to_ascii_lowercase()) {
-                    builder.set_named(&owner, key, value, format_args!("{place}, {key}"));
-                } else {
-                    builder.set_if_mapped(&owner, key, value, format_args!("{place}, {key}"));
+            builder.check_room(owners.len(), owners.len() * value.len(), &place)?;
+            owners.iter().for_each(|owner| builder.set_named(owner, key, value, format_args!("{place}, {key}")));
+        }
+    }
+    cluster.groups.join(builder)
+}
+
+/// What the entries have defined so far.
+#[derive(Default)]
+struct Cluster {
+    /// The nodes by their names in Slurm, which differ if the user takes the names from another key.
+    nodes: BTreeMap<String, NodeName>,
+    /// Each list of features, with the nodes that have it.
+    features: BTreeMap<String, Vec<NodeName>>,
+    /// The node sets, which partitions may list in place of nodes.
+    sets: BTreeMap<String, Vec<NodeName>>,
+    groups: Hierarchy,
+}
+
+impl Cluster {
+    /// Reads an entry of nodes.
+    fn add_nodes(&mut self, entry: &Entry<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+        let place = entry.place();
+        let names = expand(entry.get("NodeName").unwrap_or_default(), &place, builder)?;
+        // Each key with one value for all nodes, or with one for each.
+        let mut settings = Vec::new();
+        for (key, value) in entry.values.iter().filter(|(_, value)| !values::is_no_value(value)) {
+            let is_read = key.eq_ignore_ascii_case("NodeAddr") || builder.reading.is_wanted(key);
+            let is_range = is_read && PER_NODE.contains(&&*key.to_ascii_lowercase()) && value.contains(['[', ',']);
+            let items = if is_range { expand(value, &place, builder)? } else { vec![value.clone()] };
+            let is_shared = items.len() == 1 && builder.reading.told(key) != Some(NODE);
+            if is_shared || items.len() >= names.len() {
+                settings.push((*key, items));
+            } else {
+                builder.leave_out(&place, format!("{key} has fewer values than there are nodes"));
+            }
+        }
+        let naming = settings.iter().position(|(key, _)| builder.reading.told(key) == Some(NODE));
+        let naming = naming.map(|at| settings.remove(at));
+        for (index, name) in names.iter().enumerate() {
+            builder.check_room(0, 0, &place)?;
+            let own_name = naming.as_ref().map_or(name, |(_, items)| &items[index]);
+            let Some(node) = builder.node(own_name, &place)? else { continue };
+            if let Some((key, _)) = &naming {
+                builder.show(key, NODE, own_name);
+            }
+            let owner = Owner::Node(node.clone());
+            for (key, items) in &settings {
+                let (value, place) = (items.get(index).unwrap_or(&items[0]), format_args!("{place}, {key}"));
+                match &*key.to_ascii_lowercase() {
+                    "nodeaddr" if value != own_name => {
+                        builder.set(&owner, "NodeAddr", values::reached_at(value), value, place);
+                    }
+                    "nodename" if naming.is_some() => builder.set_if_mapped(&owner, key, value, place),
+                    small if USED.contains(&small) && !builder.reading.gives_value(key) => {}
+                    small if KEPT.contains(&small) => builder.set_named(&owner, key, value, place),
+                    _ => builder.set_if_mapped(&owner, key, value, place),
                 }
             }
             for group in entry.get("Partitions").into_iter().flat_map(|text| text.split(',')) {
-                groups.add(group, &place);
-                groups.add_node(group, node.clone());
+                self.groups.add(group, &place);
+                self.groups.add_node(group, node.clone());
+            }
+            if let Some(features) = entry.get("Features") {
+                self.features.entry(features.to_owned()).or_default().push(node.clone());
+            }
+            self.nodes.insert(name.clone(), node);
+        }
+        Ok(())
+    }
+
+    /// Reads an entry if it is a node set: its nodes, and those with its feature.
+    fn add_set(&mut self, entry: &Entry<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+        let Some(name) = entry.get("NodeSet") else { return Ok(()) };
+        let mut nodes = self.members(entry, builder)?;
+        if let Some(feature) = entry.get("Feature") {
+            let lists = self.features.iter().filter(|(list, _)| list.split(',').any(|one| one.trim() == feature));
+            let found: Vec<_> = lists.flat_map(|(_, nodes)| nodes).cloned().collect();
+            if found.is_empty() {
+                builder.report(Severity::Note, entry.place(), format!("no node has the feature {:?}", cut(feature)));
+            }
+            builder.count_names(found.len(), &entry.place())?;
+            nodes.extend(found);
+        }
+        self.sets.insert(name.to_owned(), nodes);
+        Ok(())
+    }
+
+    /// Reads an entry if it is a partition or a switch.
+    fn add_members(&mut self, entry: &Entry<'_>, builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
+        if let Some(partition) = entry.get("PartitionName") {
+            self.groups.add(partition, &entry.place());
+            self.members(entry, builder)?.into_iter().for_each(|node| self.groups.add_node(partition, node));
+        } else if let Some(switch) = entry.get("SwitchName") {
+            for node in self.members(entry, builder)? {
+                builder.set(&Owner::Node(node), "switch", Some("net.switch"), switch, entry.place());
             }
         }
+        Ok(())
     }
-    let sets = node_sets(&entries);
-    for entry in &entries {
-        let place = format!("line {}", entry.line);
-        let partition = entry.get("PartitionName");
-        let (Some(name), Some(nodes)) = (partition.or_else(|| entry.get("SwitchName")), entry.get("Nodes")) else {
-            continue;
-        };
-        let names: Vec<String> = match nodes {
-            "ALL" => builder.plan.nodes.keys().map(ToString::to_string).collect(),
-            nodes => {
-                let names = ranges::expand_noderange(nodes).unwrap_or_default();
-                let of_set = |name: String| sets.get(&name).cloned().unwrap_or_else(|| vec![name]);
-                names.into_iter().flat_map(of_set).collect()
-            }
-        };
-        for node in names {
-            let Some(node) = builder.node(&node, &place)? else { continue };
-            if partition.is_some() {
-                groups.add(name, &place);
-                groups.add_node(name, node);
+
+    /// Returns the nodes that an entry lists: by name, by node set, or as `ALL`.
+    fn members(&self, entry: &Entry<'_>, builder: &mut InventoryBuilder) -> Result<Vec<NodeName>, InventoryError> {
+        let (place, mut nodes) = (entry.place(), Vec::new());
+        let Some(list) = entry.get("Nodes") else { return Ok(nodes) };
+        for name in expand(list, &place, builder)? {
+            if let Some(set) = self.sets.get(&name) {
+                builder.count_names(set.len(), &place)?;
+                nodes.extend(set.iter().cloned());
+            } else if let Some(node) = self.nodes.get(&name) {
+                nodes.push(node.clone());
+            } else if name.eq_ignore_ascii_case("ALL") {
+                builder.count_names(builder.plan.nodes.len(), &place)?;
+                nodes.extend(builder.plan.nodes.keys().cloned());
             } else {
-                builder.set(&Owner::Node(node), "switch", Some("net.switch"), name, &place);
+                nodes.extend(builder.node(&name, &place)?);
             }
         }
+        Ok(nodes)
     }
-    groups.join(builder)
+}
+
+/// Returns the names in a range. An invalid one is reported.
+fn expand(range: &str, place: &str, builder: &mut InventoryBuilder) -> Result<Vec<String>, InventoryError> {
+    let names = ranges::expand_noderange(range).inspect_err(|problem| builder.leave_out(place, problem));
+    let names = names.unwrap_or_default();
+    builder.count_names(names.len(), &place)?;
+    Ok(names)
 }
 
 /// Applies the entries named `DEFAULT` to the later ones of their kind. Each adds to the earlier defaults.
@@ -157,7 +277,7 @@ fn with_defaults(entries: Vec<Entry<'_>>) -> Vec<Entry<'_>> {
         let Some((kind, name)) = entry.values.first() else { continue };
         let is_default = name.eq_ignore_ascii_case("DEFAULT");
         let inherited = defaults.entry(kind.to_ascii_lowercase()).or_default();
-        let is_own = |key: &str| entry.values.iter().any(|(own, _)| own.eq_ignore_ascii_case(key));
+        let is_own = |key: &str| entry.values.iter().any(|(own, _)| is_same_key(own, key));
         let missing: Vec<_> = inherited.iter().filter(|(key, _)| !is_own(key)).cloned().collect();
         entry.values.extend(missing);
         if is_default {
@@ -169,27 +289,6 @@ fn with_defaults(entries: Vec<Entry<'_>>) -> Vec<Entry<'_>> {
     named
 }
 
-/// Returns the nodes of each node set, which partitions may list in place of nodes.
-fn node_sets(entries: &[Entry<'_>]) -> BTreeMap<String, Vec<String>> {
-    let with = |feature: &str| {
-        let has = |entry: &&Entry<'_>| {
-            entry
-                .get("Feature")
-                .or_else(|| entry.get("Features"))
-                .is_some_and(|has| has.split(',').any(|one| one == feature))
-        };
-        let names = entries.iter().filter(has).filter_map(|entry| entry.get("NodeName"));
-        names.flat_map(|names| ranges::expand_noderange(names).unwrap_or_default()).collect::<Vec<_>>()
-    };
-    let sets = entries.iter().filter_map(|entry| Some((entry.get("NodeSet")?.to_owned(), entry)));
-    sets.map(|(name, entry)| {
-        let mut nodes = entry.get("Nodes").map(|nodes| ranges::expand_noderange(nodes).unwrap_or_default());
-        nodes.get_or_insert_default().extend(entry.get("Feature").map(with).unwrap_or_default());
-        (name, nodes.unwrap_or_default())
-    })
-    .collect()
-}
-
 /// Reads the output of `sinfo`: the nodes and their partitions.
 ///
 /// # Errors
@@ -199,7 +298,7 @@ pub(super) fn read_table(text: &str, builder: &mut InventoryBuilder) -> Result<(
     let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let header: Vec<&str> = lines.next().map(|(_, line)| line.split_whitespace().collect()).unwrap_or_default();
     let place_of = |name: &str| header.iter().position(|word| *word == name);
-    let mut groups = Hierarchy::default();
+    let mut groups = Hierarchy::literal(builder);
     for (number, line) in lines {
         let place = format!("line {number}");
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -246,7 +345,7 @@ fn entries(text: &str) -> Vec<Entry<'_>> {
                     entry.values.push((key, value.trim_matches('"').to_owned()));
                 }
                 // `Reason=bad disk`
-                (_, Some((_, value))) => *value = format!("{value} {word}"),
+                (_, Some((_, value))) => *value = format!("{value} {}", word.trim_end_matches('"')),
                 _ => {}
             }
         }
@@ -256,7 +355,7 @@ fn entries(text: &str) -> Vec<Entry<'_>> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::testing::{read, told};
+    use super::super::testing::{plan_of, read, told};
 
     #[test]
     fn nodes_partitions_and_switches_are_read() {
@@ -264,10 +363,11 @@ mod tests {
         assert_eq!(
             read(text),
             [
+                "group all:",
                 "group batch:",
-                "node gpu1: custom.CPUs=8 custom.Gres=gpu:4 net.switch=s1",
-                "node n01 [batch]: custom.CPUs=64 custom.Feature=ib net.ipv4_address=10.0.0.1",
-                "node n02 [batch]: custom.CPUs=64 custom.Feature=ib net.ipv4_address=10.0.0.2",
+                "node gpu1 [all]: custom.CPUs=8 custom.Gres=gpu:4 net.switch=s1",
+                "node n01 [batch,all]: custom.CPUs=64 custom.Feature=ib net.ipv4_address=10.0.0.1",
+                "node n02 [batch,all]: custom.CPUs=64 custom.Feature=ib net.ipv4_address=10.0.0.2",
             ]
         );
     }
@@ -280,6 +380,12 @@ mod tests {
             ["group fp:", "group yp:", "node y1 [yp,fp]: custom.Feature=ib", "node y2 [fp]: custom.Feature=ib"]
         );
         assert!(told(text)[0].contains("/etc/slurm/more.conf"), "{:?}", told(text));
+    }
+
+    #[test]
+    fn only_unused_keys_are_listed_as_skipped() {
+        let plan = plan_of(b"NodeName=n[1-2] Weight=3\nPartitionName=p Nodes=ALL\n").expect("an inventory");
+        assert_eq!(plan.skipped_note().as_deref(), Some("skipped columns and keys: Weight"));
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(super) struct Row<'a> {
 }
 
 /// A value in a row.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Cell<'a> {
     pub(super) column: usize,
     /// Its text. A list has a line for each item.

@@ -8,6 +8,7 @@ use collective_nodes::expression::Expression;
 pub use collective_nodes::schema::address::hardware_address;
 use collective_nodes::schema::{self, CONTROLLER};
 
+use super::builder::cut;
 use super::fields::{ADDRESS, METHOD};
 
 /// Attributes with whole numbers. Spreadsheets and data frames also write 12 as `12.0` or `1.2E+01`.
@@ -123,21 +124,45 @@ pub(super) fn reached_at(value: &str) -> Option<&'static str> {
 /// into the address and the method. A port that is not the usual one stays with the address.
 pub(super) fn controller_url(value: &str) -> Option<(&str, &'static str)> {
     let (scheme, rest) = value.split_once("://")?;
-    let host = rest.split(['/', '?']).next()?;
+    let host = rest.split(['/', '?', '#']).next()?;
     let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
     let (bare, port) = match host.strip_prefix('[') {
         Some(inner) => inner.split_once(']')?,
         None => host.split_once(':').unwrap_or((host, "")),
     };
-    let is_usual = matches!(port.trim_start_matches(':'), "" | "443" | "623");
+    let is_usual = matches!(port.trim_start_matches(':'), "" | "443" | "623")
+        || port.trim_start_matches(':') == "80" && is_plain_http(scheme);
     let host = if is_usual { bare } else { host };
     let method = if scheme.starts_with("ipmi") || scheme == "libvirt" { "ipmi" } else { "redfish" };
     (!host.is_empty()).then_some((host, method))
 }
 
+fn is_plain_http(scheme: &str) -> bool {
+    scheme.split(['-', '+']).any(|part| part.eq_ignore_ascii_case("http"))
+}
+
+/// Describes the parts of a BMC's URL that no attribute holds. Their values may be secrets, and are not shown.
+pub(super) fn unused_in_url(value: &str) -> Vec<String> {
+    let Some((scheme, rest)) = value.split_once("://") else { return Vec::new() };
+    let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
+    let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+    let (host, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let is_usual = |step: &str| ["", "redfish", "v1", "Systems"].contains(&step) || Some(step) == system_id(rest);
+    let parts = [
+        (is_plain_http(scheme), "plain HTTP (BMCs are always reached over HTTPS)"),
+        (host.contains('@'), "the credentials (set bmcuser and bmcpass)"),
+        (!path.split('/').all(is_usual), "the path"),
+        (!fragment.is_empty(), "the fragment"),
+    ];
+    let option =
+        |pair: &str| pair.split_once('=').map_or("an option".to_owned(), |(key, _)| format!("the option {}", cut(key)));
+    let options = query.split('&').filter(|pair| !pair.is_empty()).map(option);
+    parts.into_iter().filter(|(is_there, _)| *is_there).map(|(_, part)| part.to_owned()).chain(options).collect()
+}
+
 /// Returns the ID of the system in a Redfish URL or path, such as `/redfish/v1/Systems/2`.
 pub(super) fn system_id(value: &str) -> Option<&str> {
-    value.split_once("/Systems/")?.1.split(['/', '?']).next().filter(|id| !id.is_empty())
+    value.split_once("/Systems/")?.1.split(['/', '?', '#']).next().filter(|id| !id.is_empty())
 }
 
 /// Returns the protocol by which a driver of another program reaches a BMC; the name itself if unknown.

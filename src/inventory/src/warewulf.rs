@@ -1,15 +1,18 @@
 //! Imports Warewulf's `nodes.conf` and the output of `wwctl node export`. Profiles become groups with attributes.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
 
 use collective_nodes::attributes::GROUPS;
+use collective_nodes::schema;
 
 use super::InventoryError;
-use super::builder::InventoryBuilder;
+use super::builder::{InventoryBuilder, Severity, cut};
 use super::records::Records;
-use super::tree::{Tree, Value};
+use super::tree::{Place, Tree, Value};
 
 const PROFILES: &str = "nodeprofiles";
+const NETWORKS: &str = "network devices";
 
 /// Returns whether a document is of Warewulf: it has profiles, or nodes that follow some.
 pub(super) fn is_one(tree: &Tree<'_>) -> bool {
@@ -27,21 +30,76 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     let (reading, profiles) = (builder.reading.clone(), tree.get(PROFILES));
     let mut records = Records::new(&reading);
     records.table.format = Some(&[("profiles", GROUPS)]);
-    let mut nested = BTreeMap::new();
+    let (mut nested, mut networks) = (BTreeMap::new(), BTreeMap::new());
     for (name, profile) in profiles.iter().flat_map(Tree::entries) {
         nested.insert(name.to_string(), profiles_of(&profile));
+        networks.extend(profile.get(NETWORKS).map(|found| (name.to_string(), found)));
         records.add(&(Some(name), with_profiles(&profile, Vec::new())));
     }
     records.table.rows.iter_mut().for_each(|row| row.is_group = true);
     let nodes = tree.get("nodes").or_else(|| profiles.is_none().then(|| tree.clone()));
     for (name, node) in nodes.iter().flat_map(Tree::entries) {
-        records.add(&(Some(name), with_profiles(&node, by_precedence(profiles_of(&node), &nested))));
+        let profiles = by_precedence(profiles_of(&node), &nested);
+        let inherited: Vec<_> = profiles.iter().filter_map(|profile| networks.get(profile)).collect();
+        let node = with_prefixes(&node, &inherited, &Place::TOP.key(&name, &node), builder);
+        records.add(&(Some(name), with_profiles(&node, profiles)));
     }
     if profiles.is_some() || tree.get("nodes").is_some() {
-        let others = tree.entries().into_iter().filter(|(name, _)| name != PROFILES && name != "nodes");
-        records.table.skipped.extend(others.map(|(name, _)| name.into_owned()));
+        for (name, other) in tree.entries().into_iter().filter(|(name, _)| name != PROFILES && name != "nodes") {
+            records.add_shared(&name, &other);
+            records.table.skipped.insert(name.into_owned());
+        }
     }
     records.table.read(builder)
+}
+
+/// Returns a node whose addresses have the prefix lengths of their networks. `inherited` are the networks of its
+/// profiles, the one that wins first.
+fn with_prefixes<'a>(
+    node: &Tree<'a>,
+    inherited: &[&Tree<'a>],
+    place: &Place<'_>,
+    builder: &mut InventoryBuilder,
+) -> Tree<'a> {
+    let mut complete = |name: &str, network: &Tree<'a>, address: &Tree<'a>| {
+        let address: IpAddr = address.text()?.parse().ok()?;
+        let keys: &[&str] = if address.is_ipv4() { &["netmask", "prefix"] } else { &["prefixlen6"] };
+        let mut layers = [network.clone()].into_iter().chain(inherited.iter().filter_map(|all| all.get(name)));
+        let mask =
+            layers.find_map(|layer| keys.iter().find_map(|key| layer.get(key)?.text().filter(|it| !it.is_empty())))?;
+        if schema::address::read(&format!("{address}/{mask}")).is_none() {
+            let message =
+                format!("{:?} is not a netmask or prefix length; the address is imported without it", cut(&mask));
+            builder.report(Severity::Note, place, message);
+            return None;
+        }
+        let length = mask
+            .parse::<Ipv4Addr>()
+            .map_or_else(|_| mask.to_string(), |mask| mask.to_bits().leading_ones().to_string());
+        Some(network.with(Value::Text(format!("{address}/{length}").into())))
+    };
+    replaced(node, |key, networks| {
+        (key == NETWORKS).then(|| {
+            replaced(networks, |name, network| {
+                let is_address = |key: &str| ["ipaddr", "ipaddr6", "ip6addr"].contains(&key);
+                Some(replaced(
+                    network,
+                    |key, value| if is_address(key) { complete(name, network, value) } else { None },
+                ))
+            })
+        })
+    })
+}
+
+/// Returns a map in which the values are replaced for which `replace` returns one. Any other value stays as it is.
+fn replaced<'a>(tree: &Tree<'a>, mut replace: impl FnMut(&str, &Tree<'a>) -> Option<Tree<'a>>) -> Tree<'a> {
+    let mut entries = tree.entries();
+    for (key, value) in &mut entries {
+        if let Some(new) = replace(key, value) {
+            *value = new;
+        }
+    }
+    if entries.is_empty() { tree.clone() } else { tree.with(Value::Map(entries)) }
 }
 
 fn profiles_of(tree: &Tree<'_>) -> Vec<String> {

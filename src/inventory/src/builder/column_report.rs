@@ -136,12 +136,36 @@ impl InventoryBuilder {
         }
     }
 
+    /// Reports the mappings that had no effect although the file has their columns.
+    fn report_idle_mappings(&mut self) {
+        for (name, to) in self.reading.columns.clone() {
+            let columns = || self.names.iter().filter(|(column, _)| is_called(column, &name));
+            let went: Vec<String> = columns().flat_map(|(_, known)| known.shown.borrow().clone()).collect();
+            let why = match to.as_str() {
+                "" if schema::is_pattern(&name)
+                    && columns().next().is_none()
+                    && !self.names.keys().any(|column| schema::matches(&name, column)) =>
+                {
+                    "it matches no column"
+                }
+                "" => continue,
+                NODE if went.is_empty() || went.contains(&to) => continue,
+                NODE => "the node names are taken from elsewhere in the file",
+                _ if columns().next().is_none() || went.iter().any(|to| !to.is_empty() && to != NODE) => continue,
+                _ => "it gives no node or group a value",
+            };
+            self.plan.is_misnamed |= !went.is_empty();
+            self.report(Severity::Note, "", format!("the mapping of {name:?} has no effect: {why}"));
+        }
+    }
+
     /// Completes the reading, and reports what the user said about columns that the file lacks.
     pub(super) fn finish_reading(&mut self) -> Result<(), InventoryError> {
         let grouped = std::mem::take(&mut self.grouped);
         grouped.iter().for_each(|(_, node, group)| self.join(node, group));
-        let is_there =
-            |name: &String| schema::is_pattern(name) || self.names.keys().any(|column| is_called(column, name));
+        // Only columns to skip can be named by a pattern.
+        let is_pattern = |name: &String| schema::is_pattern(name) && self.reading.told(name) == Some("");
+        let is_there = |name: &String| is_pattern(name) || self.names.keys().any(|column| is_called(column, name));
         let absent = |name: &String| {
             // The user may have typed the end of a path, or one that the reading shortened.
             let (small, all) = (name.to_lowercase(), || self.names.keys().chain(&self.paths).map(String::as_str));
@@ -172,6 +196,7 @@ impl InventoryBuilder {
             self.plan.is_misnamed = true;
             self.report(Severity::Misfit, "", message);
         }
+        self.report_idle_mappings();
         // A column is not left out because some of its values are.
         let is_kept = |name: &str| self.names.get(name).is_some_and(|known| known.shown.borrow().len() > 1);
         self.plan.columns.retain(|column| !column.to.is_empty() || !is_kept(&column.name));
