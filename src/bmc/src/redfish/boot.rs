@@ -46,7 +46,7 @@ pub(super) fn set(machine: &mut Machine<'_>, boot: Boot) -> Result<(), BmcError>
     let (document, system) = (document(machine)?, machine.system()?);
     let fields = [&document, &system].into_iter().filter_map(|owner| owner.at("/Boot")?.as_object()).flatten();
     if !fields.into_iter().any(|(name, _)| name.starts_with("BootSourceOverride")) {
-        return Err(BmcError::Refused("the BMC cannot tell this machine what to start from".to_owned()));
+        return Err(BmcError::Refused("the BMC does not support setting the boot device of this node".to_owned()));
     }
     let enabled = match boot {
         Boot { device: Device::Default, .. } => "Disabled",
@@ -93,6 +93,9 @@ fn target(boot: Boot, document: &Value, system: &Value) -> Result<&'static str, 
     // Firmware without a field for the mode has it in the name.
     names.sort_by_key(|name| boot.mode == Mode::Uefi && !name.starts_with("Uefi"));
     names.into_iter().find(|name| knows(name)).ok_or_else(|| {
-        BmcError::Refused(format!("the machine cannot start from {usual}; it knows {}", printable(&known.join(", "))))
+        BmcError::Refused(format!(
+            "the node cannot boot from {usual}; supported boot devices: {}",
+            printable(&known.join(", "))
+        ))
     })
 }
