@@ -112,8 +112,10 @@ pub fn run(
             }
         }
         if cx.hosts().is_some() && changes_this_machine(&cli.command) {
-            let message =
-                format!("`{}` works on local files, and cannot use another host; nothing was done", cx.command);
+            let message = format!(
+                "`{}` works on local files, so it cannot run against a remote host; nothing was done",
+                cx.command
+            );
             return Err(refuse(ErrorCode::Usage, message, "run it on that member, or select this one with --socket"));
         }
         command(&mut cx, cli.command).map_err(|failure| match failure {

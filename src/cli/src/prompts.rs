@@ -36,7 +36,7 @@ impl Context<'_, '_> {
             if now.subject == question.subject {
                 return Ok(true);
             }
-            writeln!(self.io.stderr, "This has changed since the question was asked.")?;
+            writeln!(self.io.stderr, "The selection changed while waiting for confirmation.")?;
             question = now;
         }
         Ok(false)

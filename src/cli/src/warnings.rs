@@ -27,5 +27,5 @@ pub(crate) fn confirm_warnings(cx: &mut Context<'_, '_>, request: &Request, limi
     if cx.confirm(&format!("{}Continue?", Text::of_lines(done.warnings())))? {
         return Ok(true);
     }
-    Err(refuse(ErrorCode::NeedsForce, "nothing was changed", "--yes skips the question"))
+    Err(refuse(ErrorCode::NeedsForce, "nothing was changed", "confirm with --yes"))
 }

@@ -36,7 +36,7 @@ const LOG_TARGETS: [(&str, &str); 4] = [
 
 /// The daemon of one member of a collective
 #[derive(Debug, Parser)]
-#[command(name = "collectived", version, about)]
+#[command(name = "collectived", version, about = "Run one member of a collective")]
 struct Arguments {
     #[command(flatten)]
     daemon: DaemonArgs,

@@ -32,7 +32,7 @@ const MEDIA_ACTION: &str = "virtual-media";
 #[command(after_help = "\
 collective deploy rack1 debian12     arm the installer, set network boot, and reboot
 collective deploy                    show the progress
-collective deploy rack1 --cancel     no member starts the installer any more
+collective deploy rack1 --cancel     cancel the pending deployment
 
 Nothing is deployed if one of the nodes is locked (deployment.lock) or reserved by somebody else.")]
 pub(crate) struct DeployArgs {
@@ -65,7 +65,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let (noderange, profile) = match (noderange, profile) {
         (Some(nodes), _) if cancel => return cx.change(&Request::CancelDeployment { nodes }, MANY_TIMEOUT),
         (Some(noderange), Some(profile)) => (noderange, profile),
-        _ if network => return Err(refuse(ErrorCode::Usage, "the profile is missing", "collective os list")),
+        _ if network => return Err(refuse(ErrorCode::Usage, "a profile name is required", "collective os list")),
         (Some(noderange), None) if cx.is_confluent && !wait => return show_as_confluent(cx, noderange),
         (nodes, _) => return if wait { follow(cx, nodes.as_deref(), 0) } else { show(cx, nodes) },
     };
@@ -108,7 +108,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         let ready: Vec<_> = ran.results.iter().filter(|result| is_ready(result)).map(|it| it.node.clone()).collect();
         if ready.len() < agreed.len() {
             cx.note(
-                "! nodes without an image are not armed; each needs Redfish, and net.ipv4_address in a boot network",
+                "! the deployment is not armed on nodes that got no boot image; each needs Redfish, and \
+                 net.ipv4_address in a boot network",
             )?;
         }
         if ready.is_empty() {
@@ -125,7 +126,10 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         run.finish(cx, &ran)
     });
     if !matches!(code, Ok(0)) {
-        cx.note("! nodes that did not reboot stay armed; to cancel that: collective deploy NODES --cancel")?;
+        cx.note(
+            "! nodes that did not reboot stay armed for their next network boot; to cancel: collective \
+         deploy NODES --cancel",
+        )?;
         return code;
     }
     if wait { follow(cx, Some(&nodes), agreed.len()) } else { Ok(0) }
@@ -155,7 +159,7 @@ fn confirm_arming(
     if cx.confirm(&format!("{message}. Continue?"))? {
         return Ok(nodes);
     }
-    Err(refuse(ErrorCode::NeedsForce, message, "nothing was done; --yes skips the question"))
+    Err(refuse(ErrorCode::NeedsForce, message, "nothing was done; confirm with --yes"))
 }
 
 /// Returns the address of a boot service that has a profile. Nodes must not be rebooted while there is none.
@@ -165,7 +169,7 @@ fn require_server(cx: &mut Context<'_, '_>, name: &str) -> Result<SocketAddr, Fa
     let profiles = found.profiles.iter().filter(|profile| profile.name == name);
     let mut ready = profiles.flat_map(|profile| Availability::of(profile, &servers).ready);
     ready.find_map(|member| Some(servers.get(&member)?.as_ref()?.0)).ok_or_else(|| {
-        let message = format!("nothing was deployed: no boot service that answers has all files of {name}");
+        let message = format!("nothing was deployed: no reachable boot service has all files of profile {name}");
         refuse(ErrorCode::TryAgain, message, "collective os list; systemctl status collective-boot")
     })
 }
@@ -228,7 +232,7 @@ fn follow(cx: &mut Context<'_, '_>, nodes: Option<&str>, mut expected: usize) ->
             Err(failure) => return Err(failure),
         }
         if cx.timeout.is_some_and(|limit| began.elapsed() > limit) {
-            return Err(refuse(ErrorCode::TimedOut, "some deployments have not ended yet", "collective deploy"));
+            return Err(refuse(ErrorCode::TimedOut, "some deployments have not finished yet", "collective deploy"));
         }
         pause(POLL_EVERY)?;
     };

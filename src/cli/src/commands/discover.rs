@@ -79,7 +79,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DiscoverArgs) -> Result<u8, Fa
     match args.action.unwrap_or(DiscoverAction::List) {
         DiscoverAction::List => {
             let found = discovered(cx)?;
-            print(cx, found, "no machines were seen; to search for BMCs: collective discover scan NETWORK")
+            print(cx, found, "no machines were discovered; to search for BMCs: collective discover scan NETWORK")
         }
         DiscoverAction::Scan { network } => scan::run(cx, network.as_deref()),
         DiscoverAction::Adopt(args) => adopt::run(cx, &args),
@@ -134,5 +134,5 @@ fn saw(cx: &mut Context<'_, '_>, args: SawArgs) -> Result<u8, Failure> {
 
 fn clear(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
     check_permission(cx, Request::ForgetSightings)?;
-    query_members(cx, call::ForgetSightings, "it keeps the machines that it has seen").map(drop)
+    query_members(cx, call::ForgetSightings, "its list of discovered machines was not cleared").map(drop)
 }

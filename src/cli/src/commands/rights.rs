@@ -21,7 +21,7 @@ use crate::timeouts::WRITE_TIMEOUT;
 #[derive(Debug, Args)]
 #[command(after_help = "  look        read power, sensors, health, event logs, consoles, the audit log and history
   switch      power, setboot, identify, media, bmcreset, eventlog clear, console input, reserve
-  deploy      deploy OS profiles, and cancel that; includes switch
+  deploy      start and cancel OS deployments; includes switch
   edit        attrib, undo, define, rename, remove, import, move; excludes secrets
   run:ACTION  run one action with any arguments, such as run:shell or a custom action
   secrets     read secrets and make backups; with edit, also set secrets and BMC addresses
@@ -181,8 +181,8 @@ fn check(
         return print(cx, found, &format!("{name} can only read nodes, attributes and status"));
     }
     if cx.hosts().is_some() {
-        let message = "the groups of a user are known only on the member itself";
-        return Err(refuse(ErrorCode::Usage, message, "run it there: collective rights check"));
+        let message = "a user's groups can only be looked up locally on a member";
+        return Err(refuse(ErrorCode::Usage, message, "run this on the member: collective rights check"));
     }
     let own = || Account::of_process(Uid::effective().as_raw(), Some(Gid::effective().as_raw())).map(Some);
     let account = user.map_or_else(own, Account::named);
@@ -209,7 +209,7 @@ fn check(
 
 fn print(cx: &mut Context<'_, '_>, found: Rights, if_none: &str) -> Result<u8, Failure> {
     if found.stale {
-        cx.note_stale(None, "rights may have changed since")?;
+        cx.note_stale(None, "the rights shown may be out of date")?;
     }
     if found.rights.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
         cx.note(if_none)?;

@@ -52,7 +52,7 @@ fn show(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         return Err(refuse(ErrorCode::VersionMismatch, message, "compare the versions: collective members -o wide"));
     };
     if !status.quorum.quorate {
-        cx.note_stale(status.no_quorum_for_ms, "the timing may have changed since")?;
+        cx.note_stale(status.no_quorum_for_ms, "the timing profile shown may be out of date")?;
     }
     let row =
         |label: &str, ms: u32| vec![label.to_owned(), format_duration(Duration::from_millis(ms.into())).to_string()];

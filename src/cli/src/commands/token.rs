@@ -53,7 +53,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: TokenAction) -> Result<u8, F
             let created = cx.call(call::CreateToken { name, rights, nodes, ttl_ms }, WRITE_TIMEOUT)?;
             cx.print_document(&created, &format!("{}\n", created.token.0))?;
             cx.note(&format!(
-                "it expires in {}, and cannot be shown again; where to use it: collective token hosts",
+                "the token expires in {} and cannot be shown again; to list the API endpoints: \
+                 collective token hosts",
                 age(ttl_ms)
             ))?;
             Ok(0)
@@ -79,7 +80,7 @@ fn hosts(cx: &mut Context<'_, '_>, as_pem: bool) -> Result<u8, Failure> {
     }
     if endpoints.is_empty() {
         let hint = "set https = \"0.0.0.0:7464\" in /etc/collective/collective.toml, then restart collectived";
-        return Err(refuse(ErrorCode::NotFound, "no live member has an HTTPS API", hint));
+        return Err(refuse(ErrorCode::NotFound, "the HTTPS API is not enabled on any live member", hint));
     }
     let text = if as_pem {
         endpoints.iter().map(|endpoint| endpoint.certificate.as_str()).collect()

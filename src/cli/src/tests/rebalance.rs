@@ -172,9 +172,7 @@ fn an_even_spread_is_left_alone() {
 #[test]
 fn a_member_that_is_slow_to_catch_up_is_named_and_the_plan_is_made() {
     let daemon = Daemon::start(|request| match request {
-        Request::Converge => {
-            Refusal::new(ErrorCode::TimedOut, "the documents are not exchanged with mgt3 yet", "").into()
-        }
+        Request::Converge => Refusal::new(ErrorCode::TimedOut, "the data has not been synced with mgt3 yet", "").into(),
         _ => Response::Balance(plan(5)),
     });
     let answer = daemon.run("collective rebalance --dry-run");
@@ -191,7 +189,7 @@ mgt1  mgt2  5      n[1-5]
     assert_data_eq!(
         &answer.err,
         str![[r#"
-the documents are not exchanged with mgt3 yet; the plan may not reflect the latest changes
+the data has not been synced with mgt3 yet; the plan may not reflect the latest changes
 
 "#]]
     );

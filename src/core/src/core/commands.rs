@@ -164,7 +164,7 @@ impl Core {
             }
             Request::Monitor { action, nodes, is_off: true } => {
                 nodes.into_iter().for_each(|node| self.states.note(&self.cx, node, action.clone(), None));
-                Ok(Some(Response::done("their states are forgotten")))
+                Ok(Some(Response::done("the monitored states of these nodes were cleared")))
             }
             Request::Changing { .. } => Ok(Some(Response::Machines(self.actions.changing(resolved.into_nodes())))),
             Request::RunSoFar { number, after } => {
@@ -205,8 +205,7 @@ impl Core {
     ) -> Result<Option<Response>, Refusal> {
         self.parts().member_named(to)?;
         if nodes.len() > HAND_OVER_MAX {
-            let message =
-                format!("{} nodes are too many at once; at most {HAND_OVER_MAX} are handed over", nodes.len());
+            let message = format!("cannot hand over {} nodes at once: the limit is {HAND_OVER_MAX}", nodes.len());
             return Err(Refusal::new(ErrorCode::Usage, message, "collective rebalance"));
         }
         let task = Task::HandOver { to: to.clone(), when_idle: wait };
@@ -217,7 +216,7 @@ impl Core {
 
     fn ask_leave(&mut self, id: RequestId) -> Result<Option<Response>, Refusal> {
         if self.cx.roster.len() == 1 {
-            let message = "this member is the only one; there is no collective to leave";
+            let message = "cannot leave: this is the only member of the collective";
             return Err(Refusal::new(ErrorCode::Usage, message, "collective show"));
         }
         self.ownership.stop_all(&mut self.cx);
@@ -238,7 +237,7 @@ impl Core {
         let member = self.parts().member_named(name)?;
         if member == self.cx.me {
             let message = "a member cannot delete itself";
-            return Err(Refusal::new(ErrorCode::Usage, message, "to take this member out: collective leave"));
+            return Err(Refusal::new(ErrorCode::Usage, message, "to remove this member: collective leave"));
         }
         let change = Change::Remove { id: member };
         if let Err(error) = self.cx.roster.next(&change, self.cx.now.wall) {
@@ -248,15 +247,16 @@ impl Core {
             let voters = self.cx.roster.voters().len() - usize::from(self.cx.roster.voters().contains(&member));
             let voters = count(voters, "voter");
             let mut changes =
-                vec![format!("{name} would be permanently removed from the collective; {voters} would stay")];
+                vec![format!("{name} would be permanently removed from the collective; {voters} would remain")];
             if self.parts().is_live(member) && !force {
-                changes.push(format!("{name} is alive, so it needs --force"));
+                changes.push(format!("{name} is alive, so deleting it requires --force"));
             }
             let message = format!("{name} would be deleted");
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));
         }
         if self.parts().is_live(member) && !force {
-            let message = format!("{name} is alive; deleting it is final and it would have to be invited again");
+            let message =
+                format!("{name} is alive; deleting it is permanent, and it would need a new invitation to rejoin");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective delete {name} --force")));
         }
         self.membership.want_change(&self.cx, change, Origin::Request(id, format!("{name} is deleted")));
@@ -315,7 +315,7 @@ fn task_of(action: String, arguments: Vec<String>) -> Result<Task, Refusal> {
     }
     // Between members, such words have other meanings.
     if action.starts_with('-') {
-        let message = format!("there is no action {action:?}; names of actions begin with a letter or digit");
+        let message = format!("invalid action name {action:?}: it must begin with a letter or digit");
         return Err(Refusal::new(ErrorCode::NotFound, message, "collective run --list"));
     }
     Ok(Task::Run { action, arguments })

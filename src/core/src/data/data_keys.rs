@@ -332,7 +332,7 @@ fn read_name(name: &str) -> Option<(KeyId, MemberId)> {
 fn lacks_key() -> Refusal {
     Refusal::new(
         ErrorCode::TryAgain,
-        "this member was not given the key of secrets yet",
-        "try again in a moment, or on another member; collective status shows who leads and gives it",
+        "this member has not received the encryption key for secrets yet",
+        "try again shortly, or on another member; the leader distributes the key (see collective status)",
     )
 }

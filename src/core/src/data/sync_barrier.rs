@@ -63,10 +63,10 @@ impl Data {
             }
             let behind = self.continue_exchange(cx, peers, leases, &mut exchange);
             if behind.is_empty() {
-                cx.reply(exchange.request, Response::done("the live members have exchanged their documents"));
+                cx.reply(exchange.request, Response::done("the live members have synced their data"));
             } else if now >= exchange.until {
                 let names: Vec<_> = behind.iter().map(|id| cx.name_of(*id).to_string()).collect();
-                let message = format!("the documents are not exchanged with {} yet", names.join(", "));
+                let message = format!("the data has not been synced with {} yet", names.join(", "));
                 cx.reply(exchange.request, Refusal::new(ErrorCode::TimedOut, message, "collective status"));
             } else {
                 exchange.look_at = (now + LOOK).min(exchange.until);

@@ -128,7 +128,13 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
         Problem::NoSuchAttribute { nearest } => {
             let own = || format!("custom.{}", error.attribute.as_deref().unwrap_or("NAME"));
             let name = nearest.clone().unwrap_or_else(own);
-            (ErrorCode::NotFound, format!("to set it: collective attrib {target} {name}=VALUE"))
+            (
+                ErrorCode::NotFound,
+                format!(
+                    "for valid names: collective help attributes; to set a value: collective attrib {target} \
+             {name}=VALUE"
+                ),
+            )
         }
         Problem::NoSuchMember { .. } => (ErrorCode::NotFound, "list the members: collective members".to_owned()),
         Problem::NoSuchGroup { group, nearest: None } if GroupName::new(group).is_ok() => {
@@ -158,13 +164,14 @@ mod tests {
                 &node,
                 Problem::NoSuchAttribute { nearest: None },
                 105,
-                "to set it: collective attrib n1 custom.owner=VALUE",
+                "for valid names: collective help attributes; to set a value: collective attrib n1 custom.owner=VALUE",
             ),
             (
                 &group,
                 Problem::NoSuchAttribute { nearest: Some("location.rack".to_owned()) },
                 105,
-                "to set it: collective attrib --group rack1 location.rack=VALUE",
+                "for valid names: collective help attributes; to set a value: collective attrib --group rack1 \
+                 location.rack=VALUE",
             ),
             (&node, Problem::Exists, 108, "to change it: collective attrib n1 NAME=VALUE"),
             (&group, Problem::Exists, 108, "to change it: collective attrib --group rack1 NAME=VALUE"),

@@ -89,7 +89,7 @@ fn covered(source: &impl Source, text: &str) -> Result<BTreeSet<NodeName>, Strin
     let found = found.map_err(|error| error.problem.to_string())?;
     let is_doubtful = found.names.is_empty() || parsed.excludes_any(&found.unknown);
     if is_doubtful && !found.unknown.is_empty() {
-        return Err(format!("there is no {} any more", noderange::fold(found.unknown.iter().map(String::as_str))));
+        return Err(format!("{} no longer exists", noderange::fold(found.unknown.iter().map(String::as_str))));
     }
     Ok(found.names.iter().filter_map(|name| NodeName::new(name).ok()).collect())
 }
@@ -207,10 +207,10 @@ impl<'a> Held<'a> {
                 format!("{user} has `{right}` only for {ranges}{problem}")
             }
         } else if others.is_empty() {
-            format!("that needs the right `{right}`, and {user} has none")
+            format!("this requires the right `{right}`, but {user} has no rights")
         } else {
             let others: Vec<_> = others.iter().map(|right| format!("`{right}`")).collect();
-            format!("that needs the right `{right}`, and {user} has {}", others.join(", "))
+            format!("this requires the right `{right}`, but {user} only has {}", others.join(", "))
         };
         let hint = if user.starts_with(TOKEN_USER_PREFIX) {
             format!("use another token; on a member: collective token create NAME {right}")

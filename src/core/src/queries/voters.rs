@@ -67,7 +67,7 @@ impl CoreView<'_> {
             "votes cannot change without quorum: collective status".to_owned()
         } else if is_standby && eligible == 1 && voters >= 3 && !voters.is_multiple_of(2) && voters + 1 < ideal {
             format!(
-                "{} voters tolerate no more failures than {voters}; it gets one when another member joins",
+                "{} voters tolerate no more failures than {voters}; it gets a vote when another member joins",
                 voters + 1
             )
         } else if is_standby {
@@ -106,7 +106,7 @@ impl Planner {
 
 fn in_words(wish: VoterPolicy) -> String {
     let ideal = match wish.ideal {
-        0 => "every member votes unless it was invited as nonvoting".to_owned(),
+        0 => "the number of voters is not limited".to_owned(),
         1 => "the target is 1 voter".to_owned(),
         ideal => format!("the target is {ideal} voters"),
     };

@@ -54,7 +54,7 @@ impl ServerCertificate {
     pub(crate) fn endpoint(config: &Config, member: MemberName) -> Result<Endpoint, Refusal> {
         let Some(address) = config.https else {
             let hint = "set https = \"[::]:7464\" in collective.toml, and restart collectived";
-            return Err(Refusal::new(ErrorCode::NotFound, format!("the HTTPS API of {member} is off"), hint));
+            return Err(Refusal::new(ErrorCode::NotFound, format!("the HTTPS API of {member} is disabled"), hint));
         };
         let certificate = CertificateDer::from_pem_file(&files(config)[0]).map_err(|error| {
             Refusal::new(ErrorCode::Configuration, format!("cannot read the certificate of {member}: {error}"), "")

@@ -20,7 +20,7 @@ pub(super) fn check(request: &Request) -> Result<(), Refusal> {
         _ => return Ok(()),
     };
     let message = if names.len() > NAMES_MAX {
-        format!("{} attribute names and patterns are too many: the limit is {NAMES_MAX}", names.len())
+        format!("too many attribute names and patterns ({}): the limit is {NAMES_MAX}", names.len())
     } else if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
         format!("an attribute name or pattern is longer than {NAME_BYTES_MAX} bytes")
     } else {

@@ -51,7 +51,7 @@ impl Driver {
             Request::Sightings => Response::Discovered(self.discovery.sightings.list(&me, self.machine.now().boot)),
             Request::ForgetSightings => {
                 self.discovery.sightings = Sightings::default();
-                Response::done("all sightings are forgotten")
+                Response::done("the list of discovered machines was cleared")
             }
             Request::ReportSightings { sightings } => self.report(sightings).unwrap_or_else(Response::from),
             Request::Scan { network, routed } => {

@@ -26,7 +26,7 @@ pub(super) fn follow_renames(
     let notes = apply(&Names::new(&then.nodes, &now.nodes), &Names::new(&then.groups, &now.groups), site);
     match notes.last() {
         Some(note) if had_nodes && site.nodes.is_empty() => {
-            Err(refuse(ErrorCode::Exists, note, "rename the other one first"))
+            Err(refuse(ErrorCode::Exists, note, "first rename the node or group that now has the name"))
         }
         _ => Ok(notes),
     }
@@ -50,8 +50,8 @@ fn apply(nodes: &Names<'_>, groups: &Names<'_>, site: &mut Site) -> Vec<String> 
     let saved = std::mem::take(&mut site.groups).into_iter();
     site.groups = saved.filter_map(|(name, group)| Some((follow(groups, &name)?, group))).collect();
     let notes = [
-        (renamed, "renamed since the backup, and restored under the present name"),
-        (skipped, "not restored, because another node or group has the name now"),
+        (renamed, "renamed since the backup, and restored under the current name"),
+        (skipped, "not restored, because another node or group now has the same name"),
     ];
     let notes = notes.into_iter().filter(|(names, _)| !names.is_empty());
     notes.map(|(names, what)| format!("{what}: {}", fold_for_people(names.iter().map(String::as_str)))).collect()

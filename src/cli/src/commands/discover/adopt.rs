@@ -24,7 +24,7 @@ const INVENTORY_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Debug, Args)]
 #[command(after_help = "\
 The manager of each node then logs in to its BMC once, and stores the model, serial number and UUID.
-If the node already has another serial number, nothing of that is stored, and the exit code is 1.")]
+If the node already has another serial number, none of these is stored, and the exit code is 1.")]
 pub(super) struct AdoptArgs {
     /// IP or MAC addresses from `collective discover` [default: all machines that match a node]
     #[arg(value_name = "ADDRESS")]
@@ -71,7 +71,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         let Done { changes, message, notes, changed, .. } = cx.call(request(true), MANY_TIMEOUT)?;
         let question = format!("{}{message}. Continue?", Text::of_lines(changes.iter().chain(&notes)));
         if changed != Some(false) && !cx.confirm(&question)? {
-            return Err(refuse(ErrorCode::NeedsForce, "nothing was adopted", "--yes skips the question"));
+            return Err(refuse(ErrorCode::NeedsForce, "nothing was adopted", "confirm with --yes"));
         }
     }
     let mut done = cx.call(request(args.dry_run), MANY_TIMEOUT)?;
@@ -119,18 +119,22 @@ fn select(found: &[DiscoveredMachine], address: &str, node: Option<&str>) -> Res
         [] => {
             return Err(refuse(
                 ErrorCode::NotFound,
-                format!("no machine was seen at {address}"),
+                format!("no machine was discovered at {address}"),
                 "collective discover",
             ));
         }
         _ => {
-            let message = format!("several machines were seen at {address}");
+            let message = format!("several machines were discovered at {address}");
             return Err(refuse(ErrorCode::BadData, message, "specify its MAC address; see: collective discover"));
         }
     };
     let node = node.map(one_node).transpose()?.or_else(|| machine.node.clone()).ok_or_else(|| {
         let message = format!("{address}: {}", machine.problem.as_deref().unwrap_or("matches no node"));
-        refuse(ErrorCode::NotFound, message, format!("name it: collective discover adopt {address} --as NAME"))
+        refuse(
+            ErrorCode::NotFound,
+            message,
+            format!("to adopt it as a new node: collective discover adopt {address} --as NAME"),
+        )
     })?;
     Ok(machine.adoption_as(node))
 }

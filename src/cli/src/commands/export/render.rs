@@ -82,7 +82,7 @@ fn fill(template: &str, variables: Value, notes: &mut Vec<String>) -> Result<Vec
     notes.extend(
         refused
             .iter()
-            .map(|about| format!("{about} is left out: it is not one word of letters, digits, dots and dashes")),
+            .map(|about| format!("skipped {about}: only letters, digits, dots, dashes and underscores are allowed")),
     );
     Ok(output.0)
 }
@@ -93,7 +93,7 @@ fn refusal_of(file: &Path, error: &Error) -> Refusal {
     }
     let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
     let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-    let hint = "a value that some nodes lack needs {% if ... %} or | default(...); nothing was written";
+    let hint = "if some nodes lack a value, guard it with {% if ... %} or | default(...); nothing was written";
     Refusal::new(ErrorCode::BadData, format!("{}{line}: {}{cause}", file.display(), error.kind()), hint)
 }
 

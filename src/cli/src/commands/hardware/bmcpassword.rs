@@ -15,7 +15,7 @@ use crate::timeouts::MANY_TIMEOUT;
 /// The arguments of `bmcpassword`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-The new password is stored before the BMC gets it, and becomes bmcpass after a login with it. An
+The new password is stored, set on the BMC, and saved as bmcpass once a login with it succeeds. An
 interrupted change is completed automatically. Nodes that share a BMC account all get the new password.
 
 To see it: collective attrib NODE bmcpass --reveal")]

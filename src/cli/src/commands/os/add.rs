@@ -123,7 +123,7 @@ fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
             return Ok(address);
         }
         if began.elapsed() > SERVICE_WITHIN {
-            let message = format!("the boot service of {me} does not answer, and it must store the files");
+            let message = format!("cannot store the profile's files: the boot service of {me} does not respond");
             let hint = "set `boot` in collective.toml, then: systemctl enable --now collective-boot";
             return Err(refuse(ErrorCode::Unreachable, message, hint));
         }
@@ -151,7 +151,7 @@ fn download(cx: &mut Context<'_, '_>, url: &str) -> Result<tempfile::TempPath, F
     match String::from_utf8_lossy(&output.stderr).lines().next() {
         _ if output.status.success() => Ok(file),
         Some(line) => Err(failed(line.to_owned())),
-        None => Err(failed(format!("curl ended with {}", output.status))),
+        None => Err(failed(format!("curl failed: {}", output.status))),
     }
 }
 
@@ -200,7 +200,7 @@ fn upload(
             && let Err(error) = send(&paths[name])
         {
             let message = format!("profile {} cannot boot yet: {name} was not stored: {error}", profile.name);
-            return Err(refuse(ErrorCode::Failure, message, "correct that and repeat the command"));
+            return Err(refuse(ErrorCode::Failure, message, "fix the error, then repeat the command"));
         }
     }
     Ok(())
@@ -257,5 +257,9 @@ fn wait_for_members(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8,
         return Ok(0);
     }
     let missing: Vec<_> = found.missing.iter().map(ToString::to_string).collect();
-    Err(refuse(ErrorCode::Failure, missing.join("; "), "these members keep trying; see collective os list"))
+    Err(refuse(
+        ErrorCode::Failure,
+        missing.join("; "),
+        "these members retry automatically; for progress: collective os list",
+    ))
 }

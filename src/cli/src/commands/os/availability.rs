@@ -80,7 +80,7 @@ impl Availability {
 impl fmt::Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.file, &self.error) {
-            (None, _) => write!(f, "{}: collective-boot does not answer", self.member),
+            (None, _) => write!(f, "{}: collective-boot does not respond", self.member),
             (Some(file), None) => write!(f, "{}: {file}, {}%", self.member, self.percent),
             (Some(file), Some(error)) => write!(f, "{}: {file}, {error}", self.member),
         }

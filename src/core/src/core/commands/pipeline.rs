@@ -385,7 +385,7 @@ impl Core {
                 return Err(if has_written {
                     refusal
                 } else {
-                    try_again("no majority of the voters answered in time")
+                    try_again("timed out waiting for a majority of the voters")
                 });
             }
             match then {
@@ -435,7 +435,7 @@ impl CoreView<'_> {
             Stage::Queued(_) => {
                 let holder = command.lock.and_then(|lock| leases.lock(lock).first_waiter()).unwrap_or(cx.me);
                 Some(try_again(&format!(
-                    "timed out waiting for the write lock, behind commands on {}",
+                    "timed out waiting for the write lock, queued behind commands on {}",
                     cx.name_of(holder)
                 )))
             }

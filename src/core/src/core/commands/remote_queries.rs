@@ -22,8 +22,8 @@ impl Core {
     pub(super) fn ask_ping(&mut self, id: RequestId, name: &MemberName, within: Duration) -> Begun {
         let member = self.parts().member_named(name)?;
         if member != self.cx.me && !self.cx.links.contains_key(&member) {
-            let why = self.cx.trouble.get(&member).cloned().unwrap_or_else(|| "there is no link to it".into());
-            let hint = "look with `collective members`";
+            let why = self.cx.trouble.get(&member).cloned().unwrap_or_else(|| "there is no connection to it".into());
+            let hint = "check the members: collective members";
             return Err(Refusal::new(ErrorCode::Failure, format!("{name} cannot be reached: {why}"), hint));
         }
         self.questions.ask(&mut self.cx, id, [member].into(), MemberQuery::Echo, within);
@@ -52,8 +52,8 @@ impl Core {
         within: Duration,
     ) -> Begun {
         if !question.is_about_member() {
-            let message = format!("`{}` does not depend on the member that is asked", question.kind());
-            return Err(Refusal::new(ErrorCode::Usage, message, format!("leave out @{name}")));
+            let message = format!("`{}` cannot be directed to a specific member", question.kind());
+            return Err(Refusal::new(ErrorCode::Usage, message, format!("omit @{name}")));
         }
         let member = self.parts().member_named(name)?;
         if !is_reachable(&self.cx, &self.peers, member) {
@@ -84,5 +84,5 @@ impl Core {
 }
 
 fn no_link(code: ErrorCode, name: &MemberName) -> Refusal {
-    Refusal::new(code, format!("{name} does not answer this member"), format!("collective ping {name}"))
+    Refusal::new(code, format!("{name} does not respond to this member"), format!("collective ping {name}"))
 }

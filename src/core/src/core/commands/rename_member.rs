@@ -32,7 +32,7 @@ impl Core {
         let member = self.parts().member_named(name)?;
         // A member of an older release keeps the name that it had when it started. Once renamed, it would neither lead
         // nor manage.
-        self.parts().releases().all_are_able("follow a member to another name")?;
+        self.parts().releases().all_are_able("handle the renaming of a member")?;
         let change = Change::Rename { id: member, name: to.clone() };
         if !to.as_str().eq_ignore_ascii_case(name.as_str()) {
             self.parts().refuse_namesake(&to)?;

@@ -173,7 +173,11 @@ impl Actions {
                 self.begin_no_more(
                     cx,
                     key,
-                    &Refusal::new(ErrorCode::TryAgain, why, "try again after its failover, in a few seconds"),
+                    &Refusal::new(
+                        ErrorCode::TryAgain,
+                        why,
+                        "try again in a few seconds, after the node has failed over",
+                    ),
                 );
                 self.batches.entry(key).and_modify(|batch| batch.receipt = Receipt::Open);
                 false

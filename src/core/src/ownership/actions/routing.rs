@@ -101,8 +101,8 @@ impl Actions {
                         ErrorCode::TryAgain,
                         format!("{node} has no manager"),
                         format!(
-                            "a failover may be in progress, so try again; if it persists: collective managers \
-                             {node} --why"
+                            "to see why: collective managers {node} --why; if a failover is in progress, \
+                             try again"
                         ),
                     );
                     let result = ActionResult::not_run(node, None, refusal);

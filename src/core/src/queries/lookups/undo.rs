@@ -68,8 +68,8 @@ fn check_no_rotation(writing: &Writing) -> Result<(), Refusal> {
         return Ok(());
     }
     let message =
-        format!("this change belongs to a BMC password change on {}, which is not undone", writing.entity.name());
-    let hint = format!("name an earlier change with --change; see: {}", history_of(&writing.entity));
+        format!("this change is part of a BMC password change on {}, which cannot be undone", writing.entity.name());
+    let hint = format!("select an earlier change with --change; see: {}", history_of(&writing.entity));
     Err(Refusal::new(ErrorCode::BadData, message, hint))
 }
 

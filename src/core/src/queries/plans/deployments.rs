@@ -104,7 +104,7 @@ fn candidates_with(
     }
     let candidates = candidates_of(election, values, node, &mut Expressions::default());
     if !candidates.contains(member) {
-        let message = format!("{member} is not a candidate of {node}");
+        let message = format!("{member} is not a candidate manager of {node}");
         return Err(Refusal::new(ErrorCode::Permission, message, format!("collective managers {node} --why")));
     }
     Ok(candidates)
@@ -162,7 +162,7 @@ impl Deployer<'_> {
             let profiles = self.data.profiles();
             let nearest = schema::nearest(name, profiles.iter().map(|profile| profile.name.as_str()));
             let hint = nearest.map_or_else(|| "collective os list".to_owned(), |it| format!("did you mean {it}?"));
-            Refusal::new(ErrorCode::NotFound, format!("there is no profile {name}"), hint)
+            Refusal::new(ErrorCode::NotFound, format!("profile {name} not found"), hint)
         })
     }
 
@@ -200,7 +200,7 @@ impl Deployer<'_> {
         if let Some(first) = reserved.first().and_then(|node| self.reservations_of_others(node, &self.by).next()) {
             let (nodes, by, reason) = (some_of(&reserved), first.by, first.reason);
             let message = format!("nothing was deployed: {nodes} is reserved by {by}: {reason}");
-            return Err(Refusal::new(ErrorCode::NeedsForce, message, "leave these nodes out, or add --anyway"));
+            return Err(Refusal::new(ErrorCode::NeedsForce, message, "exclude these nodes, or override with --anyway"));
         }
         let unknown = select(nodes, |node| !interfaces_of(values, node).iter().any(|interface| interface.bootable));
         if !unknown.is_empty() {
@@ -243,10 +243,11 @@ impl Deployer<'_> {
         ticket: &str,
         me: MemberName,
     ) -> Result<PlannedWrite, Refusal> {
-        let refuse = |why: &str| Refusal::new(ErrorCode::NotFound, format!("{node} gets no installer: {why}"), "");
+        let refuse =
+            |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot start the installer on {node}: {why}"), "");
         let record = self.data.armed(node).ok_or_else(|| refuse("no deployment is armed"))?;
         if !interfaces_of(self.data.values, node).iter().any(|interface| interface.is_client(client)) {
-            return Err(refuse("the request came from another machine"));
+            return Err(refuse("the request did not come from one of the node's network interfaces"));
         }
         if self.reservations_of_others(node, &record.by).any(|found| found.since_ms >= record.since_ms) {
             return Err(refuse("it was reserved after the deployment was armed"));
@@ -354,7 +355,7 @@ fn stored_form(profile: &OsProfile) -> Result<String, String> {
     let names = [&profile.name].into_iter().chain(profile.files.keys()).chain(profile.templates.keys());
     for name in names {
         if name.len() > NAME_BYTES_MAX || NodeName::new(name).is_err() {
-            return Err(format!("{name:?} is not a name of up to {NAME_BYTES_MAX} letters, digits, dots and dashes"));
+            return Err(format!("invalid name {name:?}: use up to {NAME_BYTES_MAX} letters, digits, dots and dashes"));
         }
     }
     if !profile.templates.contains_key(BOOT_SCRIPT) {

@@ -61,11 +61,11 @@ impl Planner {
         for (node, index) in &wanted {
             let problem = match index.parse::<u64>().map(|_| numbers.assign(node, index)) {
                 Ok(Ok(())) => continue,
-                Ok(Err(holder)) => format!("{holder} has it"),
+                Ok(Err(holder)) => format!("it is already assigned to {holder}"),
                 Err(_) => "it is not a whole number".to_owned(),
             };
             if source == ValueSource::Typed {
-                let message = format!("cannot give {node} the {INDEX} {index}: {problem}");
+                let message = format!("cannot set {INDEX} of {node} to {index}: {problem}");
                 return Err(Refusal::new(
                     ErrorCode::BadData,
                     message,

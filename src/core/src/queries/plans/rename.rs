@@ -72,7 +72,7 @@ impl Planner {
 
     /// Plans the put of a new name. Its effect, which is reviewed and recorded, is that all values move to that name.
     fn plan_new_name(&self, old: &Entity, new: &Entity) -> Result<PlannedWrite, Refusal> {
-        self.releases.all_read_format_2("follow a rename")?;
+        self.releases.all_read_format_2("handle renames")?;
         let mut puts = vec![put(new, RENAMED_FROM, Some(old.name().to_owned()))];
         let values = self.values.entity(old).into_iter().flatten();
         for (attribute, value) in values.filter(|(name, _)| *name == PRESENT || !schema::is_internal(name)) {
@@ -108,7 +108,8 @@ fn notes_on_noderanges(source: &impl Source, old: &str, new: &str) -> Vec<String
     let found = groups.filter(|group| source.group_attribute(group, NODERANGE).is_some_and(names));
     let note = |group| {
         format!(
-            "the noderange of {group} still says {old}: collective attrib --group {group} {NODERANGE}=... with {new}"
+            "the noderange of {group} still refers to {old}; replace that with {new}: collective attrib \
+             --group {group} {NODERANGE}=..."
         )
     };
     found.map(note).collect()

@@ -31,11 +31,12 @@ impl Planner {
         for right in BTreeSet::from_iter(rights) {
             let (name, mut ranges) = (setting(to, right), self.noderanges(to, right));
             if range != EVERYTHING && ranges == [EVERYTHING] {
-                let message = format!("{to} has `{right}` for all nodes already, and this would not limit it");
+                let message =
+                    format!("{to} already has `{right}` for all nodes; a narrower grant would not restrict it");
                 return Err(Refusal::new(
                     ErrorCode::Exists,
                     message,
-                    format!("first: collective rights revoke {to} {right}"),
+                    format!("revoke the existing grant first: collective rights revoke {to} {right}"),
                 ));
             }
             ranges.retain(|old| *old != range && range != EVERYTHING);
@@ -50,7 +51,7 @@ impl Planner {
             plan.puts.push(Put::setting(name, Some(value)));
         }
         if let Err(refusal) = self.releases.refuse_earlier("rights") {
-            plan.notes.push(format!("{}: rights have no effect there", refusal.message));
+            plan.notes.push(format!("{}: granted rights have no effect on that member", refusal.message));
         }
         Ok(PlannedWrite { message: format!("{to} has {} for {place}", listed(rights)), ..plan })
     }
@@ -63,7 +64,7 @@ impl Planner {
     ) -> Result<(&'a str, String), Refusal> {
         let range = nodes.map_or(EVERYTHING, str::trim);
         if rights.is_empty() {
-            return wrong("no right was given".to_owned());
+            return wrong("at least one right is required".to_owned());
         }
         if range.is_empty() || range.contains(char::is_control) {
             return wrong("--nodes must be one noderange".to_owned());
@@ -106,9 +107,13 @@ impl Planner {
         let missing = rights.iter().find(|right| !revoked.contains(right));
         if revoked.is_empty() || missing.is_some() {
             let right = missing.map_or_else(|| "no right".to_owned(), |right| format!("no `{right}`"));
-            let all = if held.contains(&Right::All) { ", but `all`, which includes it" } else { "" };
+            let all = if held.contains(&Right::All) { ", only `all`, which includes it" } else { "" };
             let message = format!("{from} was granted {right}{place}{all}; nothing was revoked");
-            return Err(Refusal::new(ErrorCode::NotFound, message, "use the form shown by: collective rights"));
+            return Err(Refusal::new(
+                ErrorCode::NotFound,
+                message,
+                "specify the right and noderange exactly as listed by: collective rights",
+            ));
         }
         let others = held.iter().filter(|right| !revoked.contains(right));
         let including = others.filter(|other| revoked.iter().any(|right| other.includes(right)));
@@ -132,7 +137,7 @@ impl Planner {
             };
             match typed.parse::<Grantee>() {
                 Ok(to) if known.contains(&to) => {
-                    notes.push(format!("{to} has or had rights here, and is left as it is"));
+                    notes.push(format!("{to} is skipped: its rights were already configured in this collective"));
                 }
                 Ok(to) => match self.plan_grant(&to, rights, None) {
                     Ok(plan) => {
@@ -146,7 +151,10 @@ impl Planner {
         }
         if !puts.is_empty() {
             notes.extend(UserRole::warnings(roles));
-            notes.push("an undo leaves these rights; to take them away: collective rights revoke WHO".to_owned());
+            notes.push(
+                "undoing the import does not revoke these rights; to revoke them: collective rights revoke WHO"
+                    .to_owned(),
+            );
         }
         (puts, notes)
     }
@@ -159,7 +167,8 @@ impl Planner {
             let words = noderange::parse(grant.noderange?).ok()?.words();
             let name = words.into_iter().find(|word| gone.contains(word.as_str()))?;
             Some(format!(
-                "a right of {} names {name}, and will mean whatever gets that name: collective rights",
+                "a right of {} still refers to {name}, and will apply to any future node or group with \
+                 that name; see: collective rights",
                 grant.to
             ))
         };

@@ -88,7 +88,7 @@ impl Held<'_> {
             // Actions.
             Request::Console(ask) => {
                 self.check_nodes(values, &Look, "watch the console of", [&ask.node])?;
-                let hint = format!("only watch it: collective console {} --watch", ask.node);
+                let hint = format!("for read-only access: collective console {} --watch", ask.node);
                 let may_type = self.check_nodes(values, &Switch, "type on the console of", [&ask.node]);
                 let may_run = || self.check_nodes(values, &Right::Run(CONSOLE_ACTION.to_owned()), "", [&ask.node]);
                 may_type.or_else(|refusal| may_run().map_err(|_| Refusal { hint, ..refusal }))

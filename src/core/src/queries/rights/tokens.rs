@@ -133,7 +133,9 @@ impl Planner {
             }
         }
         let entropy = self.extras.as_ref().map(|(_, entropy)| &entropy[..SECRET_BYTES]);
-        let entropy = entropy.ok_or_else(|| Refusal::new(ErrorCode::Internal, "no random bytes for a token", ""))?;
+        let entropy = entropy.ok_or_else(|| {
+            Refusal::new(ErrorCode::Internal, "cannot create a token: the random number generator failed", "")
+        })?;
         let token = TokenText(format!("{TOKEN_PREFIX}{name}.{}", BASE64URL_NOPAD.encode(entropy)));
         let expires_ms = self.now.0 + ttl_ms;
         let owner = self.requester.as_ref().map_or_else(|| self.name.to_string(), |by| by.user.clone());
@@ -160,7 +162,7 @@ impl Planner {
             return Err(Refusal::new(ErrorCode::Permission, message, "create it on a member"));
         }
         if read(&self.values, name).is_some() {
-            let hint = format!("choose another name, or first: collective token revoke {name}");
+            let hint = format!("choose another name, or revoke the existing token: collective token revoke {name}");
             return Err(Refusal::new(ErrorCode::Exists, format!("token {name} already exists"), hint));
         }
         if names(&self.values).count() >= TOKENS_MAX {
@@ -187,7 +189,7 @@ impl Planner {
     pub(crate) fn plan_token_revocation(&self, name: &str) -> Result<PlannedWrite, Refusal> {
         let Some((record, _)) = read(&self.values, name) else {
             // The text may be the token itself.
-            let hint = "give the name that this shows: collective token list";
+            let hint = "list the token names: collective token list";
             return Err(Refusal::new(ErrorCode::NotFound, "token not found", hint));
         };
         if let Some(person) = self.person().filter(|person| person.user != record.owner) {

@@ -146,14 +146,15 @@ impl Command {
             })?;
             let takes_dash = place.follows_dashes || place.is_printed && self.hazard.is_none();
             if text.starts_with('-') && place.starts_word && !takes_dash {
-                return Err(unfit("starts with a dash, and would be an option", "write -- or ./ before it"));
+                return Err(unfit("starts with a dash, so it would be read as an option", "write -- or ./ before it"));
             }
             let is_word = !text.is_empty() && text.chars().all(|sign| is_of_name(sign) || ".:/@+-".contains(sign));
             let Place { quote, touches, .. } = place;
             if is_word && (!touches || quote == "'") {
                 command.push_str(&text);
             } else if !is_word && let Some(hazard) = &self.hazard {
-                let hint = "use an action; for a program that never runs its arguments or input: --trust PROGRAM";
+                let hint =
+                    "use an action, or add --trust PROGRAM if that program never executes its arguments or input";
                 return Err(unfit(&format!("has special characters, which `{hazard}` might run as code"), hint));
             } else if text.contains(char::is_control) {
                 return Err(unfit("contains control characters", "use an action, which passes values without a shell"));

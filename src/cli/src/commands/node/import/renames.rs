@@ -35,7 +35,9 @@ pub(super) fn plan(
     }
     renames.retain(|rename| pruned.contains(&rename.from));
     if renames.len() < found {
-        cx.note("! new nodes are defined beside the known ones; with -y, the known ones are renamed instead")?;
+        cx.note(
+            "! known machines are imported as additional nodes; with -y, their existing nodes are renamed instead",
+        )?;
     }
     Ok(renames)
 }

@@ -98,8 +98,12 @@ impl Undo<'_> {
                 check_undoable(entity, of_command())?;
                 let was_removed = of_command().any(|found| found.attribute == PRESENT && found.value.is_none());
                 if was_removed && displaced.contains(entity) {
-                    let message = format!("change {change} removed {entity}, whose name was given to another since");
-                    return Err(Refusal::new(ErrorCode::Exists, message, "rename the other one first"));
+                    let message = format!("change {change} removed {entity}, but its name has since been reused");
+                    return Err(Refusal::new(
+                        ErrorCode::Exists,
+                        message,
+                        "first rename the node or group that now has the name",
+                    ));
                 }
                 if let (true, Entity::Group(group), None) = (was_removed, entity, self.now.entity(entity)) {
                     undo.returning.insert(group.clone());
@@ -222,7 +226,8 @@ fn check_undoable<'a>(entity: &Entity, mut of_command: impl Iterator<Item = &'a 
         // Defining a node clears a name that another one left, which is no renaming.
         let is_copy = matches!(found.attribute.as_str(), RENAMED_FROM | RENAMED_TO) && found.value.is_some();
         if is_copy || found.rename().is_some() {
-            let message = format!("this change renamed {}, and must be undone for that name alone", entity.name());
+            let message =
+                format!("this change renamed {}, so it must be undone by specifying that name", entity.name());
             let hint = format!("collective attrib undo {}", super::as_typed(entity));
             return Err(Refusal::new(ErrorCode::BadData, message, hint));
         }
