@@ -1,5 +1,6 @@
 //! The audit log: the JSON records that members store for actions and changes, and the entries returned to users.
 
+mod causes;
 mod changes;
 mod merge;
 mod search;

@@ -56,6 +56,9 @@ pub struct LogLine {
     pub user: Option<String>,
     /// The member that was asked.
     pub member: Option<MemberName>,
+    /// The kind of request behind a change, for the dashboard. It is not sent to clients.
+    #[serde(skip)]
+    pub request: String,
     /// The command or the action.
     pub command: String,
     /// The noderange as it was typed, or the group or member; empty if it is not known.
@@ -124,6 +127,12 @@ pub(super) fn tell(receipts: &[AuditRecord], filter: &LogFilter, silent: &[Membe
 
 fn fold<'a>(nodes: impl IntoIterator<Item = &'a NodeName>) -> String {
     noderange::fold_blocks(nodes.into_iter().map(NodeName::as_str))
+}
+
+/// Folds member names in the same notation as nodes.
+fn fold_members<'a>(members: impl IntoIterator<Item = &'a MemberName>) -> String {
+    let names: BTreeSet<_> = members.into_iter().map(MemberName::as_str).collect();
+    noderange::with_dashes(&noderange::fold(names))
 }
 
 /// Folds nodes for the details of a line.

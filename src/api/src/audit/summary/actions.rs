@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_types::name::{MemberName, NodeName};
 
-use super::{AuditRecord, LineKind, LogLine, Outcome, fold, fold_for_text};
+use super::{AuditRecord, LineKind, LogLine, Outcome, fold, fold_for_text, fold_members};
 
 /// How long after the last sign of a command another manager may still begin with it, in milliseconds.
 const LATE_MS: u64 = 2_000;
@@ -121,7 +121,7 @@ impl Command<'_> {
             match one.end {
                 End::Done => done += 1,
                 End::Open => open += 1,
-                End::Lost => lost.push(one.manager.as_str()),
+                End::Lost => lost.push(one.manager),
                 End::Failed(status, error) => {
                     let error = error.unwrap_or_default();
                     statuses.insert(status);
@@ -138,9 +138,9 @@ impl Command<'_> {
             _ if reason.is_empty() => failure(status, ""),
             _ => format!("{}, {} of them: {reason}", failure(status, ""), errors.len()),
         };
-        let names: Vec<_> = lost.iter().copied().collect::<BTreeSet<_>>().into_iter().collect();
+        let names = fold_members(lost.iter().copied());
         let parts = [(done, words(End::Done, "")), (open, words(End::Open, ""))];
-        let parts = parts.into_iter().chain([(lost.len(), words(End::Lost, &names.join(","))), (failed, failure)]);
+        let parts = parts.into_iter().chain([(lost.len(), words(End::Lost, &names)), (failed, failure)]);
         let counted = |(nodes, words): (usize, String)| {
             if nodes == self.nodes.len() { words } else { format!("{nodes} {words}") }
         };

@@ -141,6 +141,7 @@ impl Change<'_> {
         let told = LogLine {
             user: line.user.clone(),
             member: line.member.clone(),
+            request: line.request.clone(),
             command: line.command.clone(),
             target: line.target.clone(),
             arguments: line.arguments.clone(),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_types::manager_record::FencingToken;
 use collective_types::name::{MemberName, NodeName};
 
-use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, fold_for_text};
+use super::{AuditRecord, LineKind, LogLine, RENAME_NODE, fold_for_text, fold_members};
 
 /// The longest pause within one takeover, in milliseconds.
 const TAKEOVER_MS: u64 = 10_000;
@@ -79,11 +79,9 @@ pub(super) fn failovers(receipts: &[AuditRecord]) -> Vec<LogLine> {
         (had_one && before != Some(manager)).then_some((at_ms, node, (), (before, manager)))
     });
     let line = |wave: Wave<'_, (), (Option<&MemberName>, &MemberName)>| {
-        let listed =
-            |names: BTreeSet<&MemberName>| names.into_iter().map(MemberName::as_str).collect::<Vec<_>>().join(",");
-        let to = listed(wave.nodes.values().map(|(_, to)| *to).collect());
+        let to = fold_members(wave.nodes.values().map(|(_, to)| *to));
         let from: Option<BTreeSet<_>> = wave.nodes.values().map(|(from, _)| *from).collect();
-        let result = from.map_or_else(|| format!("by {to}"), |from| format!("by {to}, from {}", listed(from)));
+        let result = from.map_or_else(|| format!("by {to}"), |from| format!("by {to}, from {}", fold_members(from)));
         wave.line(LineKind::Manager, "takeover", result)
     };
     waves(moves, TAKEOVER_MS).into_iter().map(line).collect()

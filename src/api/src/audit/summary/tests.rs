@@ -94,6 +94,12 @@ fn a_first_manager_and_the_same_one_again_are_no_takeover() {
 }
 
 #[test]
+fn members_are_folded_like_nodes() {
+    let receipts = [1, 2, 3].map(|number| manages(1_000, &format!("n{number}"), &format!("mgt{number}"), "0.1.2"));
+    assert_eq!(told(&receipts), ["takeover n[1:3]: by mgt[1-3]"]);
+}
+
+#[test]
 fn states_share_a_line_whatever_the_monitor_said_besides() {
     let found = |node: &str, state: &str| json!({"receipt": "state", "at_ms": 1, "node": node, "manager": "mgt1", "action": "power", "state": state});
     let receipts = [found("n1", "unknown: 10.0.0.1 is silent"), found("n2", "unknown: 10.0.0.2 is silent")];
