@@ -1,13 +1,13 @@
 //! The dashboard's recent activity: the latest entries of the audit log, redacted.
 //!
-//! Everyone may read the dashboard, but not the audit log. So it shows only when which command changed which nodes, and
+//! Everyone may read the dashboard, but not the audit log. So it shows only the time, the kind of change, the nodes and
 //! the outcome. It omits users, attributes, errors, requests for secrets, and all arguments except those for power
 //! control.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use collective_api::{LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
+use collective_api::{ChangeLine, LineKind, Log, LogFilter, LogLine, Outcome, Request, Response};
 use collective_types::time::millis;
 use maud::{Markup, html};
 
@@ -39,7 +39,7 @@ async fn read(api: Api) -> Option<Markup> {
     let request = Request::Log { nodes: None, since_ms, last: Some(LINES_READ), filter };
     Some(match api.ask_as_daemon(request, READ_WITHIN).await {
         Some(Response::Log(log)) => list(&log),
-        _ => html! { p .note { "The audit log could not be read in time: " code { "collective log" } } },
+        _ => html! { p .note { "The audit log could not be read in time. To read it: " code { "collective log" } } },
     })
 }
 
@@ -57,7 +57,7 @@ fn list(log: &Log) -> Markup {
             }
         }
         @if !log.silent.is_empty() {
-            p .note { "Incomplete: no answer from " (text::names(log.silent.iter().map(|member| member.as_str()))) "." }
+            p .note { "Incomplete: no response from " (text::names(log.silent.iter().map(|member| member.as_str()))) "." }
         }
         p .note { "Full audit log: " code { "collective log --since 24h" } }
     }
@@ -68,11 +68,13 @@ fn entry(line: &LogLine) -> Markup {
     let reported = line.result.split(": ").next().unwrap_or_default();
     let (title, result) = match (line.kind, line.outcome) {
         (LineKind::Member, _) => (format!("{} {}", line.target, line.arguments.join(" ")), reported),
-        (LineKind::Manager, _) => (line.command.clone(), reported),
-        (LineKind::State, _) => (format!("{} is {reported}", line.command.split(' ').next().unwrap_or_default()), ""),
-        (_, Outcome::Done) => (command(line), ""),
-        (_, Outcome::Unknown) => (command(line), "in progress, or result unknown"),
-        (_, Outcome::Failed) => (command(line), "failed"),
+        (LineKind::Manager, _) => (manager_event(&line.command).to_owned(), reported),
+        (LineKind::State, _) => {
+            (format!("{} is {reported}", capitalized(line.command.split(' ').next().unwrap_or_default())), "")
+        }
+        (_, Outcome::Done) => (operation(line), ""),
+        (_, Outcome::Unknown) => (operation(line), "in progress, or result unknown"),
+        (_, Outcome::Failed) => (operation(line), "failed"),
     };
     html! {
         @if line.outcome == Outcome::Failed { (Tone::Critical.icon()) }
@@ -85,18 +87,93 @@ fn entry(line: &LogLine) -> Markup {
     }
 }
 
-fn command(line: &LogLine) -> String {
+fn manager_event(command: &str) -> &str {
+    match command {
+        "takeover" => "Failover",
+        ChangeLine::OUTAGE => "Outage",
+        ChangeLine::RECOVERY => "Recovery",
+        other => other,
+    }
+}
+
+/// Names an action or a change. The name says nothing about the outcome.
+fn operation(line: &LogLine) -> String {
     match line.arguments.first() {
         Some(word) if line.kind == LineKind::Action && POWER_CONTROL.contains(&word.as_str()) => {
-            format!("{} {word}", line.command)
+            format!("{} {word}", capitalized(&line.command))
         }
-        _ => line.command.clone(),
+        _ => change_title(line).map_or_else(|| capitalized(&line.command), str::to_owned),
     }
+}
+
+/// Names a change by its request, because the command depends on the client.
+fn change_title(line: &LogLine) -> Option<&'static str> {
+    Some(match line.request.as_str() {
+        "set-attributes" | "set-attributes-if" if line.target.starts_with("--group ") => "Group attribute change",
+        "set-attributes" | "set-attributes-if" | "claim" => "Attribute change",
+        "undo" => "Undo of a change",
+        "define-nodes" => "Node definition",
+        "remove-nodes" => "Node removal",
+        "rename-node" => "Node rename",
+        "import" => "Inventory import",
+        "adopt" => "Node adoption",
+        "define-groups" => "Group definition",
+        "remove-groups" => "Group removal",
+        "rename-group" => "Group rename",
+        "invite" => "Member invitation",
+        "revoke-invite" => "Invitation revocation",
+        "leave" | "delete" => "Member removal",
+        "set-role" => "Member role change",
+        "rename-member" => "Member rename",
+        "set-addresses" => "Member address change",
+        "drain" => "Member maintenance change",
+        "voters" => "Voter settings change",
+        "set-timing" => "Timing profile change",
+        "restore-settings" => "Settings restore",
+        "grant" | "revoke" => "Access rights change",
+        "create-token" | "revoke-token" => "API token change",
+        "move" | "hand-over" => "Manager change",
+        "share-action" => "Shared action change",
+        "share-hook" => "Shared hook change",
+        "monitor" => "Monitoring change",
+        "reserve" => "Reservation",
+        "release" => "Reservation release",
+        "add-profile" | "remove-profile" => "OS profile change",
+        "deploy" => "OS deployment",
+        "cancel-deployment" => "OS deployment cancellation",
+        "start-installation" => "OS installation start",
+        "report-installation" => "OS installation report",
+        "register-boot-server" => "Boot server registration",
+        _ => return None,
+    })
+}
+
+fn capitalized(text: &str) -> String {
+    let mut letters = text.chars();
+    letters.next().map(|first| first.to_ascii_uppercase()).into_iter().chain(letters).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_change_is_named_without_its_target_and_arguments() {
+        for (request, target, title) in [
+            ("set-attributes", "--group private", "Group attribute change"),
+            ("set-role", "private", "Member role change"),
+            ("new-request", "private", "Command"),
+        ] {
+            let line = LogLine {
+                request: request.to_owned(),
+                command: "command".to_owned(),
+                target: target.to_owned(),
+                arguments: vec!["private".to_owned()],
+                ..LogLine::default()
+            };
+            assert_eq!(entry(&line).into_string(), format!("<strong>{title}</strong>"));
+        }
+    }
 
     #[test]
     fn a_log_that_was_not_read_completely_is_not_called_empty() {

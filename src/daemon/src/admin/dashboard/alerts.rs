@@ -9,20 +9,10 @@ use super::text::{self, Tone, node_count};
 
 /// How many alerts are listed.
 const ALERTS_MAX: usize = 12;
-/// The codes of the health checks that cause others, the most fundamental one first.
-const CAUSES: [&str; 11] = [
-    "removed",
-    "no-address",
-    "duplicate-identity",
-    "store",
-    "network-down",
-    "member-down",
-    "member-stopped",
-    "one-way",
-    "no-direct-way",
-    "member-store",
-    "old-disk",
-];
+/// The codes of the health checks that result from the loss of members.
+const EFFECTS: [&str; 4] = ["no-quorum", "quorum-at-risk", "unmanaged-nodes", "store-majority"];
+/// How many characters of member names fit into the headline. Beyond that, it shows their number.
+const NAMES_MAX: usize = 40;
 /// How the commands in hints begin.
 const COMMANDS: [&str; 6] = ["collective ", "df ", "ip ", "systemctl ", "journalctl ", "advertise = "];
 
@@ -32,6 +22,8 @@ pub(super) struct Alert {
     tone: Tone,
     /// The code of the health check; empty for other alerts.
     code: String,
+    /// The rank among the root causes; none for other alerts.
+    cause: Option<usize>,
     message: String,
     /// The affected nodes, and what their monitors report.
     details: Vec<String>,
@@ -41,7 +33,7 @@ pub(super) struct Alert {
 impl Alert {
     fn of_check(check: &Health) -> Self {
         let Health { code, severity, message, hint } = check.clone();
-        Self { tone: Tone::of_severity(&severity), code, message, details: Vec::new(), hint }
+        Self { tone: Tone::of_severity(&severity), code, cause: check.cause_rank(), message, details: Vec::new(), hint }
     }
 
     fn of_nodes(found: &NodesInState) -> Self {
@@ -50,16 +42,21 @@ impl Alert {
             details.insert(0, text::range(&found.folded));
         }
         let tone = Tone::of_severity(found.severity().unwrap_or_default());
-        Self { tone, code: String::new(), message: found.sentence(), details, hint: found.command() }
+        Self { tone, code: String::new(), cause: None, message: found.sentence(), details, hint: found.command() }
     }
 
     fn note(message: String, hint: &str) -> Self {
-        Self { tone: Tone::Info, code: String::new(), message, details: Vec::new(), hint: hint.to_owned() }
+        Self { tone: Tone::Info, code: String::new(), cause: None, message, details: Vec::new(), hint: hint.to_owned() }
     }
 
-    /// Returns the position among the [`CAUSES`]; none for other alerts.
-    fn cause(&self) -> Option<usize> {
-        CAUSES.iter().position(|code| *code == self.code)
+    fn is_effect(&self) -> bool {
+        EFFECTS.contains(&self.code.as_str())
+    }
+
+    /// Splits the message into a short title and its explanation, which may be empty.
+    fn title_and_explanation(&self) -> (&str, &str) {
+        let separator = if self.code == "member-down" { ": " } else { "; " };
+        self.message.split_once(separator).unwrap_or((self.message.as_str(), ""))
     }
 }
 
@@ -86,7 +83,7 @@ pub(super) fn of(status: &Status, deployments: &[Deployment]) -> Vec<Alert> {
             "",
         ));
     }
-    alerts.sort_by_key(|alert| (alert.cause().unwrap_or(CAUSES.len()), alert.tone));
+    alerts.sort_by_key(|alert| (alert.cause.unwrap_or(usize::MAX), alert.tone));
     for alert in &mut alerts {
         // The name of a member keeps its case.
         if !status.members.iter().any(|member| alert.message.starts_with(member.name.as_str()))
@@ -122,12 +119,15 @@ pub(super) fn headline(status: &Status, alerts: &[Alert], has_nodes: bool) -> He
         };
         return Headline { tone, title, summary, is_calm: tone == Tone::Good };
     };
-    let cause = problems().find(|alert| alert.cause().is_some()).map(|alert| match alert.code.as_str() {
-        "member-down" | "member-stopped" => offline_members(status),
-        _ => first_clause(alert),
-    });
-    let effect = problems().find(|alert| alert.cause().is_none()).map(|alert| match alert.code.as_str() {
-        "no-quorum" => "This member refuses writes and power control.".to_owned(),
+    let cause = match problems().find(|alert| alert.cause.is_some()) {
+        Some(alert) if matches!(alert.code.as_str(), "member-down" | "member-stopped") => offline_members(status),
+        Some(alert) => vec![first_clause(alert)],
+        // A member that is only suspect has no alert yet, but its loss already has effects.
+        None if problems().any(Alert::is_effect) => offline_members(status),
+        None => Vec::new(),
+    };
+    let effect = problems().find(|alert| alert.cause.is_none()).map(|alert| match alert.code.as_str() {
+        "no-quorum" => "This member rejects writes and power control.".to_owned(),
         _ => first_clause(alert),
     });
     let is_calm = tone == Tone::Warning && problems().all(|alert| alert.code.is_empty());
@@ -141,21 +141,23 @@ pub(super) fn headline(status: &Status, alerts: &[Alert], has_nodes: bool) -> He
 }
 
 fn first_clause(alert: &Alert) -> String {
-    format!("{}.", alert.message.split("; ").next().unwrap_or_default())
+    format!("{}.", alert.title_and_explanation().0)
 }
 
-fn offline_members(status: &Status) -> String {
+/// Returns a sentence for each state in which members are offline.
+fn offline_members(status: &Status) -> Vec<String> {
     let mut sentences = Vec::new();
-    for (state, one, several) in [("down", "is down", "are down"), ("left", "is stopped", "are stopped")] {
+    for (state, word) in [("down", "down"), ("suspect", "not responding"), ("left", "stopped")] {
         let members: Vec<_> = status.members.iter().filter(|it| it.state == state).map(|it| it.name.as_str()).collect();
-        match members[..] {
-            [] => {}
-            [only] => sentences.push(format!("{only} {one}.")),
-            [first, second] => sentences.push(format!("{first} and {second} {several}.")),
-            _ => sentences.push(format!("{} members {several}.", members.len())),
+        let names = text::names(members.iter().copied());
+        match members.len() {
+            0 => {}
+            1 => sentences.push(format!("{names} is {word}.")),
+            _ if names.len() <= NAMES_MAX => sentences.push(format!("{names} are {word}.")),
+            many => sentences.push(format!("{many} members are {word}.")),
         }
     }
-    sentences.join(" ")
+    sentences
 }
 
 fn healthy(status: &Status) -> String {
@@ -170,7 +172,7 @@ fn healthy(status: &Status) -> String {
     let tolerance = match &status.tolerance {
         None => return nodes,
         Some(Tolerance { servers: 0, weakest, .. }) if !weakest.is_empty() => {
-            "Some have no standby manager.".to_owned()
+            "Some nodes have no standby manager.".to_owned()
         }
         Some(Tolerance { servers: 0, .. }) => "There is no redundancy.".to_owned(),
         Some(Tolerance { servers, .. }) => format!("{} can fail without an outage.", count(*servers, "member")),
@@ -181,26 +183,26 @@ fn healthy(status: &Status) -> String {
 /// Lists the alerts, each with the next step.
 pub(super) fn panel(alerts: &[Alert]) -> Markup {
     let problems = alerts.iter().filter(|alert| alert.tone != Tone::Info).count();
-    let has_effects = alerts
-        .iter()
-        .any(|alert| matches!(&*alert.code, "no-quorum" | "quorum-at-risk" | "unmanaged-nodes" | "store-majority"));
+    let has_effects = alerts.iter().any(Alert::is_effect);
     html! {
         h2 { "Alerts" small { (problems) " active" } }
         @if alerts.is_empty() { p .empty { (Tone::Good.icon()) "No alerts" } }
         ul {
             @for alert in alerts.iter().take(ALERTS_MAX) {
+                @let (title, explanation) = alert.title_and_explanation();
                 li class=(alert.tone.class()) {
                     (alert.tone.icon())
                     div {
-                        @if has_effects && alert.cause().is_some() && alert.cause() == alerts[0].cause() { span .tag { "Root cause" } }
-                        strong { (alert.message) }
+                        @if has_effects && alert.cause.is_some() && alert.cause == alerts[0].cause { span .tag { "Root cause" } }
+                        strong { (title) }
+                        @for clause in explanation.split_terminator("; ") { p { (clause) } }
                         @for detail in &alert.details { p .detail title=(detail) { (detail) } }
                         @if !alert.hint.is_empty() { p .hint { (hint(&alert.hint)) } }
                     }
                 }
             }
         }
-        @if alerts.len() > ALERTS_MAX { p .note { (alerts.len() - ALERTS_MAX) " more: " code { "collective status" } } }
+        @if alerts.len() > ALERTS_MAX { p .note { (alerts.len() - ALERTS_MAX) " more alerts: " code { "collective status" } } }
     }
 }
 

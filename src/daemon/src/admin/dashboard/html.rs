@@ -76,7 +76,7 @@ fn top_bar(content: &Content) -> Markup {
                 "Collective"
             }
             p #updated data-live {
-                "Seen from " strong { (status.me.as_ref().map_or("a removed member", |me| me.as_str())) } " at "
+                "Reported by " strong { (status.me.as_ref().map_or("a removed member", |me| me.as_str())) } " at "
                 time datetime=(status.time) { (status.time.get(11..19).unwrap_or_default()) " UTC" }
             }
             form method="get" action="./" role="search" {

@@ -35,7 +35,7 @@ pub(super) fn panel(status: &Status, view: &View) -> Markup {
                 @for problem in problems { tr .problem { td colspan="4" { (Tone::Warning.icon()) (problem) } } }
             }
         }
-        @if members.len() > TABLE_MAX { p .note { (members.len() - TABLE_MAX) " more: " code { "collective members" } } }
+        @if members.len() > TABLE_MAX { p .note { (members.len() - TABLE_MAX) " more members: " code { "collective members" } } }
     }
 }
 
@@ -55,14 +55,14 @@ fn problems(member: &MemberStatus, status: &Status, view: &View) -> Vec<String> 
         return Vec::new();
     }
     let silent = member.addresses.iter().filter(|address| address.down);
-    let mut problems: Vec<_> = silent.map(|it| format!("No answer at {}", it.address)).collect();
+    let mut problems: Vec<_> = silent.map(|it| format!("Unreachable at {}", it.address)).collect();
     let others = status.members.iter().filter(|other| other.state == "alive" && misses(other, member, view));
     let others = text::names(others.map(|other| other.name.as_str()));
     if !others.is_empty() {
         problems.push(format!("Unreachable from {others}"));
     }
     if has_no_direct_link(member, view) {
-        problems.push("No direct link from this member".to_owned());
+        problems.push("Reachable only through other members".to_owned());
     }
     problems
 }

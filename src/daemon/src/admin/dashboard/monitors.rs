@@ -26,7 +26,7 @@ pub(super) fn panel(summary: &MachineSummary) -> Markup {
                     }
                 }
             }
-            @if states.len() > ROWS_MAX { p .note { (number(states.len() - ROWS_MAX)) " more: " code { "collective monitor" } } }
+            @if states.len() > ROWS_MAX { p .note { (number(states.len() - ROWS_MAX)) " more states: " code { "collective monitor" } } }
         }
         @if !summary.reserved.is_empty() {
             h2 { "Reservations" }
@@ -36,7 +36,7 @@ pub(super) fn panel(summary: &MachineSummary) -> Markup {
                 }
             }
             @if summary.reserved.len() > ROWS_MAX {
-                p .note { (number(summary.reserved.len() - ROWS_MAX)) " more: " code { "collective reserve" } }
+                p .note { (number(summary.reserved.len() - ROWS_MAX)) " more reservations: " code { "collective reserve" } }
             }
         }
     }

@@ -70,7 +70,7 @@ pub(super) fn all(overview: &Overview) -> Markup {
     let reserved = overview.nodes().filter(|node| node.is_reserved).count();
     html! {
         h2 { "Racks" small { (node_count(nodes)) } }
-        @if nodes == 0 { p .empty { "No nodes are defined yet: " code { "collective node import FILE" } } }
+        @if nodes == 0 { p .empty { "No nodes are defined yet. To import them: " code { "collective node import FILE" } } }
         ul .legend {
             (Tally::of(overview.nodes()).legend())
             @if reserved > 0 { li { i .node.reserved {} "Reserved " b { (number(reserved)) } } }
@@ -85,7 +85,7 @@ pub(super) fn all(overview: &Overview) -> Markup {
                 }
             }
         }
-        @if omitted > 0 { p .note { (number(omitted)) " more racks are not shown. None of them is in a worse condition than these." } }
+        @if omitted > 0 { p .note { (number(omitted)) " more racks are not shown. Racks with problems are shown first." } }
         @if nodes > 0 && overview.racks.iter().all(|rack| rack.name.is_empty()) {
             p .note { "To draw racks, set " code { "location.rack" } " and " code { "location.u" } "." }
         }
@@ -193,7 +193,7 @@ fn elevation(rack: &Rack, tally: &Tally, top: u8) -> Markup {
                 }
             }
             @if !unplaced.is_empty() { div .unplaced { @for node in unplaced { (cell(node)) } } }
-            @if omitted > 0 { p .note { (number(omitted)) " more nodes are not shown. None of them is in a worse condition than these." } }
+            @if omitted > 0 { p .note { (number(omitted)) " more nodes are not shown. Nodes with problems are shown first." } }
         }
     }
 }

@@ -45,9 +45,21 @@ fn the_root_cause_comes_before_its_more_severe_effect() {
     };
     let page = render(status, Vec::new());
     assert!(page.contains("<h1>Critical</h1><p>mgt3 is down. 2 of 4 nodes have no manager.</p>"), "{page}");
-    assert!(page.contains("Root cause</span><strong>mgt3 is down: no answer"), "{page}");
+    assert!(page.contains("Root cause</span><strong>mgt3 is down</strong><p>no answer</p>"), "{page}");
     let links = ["up", "down"].map(|class| page.matches(&format!("<line class=\"{class}\"")).count());
     assert_eq!(links, [1, 2]);
+}
+
+#[test]
+fn suspect_members_are_named_as_the_cause_of_a_lost_quorum() {
+    let status = Status {
+        members: vec![member("mgt1", "alive"), member("mgt2", "suspect"), member("mgt3", "suspect")],
+        health: vec![check("no-quorum", "critical", "no quorum: 1 of 3 votes, 2 needed")],
+        ..Status::default()
+    };
+    let page = render(status, Vec::new());
+    assert!(page.contains("<h1>No quorum</h1><p>mgt[2-3] are not responding. This member rejects"), "{page}");
+    assert!(page.contains("Offline: mgt[2-3]"), "{page}");
 }
 
 #[test]
