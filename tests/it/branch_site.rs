@@ -58,7 +58,8 @@ fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
             && sites[0].ok(&["log"]).contains("leeds1 is unreachable")
     });
     let summary = sites[0].ok(&["log", "--summary"]);
-    assert!(summary.starts_with("Broken now:\n  CRITICAL") && summary.contains("Outages:\n"), "{summary}");
+    assert!(summary.starts_with("Broken now:\n  WARNING "), "the root cause comes first: {summary}");
+    assert!(summary.contains("\n  CRITICAL") && summary.contains("Outages:\n"), "{summary}");
     sites[0].ok(&["attrib", "lds[1-2]", "info.note=missed", "custom.owner=ops"]);
 
     sites[3].start();

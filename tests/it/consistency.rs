@@ -108,7 +108,7 @@ fn a_rename_reports_dynamic_groups_and_undo_does_not_restore_a_node_under_anothe
     assert_eq!(run("attrib --group rack1 --if nodes= custom.x=1").code, 64);
     let removed = sites[0].json(&words("node remove n1 -y"));
     let renamed = run("node rename n2 n1");
-    assert!(renamed.stderr.contains("the noderange of dyn still says n2"), "{renamed:?}");
+    assert!(renamed.stderr.contains("the noderange of dyn still refers to n2"), "{renamed:?}");
     let undone = run(&format!("attrib undo -y --change {}", removed["change"].as_str().expect("a label")));
     assert_eq!(undone.code, 108, "{undone:?}");
     assert_eq!(sites[0].ok(&words("node list")), "n1\nn3\n");

@@ -312,7 +312,7 @@ fn a_group_keeps_its_nodes_and_values_under_another_name() {
     }
     let renamed = site.run(&["group", "rename", "rack1", "row1"]);
     assert_eq!(renamed.stdout, "rack1 is now called row1\n");
-    assert!(renamed.stderr.contains("the noderange of both still says rack1"), "{renamed:?}");
+    assert!(renamed.stderr.contains("the noderange of both still refers to rack1"), "{renamed:?}");
     assert_eq!(site.ok(&["group", "list"]), "both\neverything\nrack2\nrow1\n");
     assert_eq!(site.attribute("n3", "groups").as_deref(), Some("rack2,row1"), "the order stays");
     assert_eq!(site.ok(&["range", "fold", "@row1"]), "n[1:3]\n");

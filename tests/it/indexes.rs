@@ -45,7 +45,7 @@ n7,20
     .expect("our own directory");
     ok(&site, &format!("node import {}", file.display()));
     assert!(ok(&site, &format!("node import {}", file.display())).starts_with("nothing changed"));
-    for (index, why) in [("abc", "not a whole number"), ("{n1}", "not a whole number"), ("3", "n3 has it")] {
+    for (index, why) in [("abc", "not a whole number"), ("{n1}", "not a whole number"), ("3", "assigned to n3")] {
         assert!(site.refuses(&["attrib", "n2", &format!("id.index={index}")], 65).contains(why), "{index}");
     }
     assert_eq!(indexes(&site, "n2 n3 n4 n5 n6 n7"), "2 3 4 5 20 6");

@@ -133,7 +133,7 @@ fn a_restore_and_past_values_follow_renames() {
     assert_eq!(ok(&format!("attrib web id.serial --at {taken}")), "n1: id.serial: A\n");
 
     let restored = site.run(&["restore", &file]);
-    assert!(restored.stderr.contains("has the name now: n3"), "{restored:?}");
+    assert!(restored.stderr.contains("now has the same name: n3"), "{restored:?}");
     assert_eq!(ok("node list"), "n1\nn3\nweb\n");
     assert_eq!(ok("attrib web,n1 id.serial"), "web: id.serial: A\nn1: id.serial: B\n");
     assert_eq!(site.attribute("web", "custom.rack").as_deref(), Some("old"));

@@ -260,9 +260,9 @@ fn a_right_does_not_grow_when_what_it_excludes_is_renamed() {
     let site = Limited::with(&["switch --nodes everything,-rack2"]);
     site.0.ok(&["wait", "--managed"]);
     site.tries(&[("power n1 off", ""), ("power n3 off", "only for everything,-rack2")]);
-    assert!(site.0.run(&words("group rename rack2 row2")).stderr.contains("names rack2"));
-    site.tries(&[("power n3 off", "there is no rack2 any more")]);
-    assert!(site.0.ok(&["rights"]).contains("0: there is no rack2 any more"));
+    assert!(site.0.run(&words("group rename rack2 row2")).stderr.contains("still refers to rack2, and will apply"));
+    site.tries(&[("power n3 off", "rack2 no longer exists")]);
+    assert!(site.0.ok(&["rights"]).contains("0: rack2 no longer exists"));
 }
 
 #[test]

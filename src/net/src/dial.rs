@@ -290,10 +290,7 @@ pub(crate) async fn call_address(
             })?;
         match timeout(CONNECT_TIMEOUT, connecting).await {
             Ok(Ok(connection)) => Ok(connection),
-            Err(_) | Ok(Err(ConnectionError::TimedOut)) => {
-                Err("no response within 2 s (check that collectived is running there and that firewalls allow UDP)"
-                    .into())
-            }
+            Err(_) | Ok(Err(ConnectionError::TimedOut)) => Err("no response within 2 s".into()),
             Ok(Err(error)) => Err(Ending::of(&error).reason),
         }
     };

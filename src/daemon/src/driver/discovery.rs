@@ -6,6 +6,7 @@ use std::time::Duration;
 use collective_api::{Discovered, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting};
 use collective_core::core::{Answer, Stored};
 use collective_db::Requester;
+use collective_nodes::identity::Key;
 use collective_nodes::identity::POLICY;
 use collective_types::name::MemberName;
 use futures_util::future::join_all;
@@ -100,12 +101,14 @@ impl Driver {
     fn report(&mut self, sightings: Vec<Sighting>) -> Result<Response, Refusal> {
         let is_valid = |sighting: &Sighting| !sighting.kind.is_bmc() && !sighting.hwaddr.is_empty();
         let count = sightings.len();
-        let valid: Vec<_> = sightings.into_iter().filter_map(Sighting::sanitized).filter(is_valid).collect();
+        let mut valid: Vec<_> = sightings.into_iter().filter_map(Sighting::sanitized).filter(is_valid).collect();
         if valid.len() < count || count > REPORTED_SIGHTINGS_MAX {
             let message =
                 format!("a report has at most {REPORTED_SIGHTINGS_MAX} DHCP clients, each with a valid MAC address");
             return Err(Refusal::new(ErrorCode::BadData, message, "nothing was recorded"));
         }
+        // A placeholder such as the broadcast address identifies no machine.
+        valid.retain(|sighting| Key::mac(&sighting.hwaddr).is_some());
         self.record(valid);
         Ok(Response::done("recorded"))
     }

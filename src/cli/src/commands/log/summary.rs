@@ -46,7 +46,7 @@ struct Summary {
     /// The verdict of `check`, and its reasons.
     check: serde_json::Value,
     findings: Vec<String>,
-    /// What is broken now in the collective and on the nodes, the critical problems first.
+    /// What is broken now in the collective and on the nodes: root causes first, and the rest by severity.
     problems: Vec<Problem>,
     cut: LogCut,
     silent: Vec<MemberName>,
@@ -89,7 +89,10 @@ pub(super) fn print(
         let message = format!("{}: {} ({})", found.sentence(), table.nodes(&found.folded), found.command());
         problems.push(Problem { severity, message });
     }
-    problems.sort_by_key(|problem| Reverse(problem.severity));
+    problems.sort_by_key(|problem| {
+        let check = status.health.iter().find(|check| problem.message.starts_with(check.message.as_str()));
+        (check.and_then(collective_api::Health::cause_rank).unwrap_or(usize::MAX), Reverse(problem.severity))
+    });
     let states = machines.summary.states;
     let is_known = |found: &&NodesInState| {
         found.monitor == POWER && found.watched && found.since.is_some() && found.state != STATE_UNKNOWN

@@ -422,7 +422,8 @@ fn silence(member: &MemberStatus, votes: Votes) -> Option<Health> {
     };
     // Without quorum, the finding about that says what to do.
     let hint = if votes.quorate {
-        format!("Start collectived on it; if it is permanently lost: collective delete {name}")
+        let firewall = if code == "member-down" { ", or check that firewalls allow UDP" } else { "" };
+        format!("Start collectived on it{firewall}; if it is permanently lost: collective delete {name}")
     } else {
         String::new()
     };
