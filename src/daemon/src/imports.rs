@@ -29,7 +29,9 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
     inventory.find_groups(&stored.values);
     inventory.leave_visible(&stored.values);
     inventory.note_doubles(&stored.values);
-    let moved = inventory.moved_identities(&stored.values);
+    // A restore brings back the BMC addresses and secrets, too.
+    let moved =
+        if inventory.replace == Replace::Nothing { inventory.moved_identities(&stored.values) } else { Vec::new() };
     if let Some(Rename { from, to, key }) = moved.first() {
         let others =
             if moved.len() > 1 { format!(" (and {} more nodes likewise)", moved.len() - 1) } else { String::new() };

@@ -323,10 +323,10 @@ fn a_console_stays_open_while_the_machine_is_off() {
     let mut session = open(port);
     let (mut ours, theirs) = std::os::unix::net::UnixStream::pair().expect("a pair");
     let typing = std::thread::spawn(move || {
-        let mut printed = [0; 26];
-        ours.write_all(b"lost").and_then(|()| ours.read_exact(&mut printed[..24])).expect("it is open");
+        let mut printed = [0; 31];
+        ours.write_all(b"lost").and_then(|()| ours.read_exact(&mut printed[..29])).expect("it is open");
         fake.lock().expect("whole").is_deaf = false;
-        ours.write_all(b"up").and_then(|()| ours.read_exact(&mut printed[24..])).expect("it is open");
+        ours.write_all(b"up").and_then(|()| ours.read_exact(&mut printed[29..])).expect("it is open");
         printed
     });
     relay(&mut session, theirs.as_fd(), &mut &theirs).expect("the input ends");

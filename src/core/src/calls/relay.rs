@@ -71,12 +71,16 @@ pub(crate) fn on_message(cx: &mut Context, from: MemberId, message: Relay) -> Op
 
 /// Handles the loss of a link: tells the members whose calls it carried, and returns those that were reached through it.
 pub(crate) fn on_link_down(cx: &mut Context, member: MemberId) -> Vec<MemberId> {
-    let carried: Vec<_> = cx.relayed.extract_if(.., |(one, other)| *one == member || *other == member).collect();
+    let carried;
+    (carried, cx.relayed) =
+        std::mem::take(&mut cx.relayed).into_iter().partition(|(one, other)| *one == member || *other == member);
     for (_, other) in carried.into_iter().filter(|(one, _)| *one == member) {
         cx.send(other, Message::Relay(Relay::Lost(member)));
     }
     cx.relays.remove(&member);
-    cx.relays.extract_if(.., |_, relay| *relay == member).map(|(behind, _)| behind).collect()
+    let behind = cx.relays.iter().filter(|(_, relay)| **relay == member).map(|(behind, _)| *behind).collect();
+    cx.relays.retain(|_, relay| *relay != member);
+    behind
 }
 
 /// Gives up the way to a member, unless it already leads through another relay.
