@@ -69,10 +69,10 @@ impl Collective {
     }
 }
 
-/// Creates an administrator's token, because etcd checks no rights either, and returns the HTTPS API of each member with it.
+/// Creates a token that may edit nodes, and returns the HTTPS API of each member with it.
 async fn remotes(fleet: &mut Fleet) -> anyhow::Result<Vec<Remote>> {
     let create =
-        Request::CreateToken { name: "bench".into(), rights: vec![Right::All], nodes: None, ttl_ms: 86_400_000 };
+        Request::CreateToken { name: "bench".into(), rights: vec![Right::Edit], nodes: None, ttl_ms: 86_400_000 };
     let token = call::CreateToken::parse(fleet.members[0].ask(&create).await?)?.token;
     let mut remotes = Vec::new();
     for member in &mut fleet.members {
