@@ -68,7 +68,7 @@ fn exactly_one_adoption_wins_in_a_partition() {
 }
 
 #[test]
-#[ignore = "takes several minutes"]
+#[ignore = "takes minutes; .ci/nightly runs it"]
 fn exactly_one_adoption_wins_in_fifty_partitions() {
     race_with_partitions(50);
 }

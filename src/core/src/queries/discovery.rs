@@ -86,7 +86,9 @@ impl AdoptedValues {
         let mut adopted =
             Self { replaced: identity.iter().map(|it| it.0.clone()).find(|it| is_set(it)), ..Self::default() };
         adopted.values.extend(identity.into_iter().map(|(name, value)| (name, value.clone())));
-        if let Some(endpoint) = sighting.endpoint().filter(|_| sighting.kind.is_bmc()) {
+        if sighting.kind.is_bmc()
+            && let Some(endpoint) = sighting.endpoint()
+        {
             let host = Endpoint::parse(text(CONTROLLER)).map(|stored| stored.host);
             if host != sighting.address.map(Address::Ip) {
                 // A BMC that is recognized may have received another address by DHCP.

@@ -9,7 +9,10 @@ use super::IMPORT_BYTES_MAX;
 /// inventory from elsewhere cannot name any file of the user.
 pub(super) fn resolve(file: &Path, contents: Vec<u8>) -> Vec<u8> {
     let (Ok(text), Ok(file)) = (str::from_utf8(&contents), file.canonicalize()) else { return contents };
-    let Some(directory) = file.parent().filter(|_| file.is_file()) else { return contents };
+    if !file.is_file() {
+        return contents;
+    }
+    let Some(directory) = file.parent() else { return contents };
     let mut bytes_left = IMPORT_BYTES_MAX.saturating_sub(contents.len() as u64);
     let mut read = |name: &str| {
         // A copy of /etc/slurm still names its files by their absolute paths.
