@@ -55,14 +55,30 @@ struct Progress {
     first: Round,
     asked: Round,
     answered: Round,
-    passed: Round,
     /// The `mark` and `latest` of its last answer.
     mark: u64,
     latest: LogicalTime,
-    /// The changes that it has named and that are not stored here yet, each with the round of the answer.
+    /// The changes that it has named and that are not stored here yet, each with the last round that it had answered
+    /// before it named the change.
     missing: VecDeque<(Round, ChangeId)>,
     /// For a voter of release 0.3: the last comparison of documents before the round `asked`.
     compared_before: u64,
+}
+
+impl Progress {
+    /// Notes an answer, whose `tips` are not stored here.
+    fn on_answer(&mut self, answer: &Tips) {
+        if Round(answer.round) > self.answered {
+            self.missing.extend(answer.tips.iter().map(|id| (self.answered, *id)));
+            (self.answered, self.mark, self.latest) = (Round(answer.round), answer.mark, answer.latest);
+        }
+    }
+
+    /// Returns the last round whose answer is completely stored here. A voter is not asked for every round, so this
+    /// need not be the round before the first incomplete answer.
+    fn passed(&self) -> Round {
+        self.missing.front().map_or(self.answered, |(answered_before, _)| *answered_before)
+    }
 }
 
 impl Default for ReadBarrier {
@@ -131,7 +147,7 @@ impl Data {
             if **voter == cx.me {
                 return self.vouches(cx, cx.me);
             }
-            self.barrier.voters.get(voter).is_some_and(|progress| progress.passed >= round)
+            self.barrier.voters.get(voter).is_some_and(|progress| progress.passed() >= round)
         };
         let voters = cx.roster.voters();
         READ_BARRIER.requires(voters.iter().filter(has_passed).count() >= majority(voters.len()))
@@ -141,11 +157,8 @@ impl Data {
     /// Returns whether a barrier cannot be passed, because this member cannot store what the voters have.
     pub(crate) fn is_barrier_blocked(&self, cx: &Context, round: Round) -> bool {
         let is_stuck = |voter: &&MemberId| {
-            self.barrier
-                .voters
-                .get(voter)
-                .and_then(|progress| progress.missing.front())
-                .is_some_and(|(of, _)| *of <= round)
+            let progress = self.barrier.voters.get(voter);
+            progress.is_some_and(|progress| !progress.missing.is_empty() && progress.passed() < round)
         };
         let voters = cx.roster.voters();
         cx.out.disk_trouble.is_some() && voters.iter().filter(is_stuck).count() > voters.len() - majority(voters.len())
@@ -161,7 +174,6 @@ impl Data {
             if comparison.is_some_and(|comparison| comparison.last_done > progress.compared_before) {
                 progress.answered = progress.asked;
             }
-            progress.passed = progress.missing.front().map_or(progress.answered, |(round, _)| Round(round.0 - 1));
         }
     }
 
@@ -224,21 +236,45 @@ impl Data {
         }
     }
 
-    pub(super) fn on_tips(&mut self, cx: &mut Context, from: MemberId, answer: Tips) {
-        let Tips { round, mark, latest, mut tips } = answer;
+    pub(super) fn on_tips(&mut self, cx: &mut Context, from: MemberId, mut answer: Tips) {
+        let Some(progress) = self.barrier.voters.get_mut(&from) else { return };
         // After `forget_all`, an answer to an earlier question may leave out documents that are not stored here.
-        let is_awaited = |progress: &&mut Progress| Round(round) >= progress.first && Round(round) <= progress.asked;
-        let Some(progress) = self.barrier.voters.get_mut(&from).filter(is_awaited) else { return };
-        self.acks.on_durable(from, &tips);
-        tips.retain(|id| !self.documents.is_durable(id));
-        if Round(round) > progress.answered {
-            (progress.answered, progress.mark, progress.latest) = (Round(round), mark, latest);
-            progress.missing.extend(tips.iter().map(|id| (Round(round), *id)));
+        if !(progress.first..=progress.asked).contains(&Round(answer.round)) {
+            return;
         }
+        self.acks.on_durable(from, &answer.tips);
+        answer.tips.retain(|id| !self.documents.is_durable(id));
+        progress.on_answer(&answer);
+        let mut tips = answer.tips;
         // The changes of other linked members are usually on their way.
         tips.retain(|id| {
             self.author_of(cx, id.actor).is_none_or(|author| author == from || !cx.links.contains_key(&author))
         });
         self.fetch_missing(cx, from, &tips);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_db::Actor;
+
+    use super::*;
+
+    fn answer(round: u64, tips: &[ChangeId]) -> Tips {
+        Tips { round, mark: round, latest: LogicalTime::NONE, tips: tips.to_vec() }
+    }
+
+    #[test]
+    fn an_incomplete_answer_passes_no_round_that_the_voter_did_not_answer() {
+        let change = ChangeId::new(ShardId::SETTINGS, Actor([1; 16]), 1);
+        let mut progress = Progress::default();
+        progress.on_answer(&answer(5, &[change]));
+        assert_eq!(progress.passed(), Round(0));
+
+        progress.missing.clear();
+        progress.on_answer(&answer(9, &[change]));
+        assert_eq!(progress.passed(), Round(5));
+        progress.missing.clear();
+        assert_eq!(progress.passed(), Round(9));
     }
 }
