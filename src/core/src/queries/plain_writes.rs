@@ -1,14 +1,14 @@
 //! Recognizes plain writes, which need no lock, and decides what their users are told.
 //!
-//! A write is *plain* if an administrator sets or clears a few values of nodes that are named one by one, and no other
-//! value or check depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18).
+//! A write is *plain* if it sets or clears a few values of nodes that are named one by one, and no other value, check or
+//! right of its user depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18).
 //!
 //! While no other member writes, a plain write is sent together with its read barrier, which saves a round trip. The
 //! barrier then shows whether the write has the same effect as if it had waited.
 
 use std::collections::BTreeSet;
 
-use collective_api::{Done, ErrorCode, Lock, Refusal, Request, Target};
+use collective_api::{Done, ErrorCode, Lock, Person, Refusal, Request, Target};
 use collective_db::{Entity, LogicalTime};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{self, Assignment, NODES, Source};
@@ -17,7 +17,7 @@ use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 
 use crate::data::writes::{TURN_BYTES, TURN_PUTS};
-use crate::event::RequestId;
+use crate::queries::rights::needs::edits_unconditionally;
 use crate::queries::rights::review::needs_full_review;
 use crate::view::CoreView;
 
@@ -57,15 +57,20 @@ impl CoreView<'_> {
         names.iter().map(|name| NodeName::new(name).ok()).collect()
     }
 
-    /// Returns what a request changes, if it is a plain write.
-    pub(crate) fn plain_write(&self, id: RequestId, request: &Request) -> Option<PlainWrite> {
+    /// Returns whether a user's request is a plain write. The core checks the rights for such a write behind the read barrier.
+    pub fn is_plain_write(&self, person: &Person, request: &Request) -> bool {
+        self.plain_write(Some(person), request).is_some()
+    }
+
+    /// Returns what a request changes, if it is a plain write. `person` is `None` for an administrator.
+    pub(crate) fn plain_write(&self, person: Option<&Person>, request: &Request) -> Option<PlainWrite> {
         let Request::SetAttributes { target: Target::Nodes(nodes), assignments, clear, dry_run: false, .. } = request
         else {
             return None;
         };
         let values = self.data.documents.values();
         let is_migration_due = !values.is_migrated() && self.cx.roster.len() > 1 && self.releases().are_current();
-        if self.cx.limited(id).is_some() || is_migration_due {
+        if is_migration_due || person.is_some_and(|person| !edits_unconditionally(values, person)) {
             return None;
         }
         let nodes = self.named_nodes(nodes).filter(|nodes| nodes.len() <= NODES_MAX)?;

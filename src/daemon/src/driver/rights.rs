@@ -16,7 +16,8 @@ impl Driver {
     /// undo, whose last change may be one that this member has not heard of.
     pub(super) fn on_asked(&mut self, asked: PendingRequest) {
         let request = &asked.request;
-        let needs_rights = limited(&asked).is_some() && !request.is_read_only();
+        let needs_rights = limited(&asked)
+            .is_some_and(|person| !request.is_read_only() && !self.core.parts().is_plain_write(person, request));
         let is_isolated = self.core.parts().standing() == Standing::Isolated;
         // Administrators can read the local copy from the disk anyway. Others keep their last known rights for looking.
         let may_be_stale = match (needs_rights, request.needs()) {

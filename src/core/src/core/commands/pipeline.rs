@@ -103,7 +103,7 @@ impl Core {
     pub(super) fn enqueue(&mut self, id: RequestId, subject: Subject, until: Instant, entropy: Box<[u8; 40]>) {
         let arrived = self.cx.clock.tick(self.cx.now.boot);
         let (needs, plain) = match &subject {
-            Subject::Request(request) => (request.needs(), self.parts().plain_write(id, request)),
+            Subject::Request(request) => (request.needs(), self.parts().plain_write(self.cx.limited(id), request)),
             Subject::MemberRename { .. } => (Needs::Seat, None),
         };
         let lock = if plain.is_some() { None } else { lock_of(&subject) };
@@ -130,7 +130,8 @@ impl Core {
         until: Instant,
     ) -> Result<Option<Stage>, Refusal> {
         let is_local = matches!(request, Request::SetAttributes { wait: Wait::Local, .. });
-        if !is_local && !self.parts().is_only_writer() {
+        // A right may have been revoked.
+        if self.cx.limited(id).is_some() || (!is_local && !self.parts().is_only_writer()) {
             return Ok(None);
         }
         match self.plan_plain(id, request, &plain) {
@@ -265,7 +266,7 @@ impl Core {
                 return Ok(None);
             }
             Subject::Request(ref request) if command.lock.is_none() => {
-                if let Some(write) = self.parts().plain_write(id, request) {
+                if let Some(write) = self.parts().plain_write(self.cx.limited(id), request) {
                     let (prepared, read) = self.plan_plain(id, request, &write)?;
                     let response = self.write(id, prepared, read, None, command.until)?;
                     let check = Check { write, response, began: self.cx.now.boot, barrier: None };

@@ -52,6 +52,12 @@ pub(crate) fn has_right(values: &Values, person: &Person, right: &Right) -> bool
     Held::by(person, values).has_everywhere(right)
 }
 
+/// Returns whether a user may edit all nodes, and has no right that depends on the values of nodes.
+pub(crate) fn edits_unconditionally(values: &Values, person: &Person) -> bool {
+    let held = Held::by(person, values);
+    held.has_everywhere(&Right::Edit) && held.grants.iter().all(|grant| held.has_everywhere(&grant.right))
+}
+
 impl Held<'_> {
     fn check_request(&self, values: &Values, request: &Request) -> Result<(), Refusal> {
         use Right::{All, Edit, Look, Members, Programs, Secrets, Switch};
