@@ -75,7 +75,7 @@ fn every_member_lists_and_matches_what_all_members_saw() {
     let partial = sites[0].run(&["discover"]);
     assert!(partial.stderr.contains("mgt3 did not respond"), "{partial:?}");
     assert_eq!(rows(&partial.good()).len(), 2);
-    sites[0].run(&["discover", "clear"]);
+    assert_eq!([(); 2].map(|()| sites[0].json(&["discover", "clear"])["changed"].clone()), [true, false]);
     assert_eq!(sites[1].json(&["discover"])["machines"], json!([]));
 }
 

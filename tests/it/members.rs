@@ -134,7 +134,7 @@ fn a_word_about_where_a_member_is_brings_everybody_together_and_lasts() {
 
     // The address is stored while the other member is away.
     sites[1].stop();
-    sites[0].ok(&["-q", "address", "mgt2", &there[1]]);
+    assert_eq!([(); 2].map(|()| sites[0].json(&["address", "mgt2", &there[1]])["changed"].clone()), [true, false]);
     sites[0].stop();
     sites[0].start();
     sites[1].start();

@@ -7,7 +7,7 @@ mod scan;
 use std::net::IpAddr;
 
 use clap::{Args, Subcommand};
-use collective_api::{Discovered, ErrorCode, Request, Response, Sighting, SightingKind, call};
+use collective_api::{Discovered, Done, ErrorCode, Request, Response, Sighting, SightingKind, call};
 use collective_inventory::hardware_address;
 use collective_types::count::count;
 use collective_types::name::MemberName;
@@ -85,8 +85,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DiscoverArgs) -> Result<u8, Fa
         DiscoverAction::Adopt(args) => adopt::run(cx, &args),
         DiscoverAction::Saw(args) => saw(cx, args),
         DiscoverAction::Clear => {
-            clear(cx)?;
-            cx.print_change(&Response::done("the list of discovered machines is empty"))
+            let done = clear(cx)?;
+            cx.print_change(&Response::Done(done))
         }
         DiscoverAction::Confluent(args) => confluent::run(cx, &args),
     }
@@ -132,7 +132,10 @@ fn saw(cx: &mut Context<'_, '_>, args: SawArgs) -> Result<u8, Failure> {
     cx.change(&Request::ReportSightings { sightings: vec![sighting] }, ANSWER_TIMEOUT)
 }
 
-fn clear(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+fn clear(cx: &mut Context<'_, '_>) -> Result<Done, Failure> {
     check_permission(cx, Request::ForgetSightings)?;
-    query_members(cx, call::ForgetSightings, "its list of discovered machines was not cleared").map(drop)
+    let cleared = query_members(cx, call::ForgetSightings, "its list of discovered machines was not cleared")?;
+    let changed = Some(cleared.iter().any(|done| done.changed != Some(false)));
+    let message = "the list of discovered machines is empty".to_owned();
+    Ok(Done { message, changed, ..Done::default() })
 }

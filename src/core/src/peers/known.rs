@@ -149,6 +149,7 @@ impl Peers {
         } else {
             format!("{name} will be contacted at {}", given.join(" and "))
         };
+        let changed = Some(record.given != given);
         record.given = given;
         self.save_peer(cx, id);
         self.update_links(cx);
@@ -163,7 +164,7 @@ impl Peers {
                 notes.push("to check the connection: collective members".to_owned());
             }
         }
-        Ok(Response::Done(Done { message, notes, ..Done::default() }))
+        Ok(Response::Done(Done { message, notes, changed, ..Done::default() }))
     }
 
     fn save_peer(&self, cx: &mut Context, id: MemberId) {

@@ -51,8 +51,10 @@ impl Driver {
         let response = match request {
             Request::Sightings => Response::Discovered(self.discovery.sightings.list(&me, self.machine.now().boot)),
             Request::ForgetSightings => {
-                self.discovery.sightings = Sightings::default();
-                Response::done("the list of discovered machines was cleared")
+                let forgotten = std::mem::take(&mut self.discovery.sightings).list(&me, self.machine.now().boot);
+                let (message, changed) =
+                    ("the list of discovered machines was cleared".into(), !forgotten.machines.is_empty());
+                Response::Done(Done { message, changed: Some(changed), ..Done::default() })
             }
             Request::ReportSightings { sightings } => self.report(sightings).unwrap_or_else(Response::from),
             Request::Scan { network, routed } => {
@@ -109,8 +111,10 @@ impl Driver {
         }
         // A placeholder such as the broadcast address identifies no machine.
         valid.retain(|sighting| Key::mac(&sighting.hwaddr).is_some());
+        // A repeated sighting renews its time.
+        let changed = Some(!valid.is_empty());
         self.record(valid);
-        Ok(Response::done("recorded"))
+        Ok(Response::Done(Done { message: "recorded".into(), changed, ..Done::default() }))
     }
 
     fn record(&mut self, sightings: Vec<Sighting>) {

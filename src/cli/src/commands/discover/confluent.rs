@@ -79,7 +79,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<u8, 
             super::scan::scan(cx, args.network.as_deref().map(scan_range).transpose()?)?;
             cx.print_text("Rescan complete\n")?;
         }
-        Operation::Clear => super::clear(cx)?,
+        Operation::Clear => drop(super::clear(cx)?),
     }
     Ok(0)
 }
