@@ -129,7 +129,7 @@ pub(crate) fn of_name(name: &str) -> anyhow::Result<Scenario> {
 /// Scenarios for bugs that random faults find too rarely.
 const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
-    "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease"
+    "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -185,7 +185,7 @@ const TABLE: &[Find] = &[
     Find::new(Bug::AcceptedLeftOpen, "decided-unheard", 0..10, 1),
     Find::new(Bug::GoneUntold, "two-part", 0..20, 11),
     Find::new(Bug::BadCandidateStops, "bad-candidate", 0..10, 0),
-    Find::new(Bug::PassedOverForGood, "burnt-site", 0..100, 61),
+    Find::new(Bug::PassedOverForGood, "released-unseen", 0..10, 0),
     Find::new(Bug::NotSticky, "manager-returns", 0..10, 0),
     Find::new(Bug::RacedAfterPowerCut, "link-cut", 0..10, 1),
     Find::new(Bug::DeadStayAvailable, "random", 0..20, 5),
