@@ -87,6 +87,7 @@ impl Trio {
                 actor: Actor::new(me, [1; 8]),
                 intent: Default::default(),
                 old_disk: Default::default(),
+                site_changes: None,
             };
             let (core, effects) = Core::start(birth, trio.clocks());
             trio.cores.push(core);

@@ -39,6 +39,7 @@ struct State<'a> {
     /// The node of each action, and until when the action may run.
     actions: BTreeMap<(usize, u64), (&'a str, u64)>,
     voters: BTreeMap<usize, BTreeSet<MemberId>>,
+    sites: BTreeMap<usize, BTreeSet<MemberId>>,
     ids: BTreeMap<usize, MemberId>,
 }
 
@@ -69,7 +70,10 @@ impl<'a> Auditor<'a> {
                 }
                 self.checker.incarnation(at, member, *incarnation, *incarnation, true);
             }
-            Seen::Roster { version, hash, voters, ids } => self.roster(at, member, version, hash, voters, ids),
+            Seen::Roster { version, hash, voters, ids, site } => {
+                self.roster(at, member, version, hash, voters, ids);
+                self.state.sites.insert(member, site.iter().map(|id| MemberId(key(id))).collect());
+            }
             Seen::Granted { voter, sent } => {
                 self.count("grant");
                 self.checker.contact(member, MemberId(key(voter)), (*sent * 1e9) as u64);
@@ -148,7 +152,8 @@ impl<'a> Auditor<'a> {
     fn authority(&mut self, at: u64, member: usize, what: &str) {
         let timing = self.timing();
         let (Some(voters), Some(me)) = (self.state.voters.get(&member), self.state.ids.get(&member)) else { return };
-        self.checker.authority(at, Authority { member, me: *me, voters, timing }, at, what);
+        let site = self.state.sites.entry(member).or_default();
+        self.checker.site_authority(at, Authority { member, me: *me, voters, timing }, site, at, what);
     }
 }
 

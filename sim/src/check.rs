@@ -10,7 +10,7 @@ use std::fmt;
 use collective_types::identity::{InviteId, MemberId, RosterHash};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::quorum::majority;
-use collective_types::roster::{Timing, Version};
+use collective_types::roster::{Roster, SitePhase, Timing, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::notation::values::tag;
@@ -257,6 +257,29 @@ impl Checker {
         }
     }
 
+    /// I3, R20: checks that the quorum of a node under a roster holds an acknowledged write.
+    pub(crate) fn held_by_owner(
+        &mut self,
+        at: u64,
+        roster: &Roster,
+        (node, write): (&NodeName, &str),
+        holders: &BTreeSet<MemberId>,
+    ) {
+        let is_majority = roster.voters().intersection(holders).count() >= majority(roster.voters().len());
+        let is_held = match roster.sites().of_name(node) {
+            Some(site) if site.phase != SitePhase::Adding => {
+                let (copies, members) = (site.members.intersection(holders).count(), site.members.len());
+                copies * 2 > members || (copies * 2 == members && is_majority)
+            }
+            _ => is_majority,
+        };
+        if !is_held {
+            let what =
+                format!("{write} is acknowledged, but the quorum of {node} in roster {} lacks it", roster.version);
+            self.violate(at, Rule::NothingLost, what);
+        }
+    }
+
     /// Notes that a new run of a member begins. Grants to its earlier runs no longer count.
     pub(crate) fn started(&mut self, member: usize) {
         self.contacts.remove(&member);
@@ -279,20 +302,37 @@ impl Checker {
 
     /// I5: checks a member that uses its authority at `now`, on its own clock.
     pub(crate) fn authority(&mut self, at: u64, actor: Authority<'_>, now: u64, what: &str) {
+        let granted = self.granted(actor, now);
+        if granted < majority(actor.voters.len()) {
+            let of = actor.voters.len();
+            let what = format!("member {} {what} with {granted} of {of} voters within T(1-m)", actor.member);
+            self.violate(at, Rule::LockDown, what);
+        }
+    }
+
+    /// I5, R20: checks a member that uses its authority for a node of its site, whose members may grant it instead.
+    pub(crate) fn site_authority(
+        &mut self,
+        at: u64,
+        actor: Authority<'_>,
+        site: &BTreeSet<MemberId>,
+        now: u64,
+        what: &str,
+    ) {
+        if !site.contains(&actor.me) || self.granted(Authority { voters: site, ..actor }, now) < majority(site.len()) {
+            self.authority(at, actor, now, what);
+        }
+    }
+
+    /// Returns how many voters have granted within T(1-m). This runs at nearly every event, so it stops at a majority.
+    fn granted(&self, actor: Authority<'_>, now: u64) -> usize {
         let usable = actor.timing.usable().as_nanos() as u64;
         let contacts = self.contacts.get(&actor.member).map_or(&[][..], Vec::as_slice);
         let is_fresh = |(voter, sent): &&(MemberId, u64)| {
             sent + usable > now && *voter != actor.me && actor.voters.contains(voter)
         };
-        // This check runs at nearly every event, so it stops counting at a majority.
-        let needed = majority(actor.voters.len());
-        let granted =
-            usize::from(actor.voters.contains(&actor.me)) + contacts.iter().filter(is_fresh).take(needed).count();
-        if granted < needed {
-            let of = actor.voters.len();
-            let what = format!("member {} {what} with {granted} of {of} voters within T(1-m)", actor.member);
-            self.violate(at, Rule::LockDown, what);
-        }
+        let others = contacts.iter().filter(is_fresh).take(majority(actor.voters.len()));
+        usize::from(actor.voters.contains(&actor.me)) + others.count()
     }
 
     /// Checks an incarnation that a member publishes against the one that is durable on its disk.

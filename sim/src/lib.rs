@@ -10,6 +10,7 @@
 mod allocations;
 mod audit;
 mod bench;
+mod branches;
 mod case;
 mod check;
 mod cli;

@@ -27,6 +27,7 @@ pub(crate) enum Purpose {
     Client,
     Turn,
     Round,
+    Branch,
 }
 
 /// The source of all random draws of a run.

@@ -130,6 +130,7 @@ pub(crate) fn of_name(name: &str) -> anyhow::Result<Scenario> {
 const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
+    "site-manager-away" "site-cancelled" "site-behind" "site-two-writers"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -194,6 +195,13 @@ const TABLE: &[Find] = &[
     Find::new(Bug::LyingDisk, "random", 0..10, 0),
     Find::new(Bug::UnknownRefused, "rolling-upgrade", 0..10, 0),
     Find::new(Bug::NewerIsNoPeer, "rolling-upgrade", 0..10, 0),
+    Find::new(Bug::SiteMovesAtOnce, "site-manager-away", 0..10, 0),
+    Find::new(Bug::SiteMovesWithoutData, "site-behind", 0..10, 0),
+    Find::new(Bug::JointPhaseSkipped, "site-cancelled", 0..10, 0),
+    Find::new(Bug::HalfOfSiteSuffices, "site-pair", 0..10, 0),
+    Find::new(Bug::SiteNotAwaited, "site-partitioned", 0..10, 0),
+    Find::new(Bug::SiteNotLocked, "site-two-writers", 0..20, 3),
+    Find::new(Bug::OutsidersManageSite, "site-partitioned", 0..10, 0),
     Find::new(Bug::NoTurns, "two-networks", 0..15, 0),
 ];
 

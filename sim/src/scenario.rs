@@ -354,6 +354,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "fsync-error" "disk-lost" "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands"
+    "site-partitioned" "site-pair" "site-gone" "site-proposer-dies" "fifty-sites" "random-sites"
 };
 
 /// The result of the run that the case records.
@@ -399,7 +400,7 @@ pub(crate) fn all() -> anyhow::Result<Vec<(Scenario, &'static str)>> {
 
 /// Scenarios that take a minute or more, and are only run by hand.
 #[cfg(test)]
-const LONG: [&str; 1] = ["elastic-crowd"];
+const LONG: [&str; 2] = ["elastic-crowd", "fifty-sites"];
 
 /// Returns the scenarios of the library that the tests run.
 #[cfg(test)]

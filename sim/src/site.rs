@@ -190,6 +190,7 @@ impl Site {
             documents,
             is_refilling: kept.is_refilling,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
+            site_changes: kept.site_changes,
             removed: kept.removed,
             addresses: vec![self.address],
             software: self.release.software().to_owned(),

@@ -191,6 +191,19 @@ pub(crate) enum What {
     Timing {
         profile: Profile,
     },
+    /// Adds a site.
+    AddSite {
+        site: String,
+        #[serde(with = "As::<Group>")]
+        members: Vec<usize>,
+        nodes: String,
+    },
+    /// Ends a site, by force if it is gone.
+    EndSite {
+        site: String,
+        #[serde(default, rename = "is-gone")]
+        is_gone: bool,
+    },
     Move {
         node: String,
         #[serde(with = "As::<Member>")]
@@ -325,6 +338,13 @@ impl What {
             Self::Leave {} => Request::Leave,
             Self::Role { member, role } => Request::SetRole { member: named(*member)?, role: *role },
             Self::Timing { profile } => set_timing(*profile),
+            Self::AddSite { site, members, nodes } => {
+                let members = self::named(members);
+                Request::AddSite { site: site.parse().ok()?, members, nodes: nodes.clone(), dry_run: false }
+            }
+            Self::EndSite { site, is_gone } => {
+                Request::EndSite { site: site.parse().ok()?, is_gone: *is_gone, dry_run: false }
+            }
             Self::Move { node, to } => Request::Move { nodes: node.clone(), to: named(*to)?, dry_run: false },
             Self::Drain { member, drain } => Request::Drain { member: named(*member)?, drain: *drain, now: false },
             Self::Run { nodes } => run_action(nodes),

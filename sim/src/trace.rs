@@ -118,6 +118,9 @@ pub(crate) enum Seen {
         hash: String,
         voters: Vec<String>,
         ids: Vec<String>,
+        /// The members of this member's site.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        site: Vec<String>,
     },
     /// A voter granted the request that was sent at `sent`.
     Granted {

@@ -149,6 +149,9 @@ pub(crate) struct Load {
     /// The mean time between two rounds of concurrent commands of all kinds; zero for no rounds.
     #[serde(rename = "commands-every", with = "As::<Ms>")]
     pub(crate) commands_every_ms: u64,
+    /// The mean time between two requests that add or end a site; zero for none.
+    #[serde(rename = "sites-every", with = "As::<Ms>")]
+    pub(crate) sites_every_ms: u64,
 }
 
 impl Default for Load {
@@ -162,6 +165,7 @@ impl Default for Load {
             actions_every_ms: 0,
             clients_every_ms: 0,
             commands_every_ms: 0,
+            sites_every_ms: 0,
         }
     }
 }
@@ -183,6 +187,8 @@ pub(crate) struct Write {
     pub(crate) taken_back: BTreeSet<usize>,
     /// Whether a lost or rolled back disk took the majority of its copies, so that it need not be present any more.
     pub(crate) is_written_off: bool,
+    /// Whether a site acknowledged it without the collective's majority.
+    pub(crate) is_at_site: bool,
 }
 
 /// Returns whether a request changes the roster.

@@ -441,3 +441,26 @@ fn a_member_that_joins_later_logs_in_to_an_installed_node_and_checks_its_host_ke
     let output = first.run(&["shell", "n1", "echo hello"]);
     assert!(output.code != 0 && output.stderr.contains("Host key verification failed"), "{output:?}");
 }
+
+#[test]
+fn a_site_installs_its_nodes_without_the_collective() {
+    let mut sites = ["mgt1", "mgt2", "mgt3"].map(|name| Plan::new(name).lan().start());
+    assemble(&sites);
+    let service = Service::start(&sites[2]);
+    prepare(&sites[2]);
+    ok(&sites[0], "site add north --members mgt3 --nodes n[1-2]");
+    ok(&sites[0], "wait --converged");
+    sites[0].kill();
+    sites[1].kill();
+    wait_until("north works alone", PATIENCE, || ok(&sites[2], "site list").contains("partitioned"));
+
+    refuses(&sites[2], "deploy n3 tiny --prepare", 106);
+    ok(&sites[2], "deploy n1 tiny --prepare");
+    let own = service.install(1).swap_remove(0);
+    assert!(service.get(1, &format!("{own}/answers")).1.starts_with("n1 "));
+    assert_eq!(service.post(&format!("{own}/state"), "done"), 200);
+    service.serves_no_installer(1);
+
+    sites[0].start();
+    sites[0].sees("n1", "deployment.profile", "tiny");
+}

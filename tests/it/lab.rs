@@ -64,6 +64,11 @@ impl Lab {
         self.network.namespace(member - 1)
     }
 
+    /// Returns the IP address of a member.
+    pub(crate) fn address(member: usize) -> String {
+        namespaces::address(member - 1)
+    }
+
     /// Creates a collective of three voters in this network, `mgt1` to `mgt3`.
     #[track_caller]
     pub(crate) fn three(&self) -> [Site; 3] {

@@ -50,6 +50,7 @@ mod secret_leaks;
 mod secrets;
 mod service;
 mod site;
+mod site_partitions;
 mod states;
 mod streams;
 mod templates;

@@ -4,7 +4,7 @@
 //! `GUIDES=import,export` limits the examples to these guides.
 
 mod blocks;
-mod bmcs;
+pub(crate) mod bmcs;
 mod guides;
 mod testbed;
 

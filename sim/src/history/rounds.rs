@@ -12,6 +12,7 @@ use collective_types::name::MemberName;
 use super::command::{Command, Edit, Kind, Selection, VALUE};
 use super::model::State;
 use super::{Answer, Facts, Histories, Reply, Scope, Text};
+use crate::branches;
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::step::ACTION;
@@ -33,6 +34,8 @@ const UNCONFIRMED_MAX: usize = 3;
 /// The members under test.
 pub(crate) trait Cluster: Sync {
     fn size(&self) -> usize;
+    /// Returns whether sites come and go.
+    fn has_sites(&self) -> bool;
     /// Returns whether clients should stop.
     fn is_stopping(&self) -> bool;
     /// Calls a function with the histories and the present time in nanoseconds.
@@ -75,12 +78,24 @@ const FAMILIES: [Family; 12] = [
     Family::Reservations,
 ];
 
+/// The families of a round whose nodes a site may own. Groups and rights reach a partitioned site late, by design.
+const NODE_FAMILIES: [Family; 7] = [
+    Family::Set,
+    Family::CompareAndSet,
+    Family::DefineAndRemoveNodes,
+    Family::RenameNode,
+    Family::Tags,
+    Family::Import,
+    Family::Reservations,
+];
+
 /// One round in progress.
 struct Round<'a, C> {
     cluster: &'a C,
     number: u64,
     mix: Mix,
     families: [Family; 3],
+    has_groups: bool,
     progress: Mutex<Progress>,
 }
 
@@ -117,12 +132,14 @@ pub(crate) fn cleanup(facts: &Facts) -> [Request; 2] {
 /// Plays a round: one client defines some nodes, and then three issue commands while two run actions. They start at
 /// `start` if there is such a time, and otherwise after a random pause.
 pub(crate) async fn play_round(cluster: &impl Cluster, number: u64, mix: Mix, start: Option<u64>) {
-    let mut families = [10, 11, 12].map(|index| FAMILIES[below(mix, index, FAMILIES.len())]);
+    let has_groups = !(cluster.has_sites() && branches::may_own(number));
+    let allowed = if has_groups { &FAMILIES[..] } else { &NODE_FAMILIES };
+    let mut families = [10, 11, 12].map(|index| allowed[below(mix, index, allowed.len())]);
     if start.is_some() {
         // Such a round meets a fault, and only plain writes are still stored on a member that was just partitioned.
         families[2] = Family::Set;
     }
-    let round = Round { cluster, number, mix, families, progress: Mutex::default() };
+    let round = Round { cluster, number, mix, families, has_groups, progress: Mutex::default() };
     if round.prepare().await {
         let pause = match start {
             Some(start) => Duration::from_nanos(cluster.record(|_, now| start.saturating_sub(now))),
@@ -155,6 +172,7 @@ impl<C: Cluster> Round<'_, C> {
             commands.push(Command::DefineNode { node: node.clone(), value: Text::default() });
             commands.push(Command::Membership { node, group: group.clone(), edit: Edit::Add, through: Kind::Node });
         }
+        commands.retain(|command| self.has_groups || matches!(command, Command::DefineNode { .. }));
         if self.families.contains(&Family::Rights) {
             commands.push(Command::Right { user: self.name('u'), noderange: NODERANGES[0].into(), edit: Edit::Add });
         }
@@ -195,7 +213,8 @@ impl<C: Cluster> Round<'_, C> {
         if self.cluster.is_stopping() {
             return;
         }
-        let nodes = self.pick(mix, 1, if mix.chance(Purpose::Job, 2, 500) { &NODES } else { &GROUPS }, true);
+        let is_of_node = !self.has_groups || mix.chance(Purpose::Job, 2, 500);
+        let nodes = self.pick(mix, 1, if is_of_node { &NODES } else { &GROUPS }, true);
         let mut request = Request::run(&*nodes, ACTION, Vec::new());
         if let Request::Run { arguments, anyway, .. } = &mut request {
             if self.families.contains(&Family::Rights) {

@@ -1,5 +1,4 @@
-//! A model of sites: a node passes from the quorum of the collective to that of a few members, and back. Members do not
-//! implement this rule yet.
+//! A model of sites: a node passes from the quorum of the collective to that of a few members, and back (R20).
 //!
 //! Each node has exactly one quorum, and the roster says which. Ownership changes through a joint roster that needs both
 //! quorums. The roster after it is decided only when both have stored the joint one, their older grants have expired,

@@ -273,7 +273,11 @@ impl State {
                 status.members.iter().filter(|member| member.votes || !votes).map(|member| member.id.clone()).collect()
             };
             let (version, hash) = roster.clone();
-            observed.push(Seen::Roster { version, hash, voters: ids(true), ids: ids(false) });
+            let own = status.sites.iter().find(|site| status.me.as_ref().is_some_and(|me| site.members.contains(me)));
+            let in_site =
+                status.members.iter().filter(|member| own.is_some_and(|own| own.members.contains(&member.name)));
+            let site = in_site.map(|member| member.id.clone()).collect();
+            observed.push(Seen::Roster { version, hash, voters: ids(true), ids: ids(false), site });
         }
         if has_moved {
             observed.push(Seen::Standing { to: standing.to_owned() });

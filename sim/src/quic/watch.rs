@@ -121,15 +121,15 @@ impl State {
         if write.changes.is_empty() {
             return self.violate(Rule::NothingLost, format!("{} was acknowledged without a change", write.key));
         }
-        let holders = self.sites.iter().flat_map(|site| site.holders(&write.changes));
         // Copies are counted by member id, so a clone's disk is not a second copy.
-        let copies: BTreeSet<_> = holders.filter(|id| roster.voters().contains(id)).collect();
+        let holders: BTreeSet<_> = self.sites.iter().flat_map(|site| site.holders(&write.changes)).collect();
         // A write that was overwritten while it waited may no longer be on any disk.
         if self.rewrites.counts_since(write.names(), write.asked, time).is_some() {
             self.count("copies counted");
-            self.checker.acknowledged(time, &write.key, copies.len(), roster.voters().len());
+            self.checker.held_by_owner(time, roster, (&write.node, &write.key), &holders);
         }
         let actor = Authority { member: at, me: core.parts().id(), voters: roster.voters(), timing: roster.timing };
-        self.checker.authority(time, actor, now.as_nanos(), &format!("acknowledges {}", write.key));
+        let site = roster.sites().of_name(&write.node).map(|site| site.members.clone()).unwrap_or_default();
+        self.checker.site_authority(time, actor, &site, now.as_nanos(), &format!("acknowledges {}", write.key));
     }
 }

@@ -24,6 +24,11 @@ const FIRST_FAULT_ROUND: u64 = 1_000_000;
 /// How long before that moment their nodes are defined, in nanoseconds.
 const PREPARED_WITHIN: u64 = 500 * MS;
 
+/// Returns the numbers of the rounds of a usual run.
+pub(super) fn early_rounds() -> impl Iterator<Item = u64> {
+    (1..30).chain(FIRST_FAULT_ROUND..FIRST_FAULT_ROUND + 60)
+}
+
 /// The members, as clients that stop at `end` see them.
 pub(super) struct Clients<P> {
     pub(super) runner: Runner<P>,
@@ -33,6 +38,10 @@ pub(super) struct Clients<P> {
 impl<P: Platform> Cluster for Clients<P> {
     fn size(&self) -> usize {
         self.runner.lock().members()
+    }
+
+    fn has_sites(&self) -> bool {
+        self.runner.lock().has_sites
     }
 
     fn is_stopping(&self) -> bool {

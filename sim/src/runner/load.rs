@@ -5,8 +5,10 @@ use std::time::Duration;
 use collective_api::Request;
 use tokio::task::JoinHandle;
 
+use super::consistency::early_rounds;
 use super::manager_agreement::moves_nothing;
 use super::{GRACE, Platform, Runner, View, WITHIN};
+use crate::branches;
 use crate::check::Rule;
 use crate::fault::{MS, standstill};
 use crate::mix::{Mix, Purpose};
@@ -25,6 +27,12 @@ impl<P: Platform> Runner<P> {
             let most = 2 * load.actions_every_ms * MS;
             let draw = move |mix: Mix, turn| mix.fork(Purpose::Job, turn).range(Purpose::Job, 2, 1, most);
             self.repeat(end, draw, Self::act_now);
+        }
+        if load.sites_every_ms > 0 {
+            let most = 2 * load.sites_every_ms * MS;
+            // The first request comes at once, so that most of the run has a site.
+            let draw = move |mix: Mix, turn| if turn == 1 { MS } else { mix.range(Purpose::Branch, turn, 1, most) };
+            self.repeat(end, draw, Self::change_sites);
         }
         self.start_clients(load, end);
         self.start_rounds(load, end);
@@ -121,6 +129,20 @@ impl<P: Platform> Runner<P> {
             Some(Turn::Write { at, node }) => drop(self.write(at, node, false)),
             Some(Turn::Ask { at, request }) => self.ask_aside(at, request),
             None => {}
+        }
+    }
+
+    /// Asks a random member to add or end a site.
+    fn change_sites(&self, turn: u64) {
+        let drawn = {
+            let state = self.lock();
+            let mix = state.mix.fork(Purpose::Branch, turn);
+            let at = mix.bits(Purpose::Branch, 0) as usize % state.members();
+            let request = branches::draw(mix, state.members(), ["n[0-2]", "n3"], early_rounds());
+            if state.may_be_asked(at) { Some(at).zip(request) } else { None }
+        };
+        if let Some((at, request)) = drawn {
+            self.ask_aside(at, request);
         }
     }
 

@@ -61,6 +61,8 @@ pub(crate) struct Run {
     pub(crate) disturbed: BTreeMap<usize, (usize, u64)>,
     /// The task that crashes these hosts, if a fault needs it.
     pub(crate) crashes: Option<mpsc::UnboundedSender<PendingCrash>>,
+    /// Whether sites are added and ended at random.
+    pub(crate) has_sites: bool,
     /// When load and faults began.
     pub(crate) begun: Option<u64>,
     /// Whether administrators re-invite members that were removed.
@@ -132,6 +134,7 @@ impl Run {
             planted: scenario.expect.planted.map(Planted::one).unwrap_or_default(),
             watched: vec![Watched::default(); scenario.machines()],
             held: vec![Held::default(); scenario.machines()],
+            has_sites: scenario.workload.sites_every_ms > 0,
             shares_turns: seed % 4 == 3,
             has_story: is_told,
             ..Self::default()
@@ -193,7 +196,18 @@ impl Run {
 impl Write {
     pub(super) fn new(node: NodeName, key: String, value: String) -> Self {
         let (changes, taken_back) = (Vec::new(), BTreeSet::new());
-        Self { node, key, value, asked: 0, changes, outcome: None, answered: 0, taken_back, is_written_off: false }
+        Self {
+            node,
+            key,
+            value,
+            asked: 0,
+            changes,
+            outcome: None,
+            answered: 0,
+            taken_back,
+            is_written_off: false,
+            is_at_site: false,
+        }
     }
 
     /// Returns the number of the write that a request asks for.

@@ -96,6 +96,7 @@ impl<P: Platform> Runner<P> {
             What::Recover { keep } => return self.go_on_with(via, &named(&keep)).await,
             What::Foresee { lose } => return self.foresee(via, &lose).await,
             What::Delete { .. } | What::Leave {} | What::Role { .. } | What::Timing { .. } => P::DECIDED_WITHIN,
+            What::AddSite { .. } | What::EndSite { .. } => P::DECIDED_WITHIN * 2,
             _ => WITHIN,
         };
         let command = {

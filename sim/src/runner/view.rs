@@ -181,9 +181,20 @@ pub(crate) trait View: DerefMut<Target = Run> {
 
     /// Returns the acting managers of each node that one of these members can manage.
     fn managers_of(&self, can_manage: impl Fn(&usize) -> bool) -> Vec<(String, Vec<usize>)> {
-        let managed = self.nodes.iter().filter(|(_, candidates)| candidates.iter().any(&can_manage));
+        let managed =
+            self.nodes.iter().filter(|(node, candidates)| self.candidates(node, candidates).iter().any(&can_manage));
         let acting = |node| (0..self.members()).filter(|at| self.acts(*at, node)).collect();
         managed.map(|(node, _)| (node.to_string(), acting(node))).collect()
+    }
+
+    /// R20: returns the members that may manage a node with these candidates.
+    fn candidates(&self, node: &NodeName, candidates: &[usize]) -> Vec<usize> {
+        let Some(site) = self.newest_roster().and_then(|roster| roster.sites().of_name(node)) else {
+            return candidates.to_vec();
+        };
+        let is_in_site = |at: &usize| self.id(*at).is_some_and(|id| site.members.contains(&id));
+        let named: Vec<_> = candidates.iter().copied().filter(is_in_site).collect();
+        if named.is_empty() { (0..self.members()).filter(is_in_site).collect() } else { named }
     }
 
     /// Returns an error for the first check that does not hold.

@@ -223,6 +223,9 @@ impl World {
         let parts = core.parts();
         let (me, timing, voters) = (parts.id(), parts.roster().timing, parts.roster().voters().clone());
         let write = &self.run.writes[number];
+        if parts.roster().sites().of_name(&write.node).is_some() {
+            return self.on_acknowledged_for_site(at, number);
+        }
         let (key, copies) = (write.key.clone(), self.copies(&voters, write));
         // A write that was overwritten while it waited may no longer be on any disk.
         let is_there = self.run.rewrites.counts_since(write.names(), write.asked, self.time).is_some();
@@ -241,6 +244,47 @@ impl World {
         let now = self.sites[at].now(self.time).boot.as_nanos();
         let actor = Authority { member: at, me, voters: &voters, timing };
         self.run.checker.authority(self.time, actor, now, &format!("acknowledges {key}"));
+    }
+
+    /// R20: checks a write to a node of a site.
+    fn on_acknowledged_for_site(&mut self, at: usize, number: usize) {
+        let Some(core) = &self.sites[at].core else { return };
+        let (me, roster) = (core.parts().id(), core.parts().roster().clone());
+        let (voters, write) = (roster.voters(), self.run.writes[number].clone());
+        let Some(site) = roster.sites().of_name(&write.node) else { return };
+        let holders = self.sites.iter().flat_map(|site| site.holders(&write)).collect();
+        self.run.checker.held_by_owner(self.time, &roster, (&write.node, &write.key), &holders);
+        if self.copies(voters, &write) < majority(voters.len()) {
+            self.count("acknowledged by a site alone");
+            self.writes[number].is_at_site = true;
+        }
+        self.note(Some(at), || Seen::Acknowledged { write: write.key.clone(), copies: None, voters: voters.len() });
+        let now = self.sites[at].now(self.time).boot.as_nanos();
+        let actor = Authority { member: at, me, voters, timing: roster.timing };
+        self.run.checker.site_authority(self.time, actor, &site.members, now, &format!("acknowledges {}", write.key));
+    }
+
+    /// R20: when nodes change their quorum, the new one must hold their acknowledged writes, unless force was used.
+    pub(super) fn check_new_owners(&mut self, at: usize) {
+        let Some(core) = &self.sites[at].core else { return };
+        let (after, before) = (core.parts().roster(), self.newest_roster());
+        let Some(before) = before.filter(|before| after.follows(before) && before.sites() != after.sites()) else {
+            return;
+        };
+        let (before, after) = (before.clone(), after.clone());
+        for (number, write) in self.writes.clone().iter().enumerate() {
+            let [old, new] = [&*before, &after].map(|roster| roster.sites().of_name(&write.node));
+            if old == new || write.counts_since(&self.rewrites).is_none() {
+                continue;
+            }
+            let holders = self.sites.iter().flat_map(|site| site.holders(write)).collect();
+            if old.is_some_and(|site| site.members.iter().any(|id| after.member(*id).is_none())) {
+                self.writes[number].is_written_off |= write.is_at_site;
+            } else {
+                self.count("write changed its quorum");
+                self.run.checker.held_by_owner(self.time, &after, (&write.node, &write.key), &holders);
+            }
+        }
     }
 
     /// Returns how many of these voters hold a write durably.
@@ -281,7 +325,8 @@ impl World {
         self.count("seat");
         let has_twin = self.has_twin(at);
         let is_missing = |write: &&Write| {
-            write.counts_since(&self.rewrites).is_some_and(|counts| counts < since)
+            !write.is_at_site
+                && write.counts_since(&self.rewrites).is_some_and(|counts| counts < since)
                 && self.sites[at].value_of(write) != Some(&write.value)
                 && (!has_twin || self.is_held_by_others(at, write))
         };

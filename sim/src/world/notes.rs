@@ -74,11 +74,13 @@ impl World {
         if self.watched[at].roster.as_ref().is_some_and(|known| known.version == roster.version) {
             return;
         }
+        let site = roster.sites().of_member(core.parts().id());
         let seen = Seen::Roster {
             version: format!("{}.{}", roster.version.generation, roster.version.epoch),
             hash: roster.hash().to_string(),
             voters: roster.voters().iter().map(ToString::to_string).collect(),
             ids: roster.ids().map(|id| id.to_string()).collect(),
+            site: site.into_iter().flat_map(|site| &site.members).map(ToString::to_string).collect(),
         };
         self.note(Some(at), || seen);
     }

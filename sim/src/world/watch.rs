@@ -10,6 +10,7 @@ impl World {
     /// Checks what must always hold, after an event at a member.
     pub(super) fn check(&mut self, at: usize) {
         self.watch_roster(at);
+        self.check_new_owners(at);
         let (time, sites) = (self.time, &self.sites);
         if let Some(core) = &sites[at].core {
             self.run.watch(time, at, core, &|at| sites[at].now(time).boot);

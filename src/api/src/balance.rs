@@ -1,10 +1,10 @@
 //! The JSON formats of rebalancing plans and of what-if forecasts for the loss of members.
 
-use collective_types::name::{MemberName, NodeName};
+use collective_types::name::{MemberName, NodeName, SiteName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Votes;
+use super::{SiteForecast, Votes};
 
 /// The word `collective.balance/1`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -80,6 +80,9 @@ pub struct Forecast {
     pub moves: Vec<NodeMoves>,
     /// The nodes that get no manager.
     pub stranded: Vec<StrandedNodes>,
+    /// The reachable sites, whose nodes depend on their own quorum.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<SiteForecast>,
 }
 
 /// Nodes that no other member may manage.
@@ -94,6 +97,9 @@ pub struct StrandedNodes {
     /// Those of them that could, but are draining.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub draining: Vec<MemberName>,
+    /// Their site, if that would have no quorum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<SiteName>,
 }
 
 /// Nodes that did not move.

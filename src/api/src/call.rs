@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
 use collective_types::roster::Role;
 use schemars::{Schema, SchemaGenerator};
 
@@ -162,6 +162,8 @@ calls! {
         Delete { member: MemberName, force: bool, dry_run: bool },
         SetRole { member: MemberName, role: Role },
         SetTiming { profile: String, force: bool },
+        AddSite { site: SiteName, members: String, nodes: String, dry_run: bool },
+        EndSite { site: SiteName, is_gone: bool, dry_run: bool },
         RenameMember { member: MemberName, to: MemberName },
         SetAddresses { member: MemberName, addresses: Vec<String> },
         Drain { member: MemberName, drain: bool, now: bool },

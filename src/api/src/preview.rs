@@ -17,6 +17,8 @@ impl Request {
             | Self::RemoveGroups { dry_run, .. }
             | Self::Move { dry_run, .. }
             | Self::Undo { dry_run, .. }
+            | Self::AddSite { dry_run, .. }
+            | Self::EndSite { dry_run, .. }
             | Self::Adopt { dry_run, .. }
             | Self::Import(Import { dry_run, .. }) => *dry_run = true,
             _ => return Self::Preview { question: Box::new(request) },
@@ -33,6 +35,8 @@ impl Request {
             | Self::RemoveGroups { dry_run, .. }
             | Self::Move { dry_run, .. }
             | Self::Deploy { dry_run, .. }
+            | Self::AddSite { dry_run, .. }
+            | Self::EndSite { dry_run, .. }
             | Self::Adopt { dry_run, .. }
             | Self::ImportParsed { dry_run, .. }
             | Self::RestoreSettings { dry_run, .. } => *dry_run,

@@ -1,6 +1,6 @@
 //! `Request`: everything that a client can ask of a member. The doc comments are the text of the request reference.
 
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
 use collective_types::roster::Role;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -115,6 +115,29 @@ pub enum Request {
         /// Whether to shorten the lease even if the round-trip time to a member is too long for it.
         #[serde(default)]
         force: bool,
+    },
+    /// Makes some members the quorum for some nodes, so that they keep working during a partition. Needs quorum.
+    AddSite {
+        /// The name of the site.
+        site: SiteName,
+        /// Its members, as a noderange over member names.
+        members: String,
+        /// Its nodes, as a noderange. The names need not be defined; a group is expanded once.
+        nodes: String,
+        /// Whether to report only what would happen.
+        #[serde(default)]
+        dry_run: bool,
+    },
+    /// Hands the nodes of a site back to the collective. Needs quorum.
+    EndSite {
+        /// The name of the site.
+        site: SiteName,
+        /// Whether the site is permanently powered off. Its members are then deleted, and its unmerged changes are lost.
+        #[serde(default)]
+        is_gone: bool,
+        /// Whether to report only what would happen.
+        #[serde(default)]
+        dry_run: bool,
     },
     /// Renames a member. Needs quorum.
     RenameMember {

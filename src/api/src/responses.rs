@@ -151,6 +151,9 @@ pub struct Status {
     pub unmanaged: Unmanaged,
     /// The members in natural order.
     pub members: Vec<MemberStatus>,
+    /// The sites in natural order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sites: Vec<SiteStatus>,
     /// Conditions that need attention.
     pub health: Vec<Health>,
     /// The states and reservations of machines. `collective status` adds them from [`Request::Machines`].
@@ -173,6 +176,11 @@ impl Status {
     /// Returns the timing in force, if it is that of a known profile.
     pub fn timing(&self) -> Option<Timing> {
         Timing::PROFILES.into_iter().map(|(_, timing)| timing).find(|timing| timing.lease_ms == self.lease_ms)
+    }
+
+    /// Returns this member's site, if that works without the collective.
+    pub fn partitioned_site(&self) -> Option<&SiteStatus> {
+        self.sites.iter().find(|site| site.state == SiteState::Partitioned)
     }
 
     /// Returns whether the member has all that a majority had, so that nobody needs its former databases.

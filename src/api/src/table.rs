@@ -45,13 +45,15 @@ pub enum ReadBarrier {
     Locked(Lock),
 }
 
-/// A collective-wide write lock. There are two, so that a long import delays no reservation or revocation.
+/// A write lock. The collective has two, so that a long import delays no reservation or revocation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lock {
     /// For the attributes, names and existence of nodes and groups.
     Nodes,
     /// For rights, reservations and the settings of the collective.
     Settings,
+    /// The lock of this member's site, which replaces the other two during a partition (R20).
+    Site,
 }
 
 /// Who may send a request.
@@ -97,6 +99,8 @@ impl Request {
             Self::Delete { .. } => Row("delete", Seat, Command(Skip), Admin),
             Self::SetRole { .. } => Row("set-role", Seat, Command(Skip), Admin),
             Self::SetTiming { .. } => Row("set-timing", Seat, Command(Skip), Admin),
+            Self::AddSite { .. } => Row("add-site", Seat, Command(Locked(Nodes)), Admin),
+            Self::EndSite { .. } => Row("end-site", Seat, Command(Skip), Admin),
             Self::RenameMember { .. } => Row("rename-member", Seat, Command(Skip), Admin),
             Self::SetAddresses { .. } => Row("set-addresses", Nothing, Command(Skip), Admin),
             Self::Drain { .. } => Row("drain", Seat, Command(Locked(Settings)), Admin),
@@ -205,6 +209,48 @@ impl Request {
     /// Returns what serves the request.
     pub const fn served_by(&self) -> ServedBy {
         self.row().2
+    }
+
+    /// Returns whether a partitioned site serves this request for its own nodes, although it needs quorum.
+    pub fn works_at_site(&self) -> bool {
+        if let Self::Preview { question } | Self::May { question } = self {
+            return question.works_at_site();
+        }
+        matches!(
+            self,
+            Self::CatchUp
+                | Self::Attributes { .. }
+                | Self::AttributesAt { .. }
+                | Self::Reveal { .. }
+                | Self::History { .. }
+                | Self::Conflicts { .. }
+                | Self::ListNodes { .. }
+                | Self::Expand { .. }
+                | Self::FindNodes { .. }
+                | Self::GroupAttributes { .. }
+                | Self::ListGroups { .. }
+                | Self::SetAttributes { .. }
+                | Self::SetAttributesIf { .. }
+                | Self::PlanUndo { .. }
+                | Self::Undo { .. }
+                | Self::DefineNodes { .. }
+                | Self::Import(_)
+                | Self::ImportParsed { .. }
+                | Self::Move { .. }
+                | Self::HandOver { .. }
+                | Self::Run { .. }
+                | Self::Monitor { .. }
+                | Self::Reserve { .. }
+                | Self::Release { .. }
+                | Self::Deploy { .. }
+                | Self::CancelDeployment { .. }
+                | Self::BootSettings { .. }
+                | Self::StartInstallation { .. }
+                | Self::ReportInstallation { .. }
+                | Self::Adopt { .. }
+                | Self::Claim { .. }
+                | Self::CheckToken(_)
+        )
     }
 
     /// Returns whether a member answers this request for another one: it concerns the member itself, and changes nothing

@@ -76,6 +76,8 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"delete","member":"mgt2"}
 {"request":"set-role","member":"mgt2","role":"witness"}
 {"request":"set-timing","profile":"wan"}
+{"request":"add-site","site":"north","members":"mgt2","nodes":"fra[001-200]"}
+{"request":"end-site","site":"north"}
 {"request":"rename-member","member":"mgt2","to":"mgt3"}
 {"request":"set-addresses","member":"mgt2","addresses":[]}
 {"request":"drain","member":"mgt2","drain":true}

@@ -6,8 +6,8 @@ use clap::{Parser, Subcommand};
 use super::commands::{
     action, address, attrib, backup, claim, config, console, delete, deploy, discover, drain, events, r#gen, gencert,
     group, hardware, help, hooks, invite, invites, join, log, managers, may_deploy, members, monitor, r#move, node, os,
-    ping, quorum, range, rebalance, release, rename, reserve, rights, role, run, status, timing, token, undrain, view,
-    voters, wait, what_if,
+    ping, quorum, range, rebalance, release, rename, reserve, rights, role, run, site, status, timing, token, undrain,
+    view, voters, wait, what_if,
 };
 use super::offline::{DemoArgs, InitArgs, RecoverArgs};
 use super::options::Global;
@@ -73,6 +73,11 @@ pub(super) enum Command {
     Voters(voters::VotersArgs),
     /// Show or change the timing profile of the collective
     Timing(timing::TimingArgs),
+    /// Keep a branch site working during a network partition
+    Site {
+        #[command(subcommand)]
+        action: site::SiteAction,
+    },
     /// Move all nodes off a member for maintenance, after its running actions finish
     Drain(drain::DrainArgs),
     /// Allow a drained member to manage nodes again

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
 use collective_api::call::{self, Call};
-use collective_api::{ErrorCode, Refusal, Refused, Request, Response};
+use collective_api::{ErrorCode, Refusal, Refused, Request, Response, SiteState, Standing};
 use collective_client::people::login_user;
 use collective_client::remote::Remote;
 use collective_client::{Client, ClientError};
@@ -384,7 +384,19 @@ impl<'a, 'io> Context<'a, 'io> {
     /// Prints a note that data was read without quorum, how long quorum has been missing, and what that means.
     pub(super) fn note_stale(&mut self, for_ms: Option<u64>, what: &str) -> Result<(), Failure> {
         let since = for_ms.map(|ms| format!(" for {}", age(ms))).unwrap_or_default();
-        self.note(&format!("! STALE: no quorum{since}; {what}"))
+        let cause = self.unreachable_sites().unwrap_or_else(|| "no quorum".to_owned());
+        self.note(&format!("! STALE: {cause}{since}; {what}"))
+    }
+
+    /// Returns a phrase that names the unreachable sites; none if there are none, or if this member has no quorum itself.
+    pub(super) fn unreachable_sites(&mut self) -> Option<String> {
+        let status = self.call_optional(call::Status, ANSWER_TIMEOUT).filter(|it| it.standing == Standing::Seated)?;
+        let sites = status.sites.iter().filter(|site| site.state == SiteState::Unreachable);
+        match sites.map(|site| site.name.as_str()).collect::<Vec<_>>()[..] {
+            [] => None,
+            [site] => Some(format!("site {site} is unreachable")),
+            ref sites => Some(format!("sites {} are unreachable", fold_for_people(sites.iter().copied()))),
+        }
     }
 }
 

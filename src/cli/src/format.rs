@@ -1,21 +1,11 @@
 //! Formats numbers and lists as text: ages, round-trip times, folded names, plain tables.
 
 use collective_types::name::natural_cmp;
+pub(super) use collective_types::time::age;
 use collective_types::time::millis;
 use comfy_table::{Table, presets};
 
 use super::text::shown;
-
-/// Formats a duration in at most two units, such as `2d4h`, `4m12s` or `0s`.
-pub(super) fn age(ms: u64) -> String {
-    const UNITS: [(u64, &str); 5] = [(604_800, "w"), (86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
-    let seconds = ms / 1_000;
-    let first = UNITS.iter().position(|(size, _)| seconds >= *size).unwrap_or(UNITS.len() - 1);
-    let (size, unit) = UNITS[first];
-    let rest = UNITS.get(first + 1).map(|(next, unit)| (seconds % size / next, unit)).filter(|(count, _)| *count > 0);
-    let tail = rest.map(|(count, unit)| format!("{count}{unit}")).unwrap_or_default();
-    format!("{}{unit}{tail}", seconds / size)
-}
 
 /// Formats an age that may be unknown.
 pub(super) fn maybe_age(ms: Option<u64>) -> String {

@@ -51,7 +51,7 @@ use self::commands::{
     action, address, attrib, check, claim, config, console, delete, deploy, discover, drain, events, r#gen, gencert,
     group, hardware, help, hooks, init, invite, invites, jobs, join, leave, log, managers, may_deploy, members,
     monitor, r#move, node, os, ping, proxy, quorum, range, rebalance, recover, release, rename, reserve, rights, role,
-    run, show, status, timing, token, undrain, view, voters, wait, what_if,
+    run, show, site, status, timing, token, undrain, view, voters, wait, what_if,
 };
 use self::context::{Context, refuse};
 use self::options::Format;
@@ -234,6 +234,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Rename(args) => rename::run(cx, args),
         Command::Address(args) => address::run(cx, args),
         Command::Voters(args) => voters::run(cx, args),
+        Command::Site { action } => site::run(cx, action),
         Command::Timing(args) => timing::run(cx, &args),
         Command::Drain(args) => drain::run(cx, args),
         Command::Undrain(args) => undrain::run(cx, args),

@@ -39,7 +39,7 @@ const SUBJECTS: [(&str, &str); 8] = [
     ("Discovery and OS deployment", "discover deploy os"),
     ("Inventory", "attrib node group range backup restore claim may-deploy"),
     ("Node placement and maintenance", "managers move rebalance drain undrain"),
-    ("Members", "invite invites join leave delete role voters timing rename address recover init gencert"),
+    ("Members", "invite invites join leave delete role voters timing site rename address recover init gencert"),
     ("Setup and help", "rights token action hooks config gen demo help"),
 ];
 

@@ -230,7 +230,8 @@ fn no_quorum(status: &Status) -> String {
     let silent = status.view.silent.iter().map(|silent| silent.member.as_str());
     let missing = fold_for_people(silent);
     let missing = if missing.is_empty() { missing } else { format!("; unreachable: {missing}") };
-    format!("! NO QUORUM{since}: writes and actions that change nodes are blocked{missing}")
+    let except = status.partitioned_site().map(|site| format!(", except at site {}", site.name)).unwrap_or_default();
+    format!("! NO QUORUM{since}: writes and actions that change nodes are blocked{except}{missing}")
 }
 
 fn status(status: &Status, style: Style) -> String {
@@ -274,6 +275,10 @@ fn status(status: &Status, style: Style) -> String {
     let history = if data.history_mb > 0 { format!(", {} MB of history", data.history_mb) } else { String::new() };
     text.line(format!("Data      {converged}, {nodes}, {groups}{history}"));
     text.line(format!("Managers  {}", managed(status, &nodes)));
+    for site in &status.sites {
+        let members = fold_for_people(site.members.iter().map(|member| member.as_str()));
+        text.line(format!("Site      {} ({members}, {}): {}", site.name, count(site.defined, "node"), site.summary()));
+    }
     machines::in_status(&mut text, &status.machines);
     let has_quorum = status.quorum.quorate;
     text.lines(&members_table(&status.members, status.me.as_ref().map(|me| me.as_str()), has_quorum, style));
@@ -284,7 +289,11 @@ fn status(status: &Status, style: Style) -> String {
 
 /// Returns how many nodes have a manager, as far as the member knows. `nodes` is their number in words.
 fn managed(status: &Status, nodes: &str) -> String {
-    let until = if status.standing == Standing::Isolated { "without quorum" } else { "until the resync completes" };
+    let until = match status.standing {
+        Standing::Isolated => "without quorum",
+        Standing::Rejoining => "until the resync completes",
+        Standing::Seated => "at unreachable sites",
+    };
     match (status.managed, status.unknown_managers) {
         (managed, 0) => format!("{managed} of {nodes} managed"),
         (0, _) => format!("unknown {until}, for {nodes}"),

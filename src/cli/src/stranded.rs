@@ -21,6 +21,9 @@ pub(crate) fn describe_stranded(forecast: &Forecast) -> Vec<String> {
     let line = |group: &collective_api::StrandedNodes| {
         let (nodes, names) = (count(group.nodes.len(), "node"), shortened(&with_dashes(&group.folded)));
         let get = if group.nodes.len() == 1 { "gets" } else { "get" };
+        if let Some(site) = &group.site {
+            return format!("{nodes} {get} no manager because site {site} loses its quorum: {names}");
+        }
         if !group.draining.is_empty() {
             let draining = fold_for_people(group.draining.iter().map(|member| member.as_str()));
             let is = if group.draining.len() == 1 { "is" } else { "are" };

@@ -4,6 +4,8 @@
 //! A component reads the context and appends effects to the outbox. Components may also modify `clock`, `trouble`, `changed`,
 //! `relays`, `relayed` and `requesters`; only `Core` modifies the rest.
 
+mod scope;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -20,6 +22,7 @@ use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::{Instant, Now, time_text};
 
+pub(crate) use self::scope::Scope;
 use crate::event::{Effect, RequestId, Ticket};
 use crate::event_log::EventLog;
 
@@ -54,6 +57,8 @@ pub(crate) struct Context {
     pub(crate) files: [u8; 8],
     /// The roster in force.
     pub(crate) roster: Roster,
+    /// Whether this member is seated in its site but not in the collective, so that the site works alone (R20).
+    pub(crate) is_autonomous: bool,
     /// The notice of this member's removal from the roster; none while it is a member.
     pub(crate) removed: Option<String>,
     /// The deadline of a clean stop; none while the daemon is not stopping.

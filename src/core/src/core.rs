@@ -33,6 +33,7 @@ mod commands;
 mod daemon_events;
 mod planted_bugs;
 mod receive;
+mod site_standing;
 #[cfg(test)]
 mod tests;
 mod update;
@@ -58,6 +59,7 @@ use crate::core::audit::ChangeLog;
 use crate::core::batch::{Dirty, EventBatch};
 use crate::core::commands::Deferred;
 use crate::core::commands::pipeline::Pipeline;
+use crate::core::commands::sites::SiteOrder;
 use crate::core::wake::Derived;
 use crate::data::Data;
 use crate::data::data_keys::Keys;
@@ -92,6 +94,8 @@ pub struct Core {
     pub(super) deferred: Vec<Deferred>,
     /// Commands that depend on stored data, until they are answered.
     pipeline: Pipeline,
+    /// Requests that add or end a site, until the roster shows the result.
+    site_orders: Vec<SiteOrder>,
     /// The receipts of changes that are not written yet.
     log: ChangeLog,
     /// What keeps this machine from taking part.
@@ -122,7 +126,7 @@ impl Core {
         let mut core = Self {
             leases: Leases::new((me, session), &roster, &peers, initial.is_refilling, now.boot),
             peers: Peers::new(swim, peers),
-            data: Data::new(initial.documents, initial.actor, initial.is_refilling, keys),
+            data: Data::new(initial.documents, initial.actor, initial.is_refilling, keys, initial.site_changes),
             membership: Membership::new(
                 (Acceptor::new(me, initial.acceptor, &roster), proposer, stamp.sequence),
                 initial.fingerprint,
@@ -135,6 +139,7 @@ impl Core {
             questions: MemberQueries::default(),
             deferred: Vec::new(),
             pipeline: Pipeline::default(),
+            site_orders: Vec::new(),
             log: ChangeLog::default(),
             machine: MachineTrouble::default(),
             halted: false,
@@ -155,6 +160,7 @@ impl Core {
                 public_key,
                 files: [0; 8],
                 roster,
+                is_autonomous: false,
                 removed: initial.removed,
                 stopping: None,
                 links: BTreeMap::new(),

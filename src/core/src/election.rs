@@ -207,6 +207,16 @@ impl Expressions {
         candidates.members.iter().filter(|member| electorate.exclusion(member).is_none()).cloned().collect()
     }
 
+    /// Returns the candidates of an expression that have a property, in its order.
+    pub(crate) fn members(
+        &mut self,
+        text: &str,
+        electorate: &Candidates,
+        has: impl Fn(&MemberName) -> bool,
+    ) -> Vec<MemberName> {
+        self.candidates(text, electorate).members.iter().filter(|member| has(member)).cloned().collect()
+    }
+
     fn candidates(&mut self, text: &str, electorate: &Candidates) -> Arc<ExpandedCandidates> {
         if !Arc::ptr_eq(&self.names, &electorate.names) && self.names != electorate.names {
             self.read.clear();

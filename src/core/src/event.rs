@@ -566,6 +566,8 @@ pub struct InitialState {
     pub is_refilling: bool,
     /// Whether others found out that this disk is an old copy.
     pub old_disk: OldDisk,
+    /// See [`Record::SiteChanges`].
+    pub site_changes: Option<u64>,
     /// Why this member is no longer on the roster, if a peer reported so.
     pub removed: Option<String>,
     /// The addresses of this member.

@@ -10,7 +10,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use collective_api::{Done, Refusal, Request, Response, Wait};
 use collective_db::Batch;
-use collective_types::name::{MemberName, NodeName};
+use collective_types::name::{MemberName, NodeName, SiteName};
+use collective_types::roster::Site;
 
 type Work = Box<dyn FnOnce() -> Plan + Send>;
 
@@ -81,6 +82,8 @@ pub(crate) enum Plan {
     Prepare(VecDeque<Batch>, Subject),
     /// Create the first data key for secrets, and plan the command again.
     CreateKey(Subject),
+    /// Share the locks of these sites, pass the read barrier with them, and plan the command again (R20).
+    LockSites(BTreeSet<SiteName>, Subject),
     /// Execute a request that is allowed and writes no values.
     Execute(Request, Resolved),
 }
@@ -95,6 +98,10 @@ pub(crate) struct PreparedWrite {
     pub(crate) output: Option<Box<Response>>,
     /// What the audit record names; `None` if all values are as requested already.
     pub(crate) audited: Option<Audited>,
+    /// The sites that must confirm it besides those whose locks it holds.
+    pub(crate) awaited_sites: BTreeSet<SiteName>,
+    /// What to report even if it is confirmed, because it is not in effect at a site.
+    pub(crate) shortfall: Option<Refusal>,
 }
 
 /// What a write changes, for its audit record.
@@ -116,6 +123,8 @@ pub(crate) enum Resolved {
     Members(Vec<MemberName>),
     /// Present and former nodes and groups, and the refusal to use if the audit log has none of them.
     Names(BTreeSet<String>, Option<Refusal>),
+    /// A site to add, and the response once it is.
+    Site(Box<Site>, Box<Done>),
 }
 
 impl Resolved {

@@ -52,6 +52,7 @@ fn birth() -> InitialState {
         removed: None,
         is_refilling: false,
         old_disk: Default::default(),
+        site_changes: None,
         addresses: vec![SocketAddr::from(([127, 0, 0, 1], 1_000))],
         software: "test".to_owned(),
         seed: [1; 32],
@@ -137,6 +138,7 @@ impl Running {
             seated: false,
             claims: ClaimSet::Full { version: 0, complete: true, holds: Vec::new() },
             clock: None,
+            site_seated: None,
         };
         let answers = self.hear(peer, Message::LeaseRequest(request));
         let verdict = answers.into_iter().find_map(|answer| match answer {
@@ -351,7 +353,7 @@ fn a_command_that_depends_on_stored_data_writes_nothing_before_a_majority_has_gr
 
 /// Returns what this member reports about old disks.
 fn old_disks(core: &Core) -> Vec<String> {
-    let found = core.parts().health(&[], None).into_iter().filter(|finding| finding.code == "old-disk");
+    let found = core.parts().health(&[], Vec::new()).into_iter().filter(|finding| finding.code == "old-disk");
     found.map(|finding| format!("{}; {}", finding.message, finding.hint)).collect()
 }
 

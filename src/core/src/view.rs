@@ -10,7 +10,7 @@ use collective_protocols::message::{Hello, Message, WIRE_MAX, WIRE_MIN};
 use collective_protocols::sync::SyncMessage;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
-use collective_types::roster::Roster;
+use collective_types::roster::{Roster, SitePhase};
 use collective_types::time::Instant;
 
 use crate::context::Context;
@@ -88,6 +88,19 @@ impl<'a> CoreView<'a> {
     /// Returns the standing of this session.
     pub fn standing(&self) -> Standing {
         self.leases.standing
+    }
+
+    /// Returns this session's standing for the nodes of its site.
+    pub fn site_standing(&self) -> Standing {
+        self.leases.site.standing
+    }
+
+    /// Returns whether this member's site works without the collective at this moment (R20).
+    pub fn is_autonomous(&self, now: Instant) -> bool {
+        self.leases.site.standing == Standing::Seated
+            && self.cx.site().is_some_and(|site| site.phase == SitePhase::Active)
+            && self.leases.has_site_quorum(self.cx, now)
+            && !(self.leases.standing == Standing::Seated && self.is_quorate(now))
     }
 
     /// Returns the roster in force.
@@ -180,7 +193,7 @@ impl<'a> CoreView<'a> {
     /// Returns whether this member may manage nodes at all. Every lease request carries this, so that the others do not
     /// wait for a member that is about to leave.
     pub(crate) fn may_manage(&self) -> bool {
-        self.leases.standing == Standing::Seated && self.cx.stopping.is_none() && !self.membership.is_leaving(self.cx)
+        self.leases.has_any_seat() && self.cx.stopping.is_none() && !self.membership.is_leaving(self.cx)
     }
 
     /// Returns whether an event may share a turn with others of which that is true. It only writes or receives values, or

@@ -1,5 +1,6 @@
 //! Copies the audit log from before this member joined from the other members. Otherwise those records would be lost
-//! once all original members had been replaced.
+//! once all original members had been replaced. It copies again after a site has reconnected, for the records that only
+//! the site has.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -34,14 +35,17 @@ pub(super) fn start(requests: mpsc::Sender<PendingRequest>, state_dir: PathBuf) 
             let Some(Response::Status(status)) = ask(&requests, Request::Status, WITHIN).await else { continue };
             pause = LOOK_EVERY.1;
             let mut receipts = AuditLog::in_state_dir(&state_dir, AuditRetention::default());
-            if receipts.has_copied(&status.collective) {
+            let merges =
+                status.sites.iter().filter_map(|site| Some(format!(" {} {}", site.name, site.merged.as_ref()?)));
+            let state: String = [status.collective.clone()].into_iter().chain(merges).collect();
+            if receipts.has_copied(&state) {
                 continue;
             }
             let Some(lines) = lines_of_others(&requests).await else { continue };
             let count = lines.len();
-            match spawn_blocking(move || receipts.keep_copy(&status.collective, &lines)).await {
-                Ok(Ok(())) => tracing::info!(lines = count, "copied the audit records from before this member joined"),
-                _ => tracing::warn!("cannot store the audit records from before this member joined"),
+            match spawn_blocking(move || receipts.keep_copy(&state, &lines)).await {
+                Ok(Ok(())) => tracing::info!(lines = count, "copied the audit records that only other members had"),
+                _ => tracing::warn!("cannot store the audit records of other members"),
             }
         }
     });

@@ -213,6 +213,7 @@ impl Driver {
             documents: kept.documents,
             is_refilling: kept.is_refilling,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
+            site_changes: kept.site_changes,
             removed: kept.removed,
             addresses: addresses::at_start(config, address, machine.as_ref()),
             software: env!("CARGO_PKG_VERSION").to_owned(),

@@ -25,6 +25,8 @@ const REMOVED: &str = "removed";
 const MEMBER_SECRET: &str = "member-secret";
 /// The setting that holds the generation of rosters in which this member's disk is known to be an old copy.
 const OLD_DISK: &str = "old-disk";
+/// The setting that holds [`Record::SiteChanges`].
+const SITE_CHANGES: &str = "site-changes";
 
 /// The decoded content of a store.
 #[derive(Debug)]
@@ -55,6 +57,8 @@ pub struct Restored {
     pub is_refilling: bool,
     /// The generation of rosters in which this disk is known to be an old copy.
     pub old_disk_in: Option<u64>,
+    /// See [`Record::SiteChanges`].
+    pub site_changes: Option<u64>,
     /// The seed of this member's own key for secrets; none in a store of a release without secrets.
     pub member_secret: Option<[u8; 32]>,
 }
@@ -112,6 +116,7 @@ pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Restored> {
     let (documents, lost) = documents(loaded.snapshots, loaded.changes);
     let lacks_documents = lacks_records || !lost.is_empty();
     damage.extend(lost.into_iter().map(|damage| damage.to_string()));
+    let number = |key: &str| Some(u64::from_be_bytes(loaded.settings.get(key)?.as_slice().try_into().ok()?));
     Ok(Restored {
         me,
         incarnation: loaded.incarnation.unwrap_or(0),
@@ -125,10 +130,8 @@ pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Restored> {
         damage,
         lacks_documents,
         is_refilling: loaded.settings.get(REFILLING).is_some_and(|value| !value.is_empty()),
-        old_disk_in: loaded
-            .settings
-            .get(OLD_DISK)
-            .and_then(|bytes| bytes.as_slice().try_into().ok().map(u64::from_be_bytes)),
+        old_disk_in: number(OLD_DISK),
+        site_changes: number(SITE_CHANGES),
         member_secret: loaded.settings.get(MEMBER_SECRET).and_then(|bytes| bytes.as_slice().try_into().ok()),
     })
 }
@@ -224,6 +227,10 @@ pub fn encode(record: Record) -> Vec<StoredRecord> {
         Record::DocumentFormat2 => vec![StoredRecord::Setting { key: DOCUMENT_FORMAT.into(), value: vec![2] }],
         Record::OldDisk { generation } => {
             vec![StoredRecord::Setting { key: OLD_DISK.into(), value: generation.to_be_bytes().to_vec() }]
+        }
+        Record::SiteChanges(count) => {
+            let value = count.map(|count| count.to_be_bytes().to_vec()).unwrap_or_default();
+            vec![StoredRecord::Setting { key: SITE_CHANGES.into(), value }]
         }
         Record::Removed(notice) => {
             vec![StoredRecord::Setting { key: REMOVED.into(), value: notice.into_bytes() }]

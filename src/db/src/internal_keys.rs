@@ -22,6 +22,7 @@
 //! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |
 //! | [`RIGHT_PREFIX`], [`INVITE_PREFIX`] | settings | a grant; an invitation |
 //! | [`TOKEN_PREFIX`] | settings | a line of JSON, then a line for each right |
+//! | [`SITE_MERGED_PREFIX`] | settings | when the site whose name follows last merged its changes |
 //! | [`IMPORT_PREFIX`] | settings | JSON |
 //! | [`DATA_KEY`], [`DATA_KEY_RENEWAL`] | settings | the encryption keys for secrets |
 //! | [`IDEAL_VOTERS`], [`REPLACE_VOTER_AFTER`], [`LAST_INDEX`] | settings | a decimal number |
@@ -105,3 +106,5 @@ pub const ORDERED_VOTER_PREFIX: &str = "!voters/asked/";
 pub(crate) fn belongs_to_name(key: &str) -> bool {
     matches!(key, LAST_HOLDER | GONE)
 }
+/// The prefix of the time at which a site last merged its changes after a partition. Its name follows.
+pub const SITE_MERGED_PREFIX: &str = "!site-merged/";

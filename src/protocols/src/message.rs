@@ -9,7 +9,7 @@ use collective_types::roster::Version;
 use minicbor::{Decode, Encode};
 
 use crate::epoch::EpochMessage;
-use crate::lease::{LeaseAck, LeaseRelease, LeaseRequest, LockQueue};
+use crate::lease::{LeaseAck, LeaseRelease, LeaseRequest, LockQueue, SharedLock};
 use crate::swim::SwimFrame;
 use crate::sync::SyncMessage;
 
@@ -129,6 +129,9 @@ pub enum Message {
     /// A step of a remote call between two members without a link. Not sent to releases before 0.4.
     #[n(9)]
     Relay(#[n(0)] Relay),
+    /// Requests or grants the shared lock of a site.
+    #[n(10)]
+    SharedLock(#[n(0)] SharedLock),
 }
 
 /// The messages with which a third member, the relay, connects two members that have no link to each other.
@@ -281,7 +284,7 @@ impl Message {
     pub const fn channel(&self) -> Channel {
         match self {
             Self::Swim(_) => Channel::Swim,
-            Self::LeaseRequest(_) | Self::LeaseAck(_) | Self::LeaseRelease(_) => Channel::Lease,
+            Self::LeaseRequest(_) | Self::LeaseAck(_) | Self::LeaseRelease(_) | Self::SharedLock(_) => Channel::Lease,
             Self::Epoch(_) => Channel::Epoch,
             Self::Sync(_) => Channel::Sync,
             Self::RemoteRequest(_) | Self::RemoteResponse(_) | Self::LockQueue(_) | Self::Relay(_) => Channel::Request,
@@ -291,7 +294,9 @@ impl Message {
     /// Returns how this kind of message is delivered.
     pub const fn delivery(&self) -> Delivery {
         match self {
-            Self::Swim(_) | Self::LeaseRequest(_) | Self::LeaseAck(_) | Self::LeaseRelease(_) => Delivery::Datagram,
+            Self::Swim(_) | Self::LeaseRequest(_) | Self::LeaseAck(_) | Self::LeaseRelease(_) | Self::SharedLock(_) => {
+                Delivery::Datagram
+            }
             Self::Epoch(_)
             | Self::Sync(_)
             | Self::RemoteRequest(_)

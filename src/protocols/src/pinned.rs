@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use collective_db::{Actor, ChangeId, Generation, LogicalTime, ShardId};
 use collective_types::identity::{ClusterId, InviteId, MemberId, SessionId};
 use collective_types::name::NodeName;
-use collective_types::roster::testing::{name, voters};
+use collective_types::roster::testing::{name, site, voters};
 use collective_types::roster::{Change, Role, Roster, Version};
 use collective_types::time::WallTime;
 use minicbor::Encode;
@@ -14,7 +14,8 @@ use crate::epoch::{Accepted, AcceptorState, Ballot, EpochMessage};
 use crate::facts::PeerRecord;
 use crate::invite::{Invite, JoinAnswer, JoinHello, JoinProof};
 use crate::lease::{
-    ClaimOp, ClaimSet, LeaseAck, LeaseRelease, LeaseRequest, LockQueue, RefusalReason, RefusedClaim, Stamp, Verdict,
+    ClaimOp, ClaimSet, LeaseAck, LeaseRelease, LeaseRequest, LockQueue, RefusalReason, RefusedClaim, SharedLock, Stamp,
+    Verdict,
 };
 use crate::message::{CallFrame, Hello, Message, Relay, RemoteCommand, RemoteRequest, RemoteResponse};
 use crate::swim::SwimFrame;
@@ -62,11 +63,18 @@ fn swim() -> Samples {
 fn leases() -> Samples {
     let mark = roster().mark();
     let stamp = Stamp { incarnation: 5, sequence: 6 };
-    let request = |claims| {
-        let request =
-            LeaseRequest { version: VERSION, mark, session: SESSION, stamp, seq: 7, seated: true, claims, clock: None };
-        Message::LeaseRequest(request).encode()
+    let plain = |claims| LeaseRequest {
+        version: VERSION,
+        mark,
+        session: SESSION,
+        stamp,
+        seq: 7,
+        seated: true,
+        claims,
+        clock: None,
+        site_seated: None,
     };
+    let request = |claims| Message::LeaseRequest(plain(claims)).encode();
     let ack = |verdict| {
         let voter_session = SessionId([0x70; 8]);
         let ack =
@@ -74,7 +82,8 @@ fn leases() -> Samples {
         Message::LeaseAck(ack).encode()
     };
     let (claims, clock) = (ClaimSet::Full { version: 3, complete: true, holds: Vec::new() }, Some(LogicalTime(9)));
-    let timed = LeaseRequest { version: VERSION, mark, session: SESSION, stamp, seq: 7, seated: true, claims, clock };
+    let timed = LeaseRequest { clock, ..plain(claims) };
+    let shared = SharedLock { is_grant: true, mark, session: SESSION, sent_at: 8, clock: LogicalTime(9) };
     let ops = vec![ClaimOp::Hold { node: node(), term: 4 }, ClaimOp::Release { node: node(), used: Some(5) }];
     let reasons = [
         RefusalReason::Held { by: MEMBER, for_ms: 1 },
@@ -94,7 +103,9 @@ fn leases() -> Samples {
         ("lease-not-on-roster", ack(Verdict::NotOnRoster)),
         ("lease-rolled-back", ack(Verdict::RolledBack)),
         ("lease-outdated", ack(Verdict::Outdated)),
-        ("lease-clock", Message::LeaseRequest(timed).encode()),
+        ("lease-clock", Message::LeaseRequest(timed.clone()).encode()),
+        ("lease-site", Message::LeaseRequest(LeaseRequest { site_seated: Some(true), ..timed }).encode()),
+        ("shared-lock", Message::SharedLock(shared).encode()),
         (
             "relay-forward",
             Message::Relay(Relay::Forward(
@@ -211,8 +222,10 @@ fn stored() -> Samples {
         given: vec!["10.0.0.2:7461".to_owned()],
         merges_snapshots: true,
     };
+    let north = Change::AddSite { site: site("north", &[1], &["n1"]) };
     vec![
         ("stored-roster", bytes(roster())),
+        ("stored-roster-site", bytes(roster().next(&north, WallTime(0)).expect("a site can be added"))),
         ("stored-acceptor", bytes(AcceptorState { target: VERSION, promised: Some(BALLOT), accepted })),
         ("stored-invite", bytes(invite)),
         ("stored-peer", bytes(peer)),

@@ -54,6 +54,9 @@ pub enum Record {
         /// The generation of rosters in which its vote does not count.
         generation: u64,
     },
+    /// How many changes the members of this member's site had made when it lost the collective; none once the collective
+    /// has the later ones.
+    SiteChanges(Option<u64>),
     /// Changes in document format 2 follow, so releases before 0.4 must refuse the store.
     DocumentFormat2,
     /// This member was removed from the roster. The text says by whom and when.

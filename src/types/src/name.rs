@@ -1,4 +1,4 @@
-//! Validated name types for members, nodes, groups and attributes, and their natural sort order (`n2` before `n10`).
+//! Validated name types for members, nodes, groups, sites and attributes, and their natural sort order (`n2` before `n10`).
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -22,7 +22,7 @@ pub const ATTRIBUTE_NAME_BYTES_MAX: usize = 128;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a valid {kind} name: {rule}")]
 pub struct NameError {
-    /// The kind of name: `member`, `node`, `group` or `attribute`.
+    /// The kind of name: `member`, `node`, `group`, `site` or `attribute`.
     pub kind: &'static str,
     /// The text, cut to 80 characters.
     pub text: String,
@@ -234,6 +234,10 @@ name!(
 name!(
     /// The name of a group of nodes, such as `rack1`.
     GroupName, "group", is_simple, SIMPLE_RULE
+);
+name!(
+    /// The name of a site, such as `north`; unique in a roster.
+    SiteName, "site", is_simple, SIMPLE_RULE
 );
 name!(
     /// The name of an attribute, such as `custom.owner`.

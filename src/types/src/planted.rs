@@ -8,12 +8,12 @@ use std::cell::Cell;
 
 thread_local! {
     /// The bugs of this thread: each simulation runs in a thread of its own.
-    static IN_THREAD: Cell<u64> = const { Cell::new(0) };
+    static IN_THREAD: Cell<u128> = const { Cell::new(0) };
 }
 
 /// A set of bugs that simulated members have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Planted(u64);
+pub struct Planted(u128);
 
 macro_rules! bugs {
     ($($(#[doc = $doc:literal])* $bug:ident = $name:literal),* $(,)?) => {
@@ -162,6 +162,20 @@ bugs! {
     LeaseByName = "R19-ids",
     /// A command is planned in the event loop.
     PlannedInLoop = "planned-in-loop",
+    /// R20: a site takes its nodes over, or hands them back, before the older grants have expired.
+    SiteMovesAtOnce = "R20-wait",
+    /// R20: a site takes its nodes over, or hands them back, before their data has moved.
+    SiteMovesWithoutData = "R20-data",
+    /// R20: during the joint phase, the quorum of the site suffices for its nodes.
+    JointPhaseSkipped = "R20-joint",
+    /// R20: half of a site's members are its quorum, even without the collective's majority.
+    HalfOfSiteSuffices = "R20-tie",
+    /// R20: a write from outside is acknowledged without the quorum of the site.
+    SiteNotAwaited = "R20-write",
+    /// R20: a command from outside takes no lock at the site, and reads nothing from it.
+    SiteNotLocked = "R20-lock",
+    /// R20: members outside of a site may manage its nodes.
+    OutsidersManageSite = "R20-managers",
 }
 
 impl Planted {
@@ -199,6 +213,6 @@ mod tests {
             assert!(Bug::ALL.iter().all(|other| other.is_planted() == (bug == other)));
         }
         Planted::default().in_thread();
-        assert!(Bug::ALL.len() <= 64);
+        assert!(Bug::ALL.len() <= 128);
     }
 }

@@ -5,11 +5,18 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+use crate::safeguards::TIE_NEEDS_COLLECTIVE;
+
 /// Returns the size of a majority of that many voters: more than half.
 ///
 /// Half is not enough: both halves of a split collective would have it.
 pub const fn majority(voters: usize) -> usize {
     voters / 2 + 1
+}
+
+/// Returns whether `held` of a site's `members` are its quorum. The collective's majority breaks a tie (R20).
+pub fn is_site_quorum(held: usize, members: usize, has_majority: bool) -> bool {
+    held * 2 > members || (held * 2 == members && TIE_NEEDS_COLLECTIVE.requires(has_majority))
 }
 
 /// The number of voters that granted, and of all voters.

@@ -6,6 +6,7 @@
 mod change;
 mod member;
 mod recovery;
+mod site;
 mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 pub use change::{Change, RosterError};
 pub use member::{Member, Role};
 pub use recovery::RecoveryError;
+pub use site::{SITE_BYTES_MAX, Site, SitePhase, Sites};
 pub use timing::Timing;
 
 use super::identity::{ClusterId, Fingerprint, InviteId, MemberId, RosterHash, RosterMark};
@@ -117,6 +119,9 @@ pub struct Roster {
     /// It is not encoded when absent, so version 0.3 computes the same hash for such a roster.
     #[n(7)]
     former_timing: Option<Timing>,
+    /// The sites. R20.
+    #[n(8)]
+    sites: Sites,
     #[cbor(skip)]
     derived: Derived,
 }
@@ -189,6 +194,7 @@ impl Roster {
             consumed: BTreeMap::new(),
             removed: BTreeMap::new(),
             former_timing: None,
+            sites: Sites::default(),
             derived: Derived::default(),
         }
     }
@@ -378,6 +384,7 @@ impl Roster {
             self.removed.values().all(|removed| removed.fingerprints.len() <= 2),
             "a removed member has too many keys",
         )?;
+        ensure(self.has_sound_sites(), "a site is invalid")?;
         ensure(self.members.values().any(Member::is_voter), "there is no voter")
     }
 }

@@ -1,7 +1,7 @@
 //! Named safety checks, which mark the places where the code enforces a safety rule.
 //!
 //! A safeguard *requires* a condition, *forbids* one, or *prefers* the correct value to a plausible mistake. Its name
-//! shows which rule demands the check (docs/architecture.md lists the rules R1 to R19). The simulator can disable each
+//! shows which rule demands the check (docs/architecture.md lists the rules R1 to R20). The simulator can disable each
 //! safeguard to show what it prevents; see [`planted`](crate::planted).
 
 use crate::planted::Bug;
@@ -128,4 +128,18 @@ safeguards! {
     RISING_TERMS = TermsUsedAgain,
     /// A link does not wait for an address that does not answer while its peer has others.
     ADDRESSES_TAKE_TURNS = NoTurns,
+    /// R20: the joint phase of a site lasts until all grants from before it have expired.
+    SITE_MOVES_SLOWLY = SiteMovesAtOnce,
+    /// R20: the next owner of a site's nodes stores their data before the joint phase ends.
+    SITE_DATA_MOVES_FIRST = SiteMovesWithoutData,
+    /// R20: during the joint phase, the nodes of a site need both quorums.
+    BOTH_QUORUMS = JointPhaseSkipped,
+    /// R20: half of a site's members need the collective's majority as one more vote.
+    TIE_NEEDS_COLLECTIVE = HalfOfSiteSuffices,
+    /// R20: a quorum of a site confirms every write to its nodes.
+    SITE_CONFIRMS = SiteNotAwaited,
+    /// R20: a command that changes the nodes of a site holds its lock, and passes the read barrier with it.
+    SITE_LOCK = SiteNotLocked,
+    /// R20: only the members of a site manage its nodes.
+    ONLY_SITE_MANAGES = OutsidersManageSite,
 }

@@ -73,6 +73,17 @@ pub fn time_text(time: WallTime) -> String {
     humantime::format_rfc3339_seconds(time).to_string()
 }
 
+/// Formats milliseconds in at most two units, such as `2d4h`, `4m12s` or `0s`.
+pub fn age(ms: u64) -> String {
+    const UNITS: [(u64, &str); 5] = [(604_800, "w"), (86_400, "d"), (3_600, "h"), (60, "m"), (1, "s")];
+    let seconds = ms / 1_000;
+    let first = UNITS.iter().position(|(size, _)| seconds >= *size).unwrap_or(UNITS.len() - 1);
+    let (size, unit) = UNITS[first];
+    let rest = UNITS.get(first + 1).map(|(next, unit)| (seconds % size / next, unit)).filter(|(count, _)| *count > 0);
+    let tail = rest.map(|(count, unit)| format!("{count}{unit}")).unwrap_or_default();
+    format!("{}{unit}{tail}", seconds / size)
+}
+
 /// Returns a duration in whole milliseconds.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)

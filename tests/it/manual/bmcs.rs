@@ -3,9 +3,9 @@
 //! They listen on loopback. A wrapper around the real `bmc` program translates the addresses.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, UdpSocket};
+use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
 use rustls::pki_types::PrivateKeyDer;
@@ -16,7 +16,7 @@ use crate::actions::script;
 use crate::site::clean;
 
 /// The password of the user `admin`.
-pub(super) const PASSWORD: &str = "hush-manual";
+pub(crate) const PASSWORD: &str = "hush-manual";
 
 /// Keeps the power state and the boot device of a node in files, for `ipmi_sim`.
 const CHASSIS: &str = r#"cd "$(dirname "$0")"
@@ -26,18 +26,19 @@ set) echo "$3" >"$2" ;;
 esac"#;
 
 /// The `ipmi_sim` processes. They end when this is dropped.
-pub(super) struct Bmcs(Vec<Child>);
+#[derive(Default)]
+pub(crate) struct Bmcs(Vec<Child>);
 
 impl Bmcs {
     /// Starts the BMCs, and writes the wrapper to `directory/bmc`.
     pub(super) fn start(directory: &Path) -> Self {
-        let mut bmcs = Self(Vec::new());
+        let mut bmcs = Self::default();
         let mut cases = format!("10.0.1.6) port={} ;;\n", start_redfish());
         for number in 1..=5 {
             let free = UdpSocket::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
-            let port = free.expect("a free port").port();
-            bmcs.0.push(start_ipmi(&directory.join(format!("n{number}")), number, port));
-            cases += &format!("10.0.1.{number}) port={port} ;;\n");
+            let address = free.expect("a free port");
+            bmcs.add(clean("ipmi_sim"), &directory.join(format!("n{number}")), number, address);
+            cases += &format!("10.0.1.{number}) port={} ;;\n", address.port());
         }
         let wrapper = format!(
             "case $BMC_HOST in\n{cases}*) echo \"no simulated BMC at $BMC_HOST\" >&2; exit 69 ;;\nesac\n\
@@ -46,6 +47,11 @@ impl Bmcs {
         );
         script(&directory.join("bmc"), &wrapper);
         bmcs
+    }
+
+    /// Starts one more IPMI BMC with `simulator`, a command that runs `ipmi_sim`. Its state is kept in `directory`.
+    pub(crate) fn add(&mut self, simulator: Command, directory: &Path, number: u8, address: SocketAddr) {
+        self.0.push(start_ipmi(simulator, directory, number, address));
     }
 }
 
@@ -58,11 +64,12 @@ impl Drop for Bmcs {
 }
 
 /// Starts the BMC of a node that is powered on. The CPU of n3 is too hot.
-fn start_ipmi(directory: &Path, number: u8, port: u16) -> Child {
+fn start_ipmi(mut command: Command, directory: &Path, number: u8, address: SocketAddr) -> Child {
+    let (host, port) = (address.ip(), address.port());
     std::fs::create_dir(directory).expect("a fresh directory");
     script(&directory.join("chassis"), CHASSIS);
     let settings = format!(
-        "name \"n{number}\"\nset_working_mc 0x20\nstartlan 1\naddr 127.0.0.1 {port}\npriv_limit admin\n\
+        "name \"n{number}\"\nset_working_mc 0x20\nstartlan 1\naddr {host} {port}\npriv_limit admin\n\
          allowed_auths_admin md5\nguid {number:032x}\nendlan\nchassis_control \"{}/chassis\"\n\
          sol \"tcp:127.0.0.1:{}\" 115200\nuser 2 true \"admin\" \"{PASSWORD}\" admin 10 md5\n",
         directory.display(),
@@ -80,7 +87,6 @@ fn start_ipmi(directory: &Path, number: u8, port: u16) -> Child {
     {
         std::fs::write(directory.join(name), text).expect("our own directory");
     }
-    let mut command = clean("ipmi_sim");
     command.args(["-n", "-c", "settings", "-f", "commands", "-s", "."]).current_dir(directory);
     command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().expect("it is installed")
 }

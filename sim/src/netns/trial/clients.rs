@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::faults::Faults;
 use super::members::Members;
 use super::requests::{self, HANDED_ON, POWERED, TEAMS};
+use crate::branches;
 use crate::history::{Answer, Cluster, Histories, Reply, SERIAL, VALUE, play_round};
 use crate::mix::{Mix, Purpose};
 use crate::step::{run_action, set};
@@ -20,6 +21,9 @@ use crate::step::{run_action, set};
 const READ_EVERY: Duration = Duration::from_millis(100);
 /// How long a request for many nodes may take.
 const CROWD_WITHIN: Duration = Duration::from_secs(15);
+/// How long a site may take to be added or ended, and how many of the next rounds of commands it may own.
+const SITE_WITHIN: Duration = Duration::from_secs(8);
+const SITE_ROUNDS: u64 = 600;
 /// How long any other request may take.
 const WITHIN: Duration = Duration::from_secs(5);
 /// How long a member goes on missing the network once a client writes through it.
@@ -31,8 +35,10 @@ pub(super) struct Clients {
     members: Arc<Members>,
     faults: Arc<Faults>,
     recorded: Mutex<Recorded>,
-    /// The number of values and rounds of commands so far, which makes each unique.
-    numbers: AtomicU64,
+    /// The numbers of values and of rounds of commands so far, which make each unique.
+    values: AtomicU64,
+    rounds: AtomicU64,
+    has_sites: bool,
 }
 
 /// The histories, and how many requests of each kind they have.
@@ -51,6 +57,10 @@ pub(super) struct Session<'a> {
 impl Cluster for Session<'_> {
     fn size(&self) -> usize {
         self.clients.members.count()
+    }
+
+    fn has_sites(&self) -> bool {
+        self.clients.has_sites
     }
 
     fn is_stopping(&self) -> bool {
@@ -75,34 +85,74 @@ impl Cluster for Session<'_> {
 }
 
 impl Clients {
-    pub(super) fn new(members: Arc<Members>, faults: Arc<Faults>) -> Self {
-        Self { members, faults, recorded: Mutex::default(), numbers: AtomicU64::new(0) }
+    pub(super) fn new(members: Arc<Members>, faults: Arc<Faults>, has_sites: bool) -> Self {
+        Self {
+            members,
+            faults,
+            recorded: Mutex::default(),
+            values: AtomicU64::new(0),
+            rounds: AtomicU64::new(0),
+            has_sites,
+        }
     }
 
     pub(super) fn recorded(&self) -> MutexGuard<'_, Recorded> {
         self.recorded.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn next_number(&self) -> u64 {
-        self.numbers.fetch_add(1, Ordering::Relaxed) + 1
-    }
-
     /// Returns a value that nobody wrote before.
     fn label(&self) -> String {
-        format!("x{}", self.next_number())
+        format!("x{}", self.values.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Plays one round of concurrent commands after the other for `window`.
     pub(super) async fn issue_commands(&self, mix: Mix, window: Duration) {
         let session = Session { clients: self, end: Instant::now() + window };
         for turn in 0.. {
-            play_round(&session, self.next_number(), mix.fork(Purpose::Round, turn), None).await;
+            play_round(&session, self.rounds.fetch_add(1, Ordering::Relaxed), mix.fork(Purpose::Round, turn), None)
+                .await;
             // A round ends at once if all members refuse.
             sleep(Duration::from_millis(100)).await;
             if session.is_stopping() {
                 return;
             }
         }
+    }
+
+    /// Adds and ends sites for `window`. After every second request, a member that proposes one of its rosters is killed.
+    pub(super) async fn change_sites(&self, mix: Mix, window: Duration) -> anyhow::Result<()> {
+        let (end, members) = (Instant::now() + window, self.members.count());
+        for turn in 0.. {
+            let mix = mix.fork(Purpose::Branch, turn);
+            let draw = |index, low, high| mix.range(Purpose::Job, index, low, high);
+            let first = self.rounds.load(Ordering::Relaxed);
+            let request = branches::draw(mix, members, ["p1,s[1-15]", "s[16-25]"], first..first + SITE_ROUNDS);
+            let Some(request) = request else { break };
+            if !self.has_sites || Instant::now() >= end {
+                break;
+            }
+            let at = draw(0, 0, members as u64 - 1) as usize;
+            // The first roster is proposed at once by the member that is asked, and the second by the site after two waits.
+            let (victim, after_ms) = match draw(1, 0, 5) {
+                0 => (Some(at), draw(2, 0, 60)),
+                1 => (Some(at), draw(2, 60, 4_000)),
+                2 => (Some(members - 1), draw(2, 4_100, 4_500)),
+                _ => (None, 0),
+            };
+            let kill = async {
+                let Some(victim) = victim else { return Ok(()) };
+                sleep(Duration::from_millis(after_ms)).await;
+                self.count("proposers killed");
+                self.faults.kill(draw(3, 0, u64::MAX - 1), victim, sleep(Duration::from_millis(500))).await
+            };
+            let (answer, killed) = tokio::join!(self.send(at, &request, SITE_WITHIN), kill);
+            killed?;
+            if Reply::of(&answer) == Reply::Ok {
+                self.count("sites added or ended");
+            }
+            sleep(Duration::from_millis(draw(4, 500, 4_000))).await;
+        }
+        Ok(())
     }
 
     /// Runs actions through random members for `window`. Actions record themselves when they run.

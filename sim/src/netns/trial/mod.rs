@@ -56,6 +56,9 @@ pub(crate) struct Trial {
     /// How many nodes clients put into a group at once; above 2,000, use programs built with --release
     #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     crowd: u64,
+    /// Also add and end sites, and kill the members that propose this
+    #[arg(long)]
+    sites: bool,
     /// Where the shipped programs are; the directory of this program by default
     #[arg(long, value_name = "DIR")]
     bin_dir: Option<PathBuf>,
@@ -90,7 +93,10 @@ pub(crate) fn run(trial: &Trial) -> anyhow::Result<u8> {
     let code = runtime.block_on(perform(trial, &setup))?;
     if code != 0 {
         let Trial { members, seed, crowd, .. } = trial;
-        println!("the same faults again: collective-sim trial --members {members} --crowd {crowd} --seed {seed}");
+        let sites = if trial.sites { " --sites" } else { "" };
+        println!(
+            "the same faults again: collective-sim trial --members {members} --crowd {crowd}{sites} --seed {seed}"
+        );
     }
     if code != 0 || trial.out.is_some() {
         println!("the logs of the members and all requests are in {}", home.keep().display());
@@ -117,7 +123,7 @@ async fn perform(trial: &Trial, setup: &Setup) -> anyhow::Result<u8> {
     let members = Arc::new(Members::new(machines));
     let _ends = Ends(members.clone());
     let faults = Arc::new(Faults::new(members.clone(), lab.switch(), disks));
-    let clients = Arc::new(Clients::new(members.clone(), faults.clone()));
+    let clients = Arc::new(Clients::new(members.clone(), faults.clone(), trial.sites));
     let mut rounds = Rounds {
         members: members.clone(),
         faults,

@@ -113,6 +113,8 @@ impl Rounds {
             let (makes, mix) = (self.faults.clone(), mix.fork(Purpose::Faults, number));
             faults.spawn(async move { makes.make(mix, force, window).await });
         }
+        let client = self.clients.clone();
+        faults.spawn(async move { client.change_sites(mix, window).await });
         let (client, mix) = (self.clients.clone(), mix.fork(Purpose::Job, 0));
         faults.spawn(async move { client.hand_on(mix, window).await });
         while let Some(ended) = faults.join_next().await {

@@ -48,6 +48,7 @@ pub(crate) mod rights;
 pub(crate) mod role;
 pub(crate) mod run;
 pub(crate) mod show;
+pub(crate) mod site;
 pub(crate) mod status;
 pub(crate) mod timing;
 pub(crate) mod token;

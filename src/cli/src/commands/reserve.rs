@@ -39,7 +39,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Fai
     }
     let request = call::Machines { nodes: noderange.clone(), each: false };
     let found = cx.call(request, ANSWER_TIMEOUT)?;
-    if found.stale {
+    if found.stale || (noderange.is_none() && cx.unreachable_sites().is_some()) {
         cx.note_stale(None, "newer reservations may be missing")?;
     }
     let reserved = [found.summary.reserved, running_changes(cx, noderange)?].concat();

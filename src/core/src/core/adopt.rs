@@ -20,7 +20,7 @@ impl Core {
         }
         let voters_changed = !roster.same_voters(&self.cx.roster);
         let before = std::mem::replace(&mut self.cx.roster, roster);
-        if self.leases.standing != Standing::Isolated {
+        if self.leases.standing != Standing::Isolated || self.leases.site.standing != Standing::Isolated {
             self.leases.changing_over = Some(self.cx.now.boot + self.cx.roster.longest_timing().lease() / 2);
         }
         self.leases.voter.set_timing(self.cx.roster.longest_timing());
@@ -39,6 +39,7 @@ impl Core {
         if self.cx.is_voter() && !before.voters().contains(&self.cx.me) {
             self.leases.voter.on_vote(self.cx.me, &self.leases.holder, &before, self.cx.now.boot);
         }
+        self.adopt_sites(&before);
         // R7: a holder sends new requests at once when it learns of an epoch.
         self.leases.holder.renew_now();
         let ids: Vec<_> = self.cx.roster.ids().collect();
@@ -90,6 +91,7 @@ impl Core {
         let roster = &self.cx.roster;
         self.peers.facts.retain(|id, _| roster.member(*id).is_some());
         self.leases.seated.retain(|id, _| roster.member(*id).is_some());
+        self.leases.site.seated.retain(|id| roster.member(*id).is_some());
         self.data.acks.keep_only(|id| roster.member(*id).is_some());
         self.data.resynced.retain(|id| roster.member(*id).is_some());
         self.peers.suspicions.retain(|id, _| roster.member(*id).is_some());

@@ -242,7 +242,7 @@ fn write(cx: &mut Context, line: &ChangeLine) {
     let frame =
         ChangeLine { id, collective, total: line.nodes.len(), nodes: Vec::new(), groups: Vec::new(), ..line.clone() };
     let (mut nodes, mut groups) = (line.nodes.chunks(NAMES_A_LINE), line.groups.chunks(NAMES_A_LINE));
-    let voters: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
+    let voters = cx.linked_grantors();
     let mut lines = Vec::new();
     for _ in 0..nodes.len().max(groups.len()).max(1) {
         let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());

@@ -3,6 +3,7 @@
 pub(crate) mod pipeline;
 mod remote_queries;
 mod rename_member;
+pub(crate) mod sites;
 
 use std::time::Duration;
 
@@ -107,6 +108,7 @@ impl Core {
                 self.parts().refuse_namesake(&name).map(|()| None)
             }
             Request::Invite { name, role, ttl_ms, uses } => {
+                self.parts().refuse_site_member(&name)?;
                 let until = self.cx.now.boot + within;
                 self.membership.invite(
                     &mut self.cx,
@@ -132,12 +134,18 @@ impl Core {
                 self.membership.revoke_invite(&mut self.cx, &self.data, (id, until), &name);
                 Ok(None)
             }
-            Request::Leave => self.ask_leave(id),
-            Request::Delete { member, force, dry_run } => self.ask_delete(id, &member, force, dry_run),
+            Request::Leave => self.ask_leave(id, within),
+            Request::Delete { member, force, dry_run } => self.ask_delete(id, &member, (force, dry_run), within),
             Request::SetRole { member, role } => self.ask_role(id, &member, role, within),
             Request::SetTiming { profile, force } => {
                 self.membership.change_timing(&self.cx, &self.peers, id, &profile, force).map(|()| None)
             }
+            Request::AddSite { .. } => {
+                let Resolved::Site(site, done) = resolved else { return Err(unserved()) };
+                self.ask_add_site(id, *site, *done, within);
+                Ok(None)
+            }
+            Request::EndSite { site, is_gone, dry_run } => self.ask_end_site(id, site, (is_gone, dry_run), within),
             Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
             Request::SetAddresses { member, addresses } => {
                 let id = self.parts().member_named(&member);
@@ -214,10 +222,13 @@ impl Core {
         Ok(None)
     }
 
-    fn ask_leave(&mut self, id: RequestId) -> Result<Option<Response>, Refusal> {
+    fn ask_leave(&mut self, id: RequestId, within: Duration) -> Result<Option<Response>, Refusal> {
         if self.cx.roster.len() == 1 {
             let message = "cannot leave: this is the only member of the collective";
             return Err(Refusal::new(ErrorCode::Usage, message, "collective show"));
+        }
+        if self.end_site_first(id, self.cx.me, Request::Leave, within)? {
+            return Ok(None);
         }
         self.ownership.stop_all(&mut self.cx);
         self.leases.holder.release_all(self.cx.now.boot);
@@ -231,8 +242,8 @@ impl Core {
         &mut self,
         id: RequestId,
         name: &MemberName,
-        force: bool,
-        dry_run: bool,
+        (force, dry_run): (bool, bool),
+        within: Duration,
     ) -> Result<Option<Response>, Refusal> {
         let member = self.parts().member_named(name)?;
         if member == self.cx.me {
@@ -240,9 +251,11 @@ impl Core {
             return Err(Refusal::new(ErrorCode::Usage, message, "to remove this member: collective leave"));
         }
         let change = Change::Remove { id: member };
-        if let Err(error) = self.cx.roster.next(&change, self.cx.now.wall) {
-            return Err(refuse_change(&change, &error));
-        }
+        let site = match self.cx.roster.next(&change, self.cx.now.wall) {
+            Ok(_) => None,
+            Err(RosterError::MemberInSite(_, site)) => Some(site),
+            Err(error) => return Err(refuse_change(&change, &error)),
+        };
         if dry_run {
             let voters = self.cx.roster.voters().len() - usize::from(self.cx.roster.voters().contains(&member));
             let voters = count(voters, "voter");
@@ -251,6 +264,7 @@ impl Core {
             if self.parts().is_live(member) && !force {
                 changes.push(format!("{name} is alive, so deleting it requires --force"));
             }
+            changes.extend(site.map(|site| format!("site {site} would end first, and hand its nodes back")));
             let message = format!("{name} would be deleted");
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));
         }
@@ -259,7 +273,9 @@ impl Core {
                 format!("{name} is alive; deleting it is permanent, and it would need a new invitation to rejoin");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective delete {name} --force")));
         }
-        self.membership.want_change(&self.cx, change, Origin::Request(id, format!("{name} is deleted")));
+        if !self.end_site_first(id, member, Request::Delete { member: name.clone(), force, dry_run }, within)? {
+            self.membership.want_change(&self.cx, change, Origin::Request(id, format!("{name} is deleted")));
+        }
         Ok(None)
     }
 

@@ -77,6 +77,7 @@ impl Core {
             }
             Message::LeaseRelease(release) => self.leases.on_release(&mut self.cx, from, &release),
             Message::LockQueue(queue) => self.leases.on_lock_queue(&self.cx, from, &queue),
+            Message::SharedLock(message) => self.leases.on_shared_lock(&mut self.cx, from, message),
             Message::Relay(message) => match relay::on_message(&mut self.cx, from, message) {
                 Some(Relayed::Frame(origin, frame)) => return self.on_message(origin, frame.into()),
                 Some(Relayed::Lost(member)) => self.lose_calls(member),
@@ -169,9 +170,9 @@ impl Core {
         if behind {
             self.cx.ask_roster(id);
         }
-        if self.cx.roster.voters().contains(&id) {
+        if self.cx.roster.grants_to(id, self.cx.me) {
             self.leases.holder.on_voter_session(id, hello.session, self.cx.now.boot);
-            // Earlier lease requests to this voter may be lost. Only voters grant leases.
+            // Earlier lease requests to this voter may be lost.
             self.leases.holder.renew_now();
         }
     }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use collective_api::{EventKind, Refusal, Standing};
+use collective_api::{EventKind, Lock, Refusal, Standing};
 use collective_protocols::lease::LeaseRelease;
 use collective_protocols::message::Message;
 use collective_types::safeguards::RESYNC_FIRST;
@@ -31,13 +31,16 @@ impl Core {
             self.data.update_refill(&mut self.cx, &mut self.leases);
             self.update_standing();
             self.membership.update_leader(&mut self.cx, &self.peers, &self.leases);
+            self.update_site_orders();
             self.membership.update_changes(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
             self.membership.housekeep(&mut self.cx, &mut self.peers, &self.leases, &mut self.data);
-            if self.parts().may_manage() && self.membership.leader == self.cx.name {
+            if self.parts().may_manage() && !self.cx.is_autonomous && self.membership.leader == self.cx.name {
                 self.data.distribute_data_keys(&mut self.cx, &self.peers);
             } else {
                 self.data.leave_keys();
             }
+            let is_first = self.parts().is_first_in_site();
+            self.data.renew_site_secrets(&mut self.cx, is_first);
             let renamed = self.ownership.follow_renames(&mut self.cx, &mut self.leases, &self.data);
             self.actions.follow_renames(&mut self.cx, &renamed);
             if self.parts().may_manage() {
@@ -53,6 +56,7 @@ impl Core {
             self.peers.publish(&mut self.cx, own);
         } else {
             self.update_standing();
+            self.update_site_orders();
         }
         self.update_data();
         self.data.keep_snapshots(&mut self.cx, &self.peers);
@@ -87,11 +91,15 @@ impl Core {
         if quorate {
             self.leases.tenure.on_quorum(self.cx.now.boot);
         }
-        if quorate || self.leases.changing_over.is_some_and(|until| until <= self.cx.now.boot) {
+        let has_site_quorum = self.leases.has_site_quorum(&self.cx, self.cx.now.boot);
+        let is_renewed = (quorate || self.leases.standing == Standing::Isolated)
+            && (has_site_quorum || self.leases.site.standing == Standing::Isolated);
+        if is_renewed || self.leases.changing_over.is_some_and(|until| until <= self.cx.now.boot) {
             self.leases.changing_over = None;
         }
         let before = self.leases.standing;
-        self.leases.standing = match (quorate || self.leases.changing_over.is_some(), before) {
+        let is_renewing = self.leases.changing_over.is_some() && before != Standing::Isolated;
+        self.leases.standing = match (quorate || is_renewing, before) {
             (false, _) => Standing::Isolated,
             (true, Standing::Isolated) => Standing::Rejoining,
             (true, standing) => standing,
@@ -110,6 +118,7 @@ impl Core {
                 self.data.compare_with_new_voters(&mut self.cx);
             }
         }
+        self.update_site_standing(has_site_quorum);
         if self.leases.changing_over.is_none() && !self.deferred.is_empty() {
             self.answer_deferred();
         }
@@ -160,11 +169,14 @@ impl Core {
             Some(_) => "removed members have no vote".to_owned(),
             None => format!("{} of {} votes, {} needed", quorum.granted, quorum.voters, quorum.needed()),
         };
-        let message = format!("quorum is lost: {votes}; writes and actions are refused");
+        let except =
+            self.cx.site().map(|site| format!(", except on the nodes of site {}", site.name)).unwrap_or_default();
+        let message = format!("quorum is lost: {votes}; writes and actions are refused{except}");
         self.cx.log(EventKind::QuorumLost, About::nothing(), message);
-        self.ownership.stop_all(&mut self.cx);
-        self.leases.holder.release_all(self.cx.now.boot);
-        self.data.writes.abort_all(&self.cx);
+        self.give_up_unseated();
+        self.leases.release_lock(&self.cx, Lock::Nodes);
+        self.leases.release_lock(&self.cx, Lock::Settings);
+        self.data.writes.abort_if(&self.cx, |scope| !scope.is_local);
         self.membership.forget_written_intent();
     }
 
@@ -179,7 +191,7 @@ impl Core {
         self.ownership.stop_all(&mut self.cx);
         self.leases.holder.release_all(self.cx.now.boot);
         let release = LeaseRelease { session: self.cx.session };
-        for voter in self.cx.roster.voters().clone() {
+        for voter in self.cx.roster.grantors(self.cx.me) {
             self.cx.send(voter, Message::LeaseRelease(release));
         }
         let outs = self.peers.swim.leave(self.cx.now.boot);
@@ -228,6 +240,7 @@ impl Core {
             }
             (OnConfirmed::Act(nodes), Err(_)) => self.ownership.on_not_recorded(&nodes),
             (OnConfirmed::Announce(number), outcome) => self.states.on_written(&mut self.cx, number, outcome.is_ok()),
+            (OnConfirmed::Merged, outcome) => self.data.on_merged(&mut self.cx, outcome.is_ok()),
             (OnConfirmed::Nothing, _) => {}
         }
     }

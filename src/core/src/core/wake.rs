@@ -7,6 +7,7 @@ use collective_types::time::Instant;
 
 use crate::core::Core;
 use crate::event::Effect;
+use crate::membership::sites::completion_due;
 use crate::view::CoreView;
 
 /// How long the result of the last update stays valid.
@@ -29,6 +30,7 @@ impl Derived {
             && !parts.ownership.is_behind()
             && !parts.data.is_refilling()
             && parts.is_quorate(now)
+            && parts.leases.has_site_quorum(parts.cx, now) == (parts.leases.site.standing == Standing::Seated)
     }
 }
 
@@ -39,6 +41,8 @@ impl Core {
             alive.then(|| self.leases.voter.next_expiry(self.cx.now.boot)).flatten(),
             self.membership.changes_due(&self.cx, &self.leases, &self.data),
             self.membership.housekeeping_due(&self.cx, &self.leases),
+            completion_due(&self.cx),
+            (!self.site_orders.is_empty()).then(|| self.cx.now.boot + self.cx.roster.timing.renewal()),
             self.pipeline.next_due(),
             self.leases.locks_due(&self.cx),
             self.data.next_due(&self.cx),
@@ -79,6 +83,7 @@ impl Core {
             alive.then(|| self.peers.swim.next_due()),
             alive.then(|| self.leases.holder.next_due(&self.cx.roster)),
             alive.then(|| self.leases.holder.quorum_until(&self.cx.roster)).flatten().filter(|until| *until > boot),
+            self.leases.site_quorum_until(&self.cx).filter(|until| *until > boot),
         ]
         .into_iter()
         .flatten()

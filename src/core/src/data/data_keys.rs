@@ -21,6 +21,7 @@ use collective_db::{Entity, LogicalTime, Put, ShardId, Values};
 use collective_nodes::schema;
 use collective_nodes::secrets::{DataKey, KeyId, Keyring, MemberKey, PublicKey, sealed_with};
 use collective_types::identity::MemberId;
+use collective_types::name::{NodeName, SiteName};
 use collective_types::quorum::majority;
 use collective_types::roster::Version;
 use collective_types::time::Instant;
@@ -46,6 +47,9 @@ pub(crate) struct Keys {
     looked_at: Option<(Version, u64, [u8; 8])>,
     /// The leader's progress in sealing older values again.
     renewal: Option<Renewal>,
+    /// The same for the nodes of this member's site, which only its members write (R20), and the key of its last pass.
+    site_renewal: Option<Renewal>,
+    site_key: Option<String>,
 }
 
 /// A pass over all nodes and groups that seals their secrets again.
@@ -63,7 +67,7 @@ struct Renewal {
 
 impl Keys {
     pub(crate) fn new(own: MemberKey, random: ChaCha20Rng) -> Self {
-        Self { own, random, looked_at: None, renewal: None }
+        Self { own, random, looked_at: None, renewal: None, site_renewal: None, site_key: None }
     }
 
     /// Returns the public key with which others seal data keys for this member.
@@ -208,7 +212,23 @@ impl Data {
             }
         }
         if self.keys.renewal.is_some() || self.setting(DATA_KEY_RENEWAL).is_some() {
-            self.renew_secrets(cx);
+            let pass = self.keys.renewal.take();
+            self.keys.renewal = self.renew_secrets(cx, pass, None);
+        }
+    }
+
+    /// Seals the secrets of this member's site again if the key has changed, and if it is the site's turn on this member.
+    pub(crate) fn renew_site_secrets(&mut self, cx: &mut Context, is_responsible: bool) {
+        let pass = self.keys.site_renewal.take();
+        let Some(site) = cx.site().map(|site| site.name.clone()) else { return };
+        let key = self.setting(DATA_KEY);
+        if !is_responsible {
+            self.keys.site_key = None;
+        } else if key != self.keys.site_key {
+            self.keys.site_renewal = self.renew_secrets(cx, None, Some(&site));
+            self.keys.site_key = key;
+        } else if pass.is_some() {
+            self.keys.site_renewal = self.renew_secrets(cx, pass, Some(&site));
         }
     }
 
@@ -241,26 +261,25 @@ impl Data {
         puts
     }
 
-    /// Seals the secrets of some nodes, and of all groups, again with the current key.
+    /// Seals some secrets again with the current key: those of a site's nodes, or else those of groups and of the
+    /// collective's nodes. Returns the pass unless it was the last.
     ///
     /// An administrator may set a secret while its older value is being sealed again. Then both values are stored, and
     /// the one that was set must win. Another pass therefore follows after two leases, by when all members have
     /// received the first one's writes. The last pass is the one that finds nothing.
-    fn renew_secrets(&mut self, cx: &mut Context) {
+    fn renew_secrets(&mut self, cx: &mut Context, pass: Option<Renewal>, site: Option<&SiteName>) -> Option<Renewal> {
         let now = cx.now.boot;
         let first = || Renewal { from: now, nodes: 0, has_written: false, written: BTreeMap::new() };
-        let mut pass = self.keys.renewal.take().unwrap_or_else(first);
+        let mut pass = pass.unwrap_or_else(first);
         // Turns wait for each other, so that they do not outrun the disks.
         let key = if self.writes.are_waiting() || pass.from > now { None } else { self.sealer(cx.me).key_in_use() };
-        let Some(key) = key else {
-            self.keys.renewal = Some(pass);
-            return;
-        };
+        let Some(key) = key else { return Some(pass) };
         let ring = self.keyring(cx.me);
         let nodes: Vec<_> = self.documents.nodes().skip(pass.nodes).take(TURN_NODES).cloned().collect();
         let done = nodes.len();
-        let mut entities: Vec<_> = nodes.into_iter().map(Entity::Node).collect();
-        if pass.nodes == 0 {
+        let owner = |node: &NodeName| Some(&cx.roster.sites().of_id(self.documents.values().node_id(node))?.name);
+        let mut entities: Vec<_> = nodes.into_iter().filter(|node| owner(node) == site).map(Entity::Node).collect();
+        if pass.nodes == 0 && site.is_none() {
             entities.extend(self.documents.groups().cloned().map(Entity::Group));
         }
         let mut puts = Vec::new();
@@ -287,19 +306,18 @@ impl Data {
         pass.has_written |= !puts.is_empty();
         pass.nodes += done;
         let is_over = done < TURN_NODES;
-        if is_over && !pass.has_written {
+        let is_last = is_over && !pass.has_written;
+        if is_last && site.is_none() {
             puts.push(Put::setting(DATA_KEY_RENEWAL, None));
-        } else {
-            if is_over {
-                (pass.nodes, pass.has_written, pass.from) = (0, false, now + cx.roster.timing.lease() * 2);
-            }
-            self.keys.renewal = Some(pass);
+        } else if is_over {
+            (pass.nodes, pass.has_written, pass.from) = (0, false, now + cx.roster.timing.lease() * 2);
         }
         if !puts.is_empty() {
             // R18: with the earliest logical time, they hide no secret that an administrator sets meanwhile.
             let within = cx.roster.timing.lease();
             drop(self.write_at(cx, (puts, LogicalTime::EARLIEST), Wait::Majority, within, OnConfirmed::Nothing));
         }
+        (!is_last).then_some(pass)
     }
 
     /// Drops the leader's state: another member leads now and continues the work.
@@ -309,8 +327,8 @@ impl Data {
 
     /// Returns when the leader continues to seal older values again.
     pub(crate) fn renewal_due(&self) -> Option<Instant> {
-        let pass = self.keys.renewal.as_ref()?;
-        (!self.writes.are_waiting()).then_some(pass.from)
+        let from = self.keys.renewal.iter().chain(&self.keys.site_renewal).map(|pass| pass.from).min()?;
+        (!self.writes.are_waiting()).then_some(from)
     }
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod node_states;
 pub(crate) mod read_barrier;
 mod refill;
 mod resync_counts;
+mod site_merge;
 mod sync_barrier;
 mod voter_catch_up;
 pub(crate) mod writes;
@@ -30,6 +31,7 @@ use crate::data::anti_entropy::Comparisons;
 use crate::data::data_keys::Keys;
 use crate::data::read_barrier::ReadBarrier;
 use crate::data::refill::Refill;
+use crate::data::site_merge::SiteMerge;
 use crate::data::sync_barrier::Exchange;
 use crate::data::voter_catch_up::VoterCatchUp;
 use crate::data::writes::Writes;
@@ -57,6 +59,7 @@ pub(crate) struct Data {
     pub(crate) handover: VoterCatchUp,
     exchanges: Vec<Exchange>,
     refill: Refill,
+    site_merge: SiteMerge,
     pub(crate) barrier: ReadBarrier,
     /// When a change that a user made on another member last became visible here.
     pub(crate) foreign_write_at: Option<Instant>,
@@ -71,7 +74,13 @@ pub(crate) struct Data {
 }
 
 impl Data {
-    pub(crate) fn new(documents: Documents, actor: Actor, is_refilling: bool, keys: Keys) -> Self {
+    pub(crate) fn new(
+        documents: Documents,
+        actor: Actor,
+        is_refilling: bool,
+        keys: Keys,
+        site_changes: Option<u64>,
+    ) -> Self {
         Self {
             barrier: ReadBarrier::default(),
             foreign_write_at: None,
@@ -86,6 +95,7 @@ impl Data {
             handover: VoterCatchUp::default(),
             exchanges: Vec::new(),
             refill: is_refilling.then(BTreeSet::new),
+            site_merge: SiteMerge::new(site_changes),
             keys,
             written: ShardId::all().collect(),
             stored_whole: BTreeMap::new(),

@@ -6,20 +6,20 @@
 //! ```
 //! One round serves everything that began in the same event batch. A voter names only the documents that have changed
 //! since its previous answer, so a round usually costs one small message each way. With a voter of release 0.3 all
-//! documents are compared instead.
+//! documents are compared instead. For the nodes of a site, its quorum is asked too (R20).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use collective_db::{ChangeId, LogicalTime, SHARDS, ShardId};
 use collective_protocols::message::Message;
 use collective_protocols::sync::{SyncMessage, Tips};
 use collective_types::identity::MemberId;
-use collective_types::quorum::majority;
+use collective_types::name::SiteName;
 use collective_types::safeguards::{BARRIER_FAILS_CLOSED, READ_BARRIER};
 use collective_types::time::Instant;
 
-use crate::context::Context;
+use crate::context::{Context, Scope};
 use crate::data::Data;
 
 /// How long the changes that a voter names may be on their way from their author before they are fetched. Each further
@@ -39,6 +39,10 @@ pub(crate) struct ReadBarrier {
     /// Whether only writes that have been sent wait for the round that is not sent yet.
     follows_writes: bool,
     voters: BTreeMap<MemberId, Progress>,
+    /// The sites that commands wait for. This member's own site is always asked.
+    pub(crate) sites: BTreeSet<SiteName>,
+    /// The round that seats this member in its site (R12).
+    pub(crate) site_resync: Round,
     /// A round that is not passed, when to try again, and the wait before that.
     retry: Option<(Round, Instant, Duration)>,
     /// The number of changes that were stored here, plus one; and its value at the last change of each document.
@@ -83,8 +87,19 @@ impl Progress {
 
 impl Default for ReadBarrier {
     fn default() -> Self {
-        let (begun, sent, voters, held_back) = Default::default();
-        Self { begun, sent, follows_writes: true, voters, retry: None, mark: 1, marks: [1; SHARDS], held_back }
+        let (begun, sent, voters, sites, site_resync, held_back) = Default::default();
+        Self {
+            begun,
+            sent,
+            follows_writes: true,
+            voters,
+            sites,
+            site_resync,
+            retry: None,
+            mark: 1,
+            marks: [1; SHARDS],
+            held_back,
+        }
     }
 }
 
@@ -142,26 +157,30 @@ impl ReadBarrier {
 
 impl Data {
     /// Returns whether a barrier is passed.
-    pub(crate) fn has_passed(&self, cx: &Context, round: Round) -> bool {
-        let has_passed = |voter: &&MemberId| {
-            if **voter == cx.me {
-                return self.vouches(cx, cx.me);
-            }
-            self.barrier.voters.get(voter).is_some_and(|progress| progress.passed() >= round)
-        };
-        let voters = cx.roster.voters();
-        READ_BARRIER.requires(voters.iter().filter(has_passed).count() >= majority(voters.len()))
+    pub(crate) fn has_passed(&self, cx: &Context, round: Round, scope: &Scope) -> bool {
+        READ_BARRIER.requires(cx.suffice(scope, |member| self.has_passed_with(cx, round, member)))
             || BARRIER_FAILS_CLOSED.prefers(false, || cx.out.disk_trouble.is_some())
     }
 
+    /// R12: returns whether this member has all that its site had acknowledged when it regained that quorum.
+    pub(crate) fn has_resynced_with_site(&self, cx: &Context) -> bool {
+        cx.local_scope().has_sites(&cx.roster, |member| self.has_passed_with(cx, self.barrier.site_resync, member))
+    }
+
+    fn has_passed_with(&self, cx: &Context, round: Round, member: MemberId) -> bool {
+        if member == cx.me {
+            return self.vouches(cx, cx.me);
+        }
+        self.barrier.voters.get(&member).is_some_and(|progress| progress.passed() >= round)
+    }
+
     /// Returns whether a barrier cannot be passed, because this member cannot store what the voters have.
-    pub(crate) fn is_barrier_blocked(&self, cx: &Context, round: Round) -> bool {
-        let is_stuck = |voter: &&MemberId| {
-            let progress = self.barrier.voters.get(voter);
-            progress.is_some_and(|progress| !progress.missing.is_empty() && progress.passed() < round)
+    pub(crate) fn is_barrier_blocked(&self, cx: &Context, round: Round, scope: &Scope) -> bool {
+        let may_pass = |member| {
+            let progress = self.barrier.voters.get(&member);
+            progress.is_none_or(|progress| progress.missing.is_empty() || progress.passed() >= round)
         };
-        let voters = cx.roster.voters();
-        cx.out.disk_trouble.is_some() && voters.iter().filter(is_stuck).count() > voters.len() - majority(voters.len())
+        cx.out.disk_trouble.is_some() && !cx.suffice(scope, may_pass)
     }
 
     /// Notes which rounds are passed with each voter.
@@ -182,14 +201,15 @@ impl Data {
         let (round, now) = (self.barrier.begun, cx.now.boot);
         self.barrier.sent = round;
         let may_wait = std::mem::replace(&mut self.barrier.follows_writes, true);
-        if round == Round::default()
-            || self.has_passed(cx, round)
-            || !cx.roster.voters().iter().any(|id| cx.links.contains_key(id))
-        {
+        let mut scope = cx.local_scope();
+        scope.sites.extend(self.barrier.sites.iter().cloned());
+        let is_done = round == Round::default() || self.has_passed(cx, round, &scope);
+        let asked = if is_done { BTreeSet::new() } else { scope.members(&cx.roster) };
+        if !asked.iter().any(|id| cx.links.contains_key(id)) {
             self.barrier.retry = None;
             return;
         }
-        let stuck = self.barrier.retry.filter(|(stuck, ..)| !self.has_passed(cx, *stuck));
+        let stuck = self.barrier.retry.filter(|(stuck, ..)| !self.has_passed(cx, *stuck, &scope));
         let (stuck, retry_at, wait) =
             *self.barrier.retry.insert(stuck.unwrap_or((round, now + RETRY_AFTER, RETRY_AFTER)));
         let is_retry = retry_at <= now;
@@ -197,7 +217,7 @@ impl Data {
             let wait = (wait * 2).min(cx.roster.timing.lease());
             self.barrier.retry = Some((stuck, now + wait, wait));
         }
-        for voter in cx.roster.voters().clone() {
+        for voter in asked {
             let Some(link) = cx.links.get(&voter) else { continue };
             let is_compared = self.is_compared(voter);
             let progress =

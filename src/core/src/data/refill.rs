@@ -22,7 +22,7 @@ pub(crate) type Refill = Option<BTreeSet<MemberId>>;
 impl Data {
     /// Notes that this member's disk is an old copy, which may lack acknowledged writes.
     pub(crate) fn on_old_disk(&mut self, cx: &Context) {
-        if cx.is_voter() {
+        if cx.is_voter() || cx.site().is_some() {
             self.refill.get_or_insert_default();
         }
     }
@@ -50,12 +50,15 @@ impl Data {
         }
     }
 
-    /// Returns with how many more voters this member must compare its documents; none if it lost nothing.
+    /// Returns with how many more voters and members of its site this member must compare its documents; none if it lost nothing.
     pub(crate) fn refill_lacks(&self, cx: &Context) -> Option<usize> {
         let compared = self.refill.as_ref()?;
-        let others = cx.roster.voters().iter().filter(|id| **id != cx.me).count();
-        let done = compared.iter().filter(|id| **id != cx.me && cx.roster.voters().contains(id)).count();
-        Some(needed(others, cx.roster.voters().len()).saturating_sub(done))
+        let lacks = |voters: &BTreeSet<MemberId>| {
+            let others = voters.iter().filter(|id| **id != cx.me);
+            needed(others.clone().count(), voters.len())
+                .saturating_sub(others.filter(|id| compared.contains(id)).count())
+        };
+        Some(lacks(cx.roster.voters()) + cx.site().map_or(0, |site| lacks(&site.members)))
     }
 }
 

@@ -10,23 +10,24 @@
 //! - Writes acknowledged from then on are on a majority of the current voters. The proposer of the next epoch reads
 //!   them.
 //!
+//! The joint phase of a site ends in the same way (R20): the proposer reads from both quorums, and waits for both.
+//!
 //! Raft requires less, an entry of the leader's own term, because its new voters copy the whole log from one leader.
 //! Here any member writes. The simulator's model `writes` explores every possible sequence.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::{ChangeId, Documents, ShardId};
+use collective_protocols::epoch::Tenure;
 use collective_protocols::message::Message;
 use collective_protocols::sync::SyncMessage;
 use collective_types::identity::MemberId;
-use collective_types::quorum::majority;
 use collective_types::roster::Change;
-use collective_types::safeguards::WRITES_MOVE_FIRST;
+use collective_types::safeguards::{SITE_DATA_MOVES_FIRST, WRITES_MOVE_FIRST};
 use collective_types::time::{Instant, WallTime};
 
-use crate::context::Context;
+use crate::context::{Context, Scope};
 use crate::data::Data;
-use crate::leases::Leases;
 
 /// The proposer's progress in moving the data ahead of a vote.
 #[derive(Debug, Default)]
@@ -34,6 +35,7 @@ pub(crate) struct VoterCatchUp {
     /// Since when the voters for which this began have been in force
     /// ([`Tenure`](collective_protocols::epoch::Tenure)).
     of: Option<Instant>,
+    scope: Scope,
     stage: Stage,
     /// Whether a change was waiting for this when the queue was last checked.
     is_awaited: bool,
@@ -80,21 +82,28 @@ impl Data {
     /// R13: returns whether the data allows a change to be proposed, and otherwise continues the handover.
     ///
     /// Call it when R2 allows the change.
-    pub(crate) fn is_handed_over(&mut self, cx: &mut Context, leases: &Leases, change: &Change) -> bool {
+    pub(crate) fn is_handed_over(&mut self, cx: &mut Context, tenure: Tenure, change: &Change) -> bool {
         // The proposal itself refuses changes that cannot be made at all.
         let Ok(next) = cx.roster.next(change, WallTime::default()) else { return true };
-        if next.same_voters(&cx.roster) {
-            return true;
-        }
-        if self.handover.of != leases.tenure.since() || matches!(self.handover.stage, Stage::Idle) {
-            self.begin_handover(cx, leases);
+        let scope = match change {
+            Change::CompleteSite { name } if SITE_DATA_MOVES_FIRST.forbids(true) => Scope::with_site(name),
+            _ if next.same_voters(&cx.roster) => return true,
+            _ => Scope::default(),
+        };
+        let is_begun = self.handover.of == tenure.since() && self.handover.scope == scope;
+        if !is_begun || matches!(self.handover.stage, Stage::Idle) {
+            self.begin_handover(cx, tenure, scope.clone());
         }
         self.finish_reading(cx);
         self.handover.is_awaited = true;
         let Stage::Spreading { held } = &self.handover.stage else { return false };
-        let mut behind: Vec<_> = next.voters().iter().map(|id| (*id, self.not_known_to_hold(cx, *id, held))).collect();
-        behind.retain(|(_, missing)| !missing.is_empty());
-        if WRITES_MOVE_FIRST.requires(next.voters().len() - behind.len() >= majority(next.voters().len())) {
+        // A site that ends is not in the next roster.
+        let targets = if scope.sites.is_empty() { &next } else { &cx.roster };
+        let lacking = |id| (id, self.not_known_to_hold(cx, id, held));
+        let mut behind: BTreeMap<_, _> = scope.members(targets).into_iter().map(lacking).collect();
+        behind.retain(|_, missing| !missing.is_empty());
+        let has_all = |id| !behind.contains_key(&id);
+        if WRITES_MOVE_FIRST.requires(targets.is_majority(has_all)) && scope.has_sites(targets, has_all) {
             self.handover.rest();
             return true;
         }
@@ -113,23 +122,23 @@ impl Data {
         changes.iter().filter(is_missing).copied().collect()
     }
 
-    fn begin_handover(&mut self, cx: &mut Context, leases: &Leases) {
+    fn begin_handover(&mut self, cx: &mut Context, tenure: Tenure, scope: Scope) {
+        // Members that are linked later are compared with then.
+        let linked: Vec<_> = scope.members(&cx.roster).into_iter().filter(|id| cx.links.contains_key(id)).collect();
         self.handover = VoterCatchUp {
-            of: leases.tenure.since(),
+            of: tenure.since(),
+            scope,
             stage: Stage::Reading { above: self.comparisons.round, done: BTreeSet::new() },
             is_awaited: false,
             look_at: cx.now.boot + cx.roster.timing.renewal(),
         };
-        // Voters that are linked later are compared with then.
-        let linked: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
         linked.into_iter().for_each(|id| self.compare_with(cx, id));
     }
 
     /// Moves on from reading once the documents of a majority of the present voters were received.
     fn finish_reading(&mut self, cx: &Context) {
         let Stage::Reading { done, .. } = &self.handover.stage else { return };
-        let read = cx.roster.voters().iter().filter(|id| **id == cx.me || done.contains(id)).count();
-        if read >= majority(cx.roster.voters().len()) {
+        if cx.suffice(&self.handover.scope, |id| id == cx.me || done.contains(&id)) {
             self.handover.stage = Stage::Spreading { held: held(&self.documents) };
             self.handover.look_at = cx.now.boot;
         } else if cx.now.boot >= self.handover.look_at {

@@ -1,4 +1,5 @@
-//! The write path: applies a write, replicates it, and acknowledges it once a majority of the voters has stored it.
+//! The write path: applies a write, replicates it, and acknowledges it once a majority of the voters has stored it. For
+//! the nodes of a site, its quorum must have stored it too (R20).
 //!
 //! ```text
 //!   batches ─> write_batch ─┬─> Save ─> visible here ──────────────────┬─ durable here and on
@@ -17,7 +18,7 @@ use std::time::Duration;
 
 use collective_api::{ErrorCode, Lock, Refusal, Response, Wait};
 use collective_db::{
-    Actor, Batch, ChangeId, DocumentError, Generation, LogicalTime, NewChange, Put, ShardId, WriteOptions,
+    Actor, Batch, ChangeId, DocumentError, Entity, Generation, LogicalTime, NewChange, Put, ShardId, WriteOptions,
 };
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
@@ -26,14 +27,15 @@ use collective_types::identity::MemberId;
 use collective_types::manager_record::FencingToken;
 use collective_types::name::NodeName;
 use collective_types::quorum::majority;
-use collective_types::safeguards::{ACK_BY_MAJORITY, EVERY_VOTER_COUNTS, UNCHANGED_IS_AWAITED};
+use collective_types::safeguards::{ACK_BY_MAJORITY, EVERY_VOTER_COUNTS, SITE_CONFIRMS, UNCHANGED_IS_AWAITED};
 use collective_types::time::Instant;
 
-use crate::context::Context;
+use crate::context::{Context, Scope};
 use crate::data::Data;
 use crate::data::manager_records::{keep_newest_records, record_ahead};
 use crate::event::RequestId;
 use crate::leases::Leases;
+use crate::leases::write_lock::HeldLocks;
 
 /// The approximate number of values that a write sets in one turn.
 pub(crate) const TURN_PUTS: usize = 1_000;
@@ -56,6 +58,11 @@ impl Writes {
         !self.waiting.is_empty()
     }
 
+    /// Returns the quorums that any of the writes needs.
+    fn scope(&self) -> Scope {
+        Scope { sites: self.waiting.values().flat_map(|write| write.scope.sites.clone()).collect(), is_local: false }
+    }
+
     /// Returns when the next write continues or times out.
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let due = |write: &PendingWrite| {
@@ -66,14 +73,21 @@ impl Writes {
         self.waiting.values().map(|write| due(write)).min()
     }
 
-    /// Aborts all writes, because quorum is lost. Their outcome is unknown.
-    pub(crate) fn abort_all(&mut self, cx: &Context) {
-        self.waiting.values_mut().for_each(|write| write.abort(cx));
+    /// Aborts the writes of some scopes, because a quorum that they need is lost. Their outcome is unknown.
+    pub(crate) fn abort_if(&mut self, cx: &Context, is_lost: impl Fn(&Scope) -> bool) {
+        self.waiting.values_mut().filter(|write| is_lost(&write.scope)).for_each(|write| write.abort(cx));
     }
 
     /// Aborts the write that holds a lock, because that is lost.
     pub(crate) fn abort_locked(&mut self, cx: &Context, lock: Lock) {
-        self.waiting.values_mut().filter(|write| write.lock == Some(lock)).for_each(|write| write.abort(cx));
+        let holds_it = |write: &PendingWrite| write.locks.as_ref().is_some_and(|held| held.lock == lock);
+        self.waiting.values_mut().filter(|write| holds_it(write)).for_each(|write| write.abort(cx));
+    }
+
+    /// R20: ends all writes within T/2, because their scopes do not include a new site.
+    pub(crate) fn on_new_site(&mut self, cx: &Context) {
+        let end = cx.now.boot + cx.roster.timing.lease() / 2;
+        self.waiting.values_mut().for_each(|write| write.until = write.until.min(end));
     }
 }
 
@@ -94,7 +108,8 @@ struct PendingWrite {
     /// The last change of each turn that is not known to be held yet.
     ahead: VecDeque<ChangeId>,
     wait: Wait,
-    lock: Option<Lock>,
+    scope: Scope,
+    locks: Option<HeldLocks>,
     began: Instant,
     until: Instant,
     /// Whether it only waits to be reported as unconfirmed.
@@ -111,8 +126,9 @@ pub(crate) struct NewWrite {
     /// The changes from which it was planned. They may exist on few members only, so `wait` applies to them too (I3).
     pub(crate) read: Vec<ChangeId>,
     pub(crate) wait: Wait,
-    /// The lock without which nothing is written or confirmed (R17).
-    pub(crate) lock: Option<Lock>,
+    pub(crate) scope: Scope,
+    /// The locks without which nothing is written or confirmed (R17).
+    pub(crate) locks: Option<HeldLocks>,
     pub(crate) until: Instant,
     pub(crate) then: OnConfirmed,
 }
@@ -147,9 +163,12 @@ impl PendingWrite {
         self.ahead.extend(ids.last());
     }
 
-    /// Returns whether it may write and be confirmed at this moment, given quorum.
+    /// Returns whether it may write and be confirmed at this moment.
     fn may_proceed(&self, cx: &Context, leases: &Leases) -> bool {
-        !self.is_aborted && self.lock.is_none_or(|lock| leases.holds_lock(cx, lock))
+        // I5: without quorum, this member's roster may be outdated, and a majority of its voters may no longer be one.
+        !self.is_aborted
+            && leases.may_confirm(cx, &self.scope)
+            && self.locks.as_ref().is_none_or(|held| leases.holds_locks(cx, held))
     }
 
     fn abort(&mut self, cx: &Context) {
@@ -171,6 +190,8 @@ pub(crate) enum OnConfirmed {
     Act(Vec<(NodeName, FencingToken)>),
     /// Tell of the new states of machines that were written, which wait under this number (`ownership/states.rs`).
     Announce(u64),
+    /// Note that the collective has the changes of this member's site (`data/site_merge.rs`).
+    Merged,
     /// Do nothing: members act on the value when they read it.
     Nothing,
 }
@@ -213,10 +234,15 @@ impl Data {
         then: OnConfirmed,
     ) -> Result<(), Box<(Refusal, OnConfirmed)>> {
         keep_newest_records(&mut puts, |node| record_ahead(&self.documents, node));
+        let values = self.documents.values();
+        let scope = cx.scope_of(puts.iter().map(|put| match &put.entity {
+            Entity::Node(node) => Some(values.node_id(node)),
+            Entity::Group(_) | Entity::Settings => None,
+        }));
         match self.documents.cut_with(puts, WriteOptions { time: self.in_format(time), ..WriteOptions::default() }) {
             Ok(batches) => {
                 let until = cx.now.boot + within;
-                self.begin_write(cx, NewWrite { batches, read: Vec::new(), wait, lock: None, until, then })
+                self.begin_write(cx, NewWrite { batches, read: Vec::new(), wait, scope, locks: None, until, then })
             }
             Err(error) => Err(Box::new((refuse_write(&error), then))),
         }
@@ -233,7 +259,7 @@ impl Data {
     ///
     /// A refusal when the batches cannot be written at all. Nothing is stored in this case.
     pub(crate) fn begin_write(&mut self, cx: &mut Context, new: NewWrite) -> Result<(), Box<(Refusal, OnConfirmed)>> {
-        let NewWrite { batches, read, wait, lock, until, then } = new;
+        let NewWrite { batches, read, wait, scope, locks, until, then } = new;
         if let Err(refusal) = check_own_store(cx) {
             return Err(Box::new((refusal, then)));
         }
@@ -244,7 +270,8 @@ impl Data {
             held: Latest::new(),
             ahead: VecDeque::new(),
             wait,
-            lock,
+            scope,
+            locks,
             began: cx.now.boot,
             until,
             is_aborted: false,
@@ -252,14 +279,14 @@ impl Data {
             then,
         };
         // Under a lock, the first turn is left to `continue_writes`, which checks that the lock is still held.
-        if lock.is_none()
+        if write.locks.is_none()
             && let Err(error) = self.take_turn(cx, &mut write)
         {
             return Err(Box::new((refuse_write(&error), write.then)));
         }
         let read = UNCHANGED_IS_AWAITED.prefers(read, Vec::new);
         write.await_also(&read);
-        self.ask_voters(cx, &read);
+        self.ask_voters(cx, &write.scope, &read);
         self.writes.last += 1;
         self.writes.waiting.insert(self.writes.last, Box::new(write));
         Ok(())
@@ -290,7 +317,7 @@ impl Data {
             write.rest.pop_front();
         }
         let unchanged = UNCHANGED_IS_AWAITED.prefers(unchanged, Vec::new);
-        self.ask_voters(cx, &unchanged);
+        self.ask_voters(cx, &write.scope, &unchanged);
         write.await_also(&[unchanged, awaits].concat());
         if !changes.is_empty() {
             self.save_and_send(cx, changes);
@@ -300,8 +327,11 @@ impl Data {
 
     /// Asks the voters which of these changes they hold. Others may have made the changes, and voters report unasked
     /// only to the author.
-    fn ask_voters(&self, cx: &mut Context, latest: &[ChangeId]) {
-        for voter in cx.roster.voters().clone() {
+    fn ask_voters(&self, cx: &mut Context, scope: &Scope, latest: &[ChangeId]) {
+        if latest.is_empty() {
+            return;
+        }
+        for voter in scope.members(&cx.roster) {
             for question in SyncMessage::ask(self.not_known_to_hold(cx, voter, latest)) {
                 cx.send(voter, Message::Sync(question));
             }
@@ -324,20 +354,16 @@ impl Data {
             write.ask_at = now + pause;
             awaited.extend(write.awaits());
         }
-        self.ask_voters(cx, &awaited);
+        self.ask_voters(cx, &self.writes.scope(), &awaited);
     }
 
     /// Continues the writes that are made in turns, by one turn each.
     pub(crate) fn continue_writes(&mut self, cx: &mut Context, leases: &Leases) {
         let is_due = |write: &PendingWrite| !write.rest.is_empty() && write.may_proceed(cx, leases);
         let due: Vec<_> = self.writes.waiting.iter().filter(|(_, write)| is_due(write)).map(|(key, _)| *key).collect();
-        // I5: quorum is checked at this moment. Without it, the rest is not written.
-        if due.is_empty() || !leases.is_quorate(cx, cx.now.boot) {
-            return;
-        }
         for key in due {
             let Some(mut write) = self.writes.waiting.remove(&key) else { continue };
-            while write.ahead.front().is_some_and(|id| self.is_held(cx, id, write.wait)) {
+            while write.ahead.front().is_some_and(|id| self.is_held(cx, id, &write)) {
                 write.ahead.pop_front();
             }
             if write.ahead.len() < TURNS_AHEAD
@@ -351,17 +377,19 @@ impl Data {
     }
 
     /// Returns whether as many members hold a change as the write requires.
-    fn is_held(&self, cx: &Context, id: &ChangeId, wait: Wait) -> bool {
+    fn is_held(&self, cx: &Context, id: &ChangeId, write: &PendingWrite) -> bool {
         let is_here = self.documents.is_durable(id);
         let has_it = |member: &MemberId| if *member == cx.me { is_here } else { self.acks.is_durable_on(*member, id) };
         let is_linked = |voter: &MemberId| *voter == cx.me || cx.links.contains_key(voter);
         let counts = |voter: &&MemberId| EVERY_VOTER_COUNTS.prefers(true, || is_linked(voter));
+        let holds = |member: MemberId| self.vouches(cx, member) && has_it(&member);
         let majority = || {
             let voters = cx.roster.voters().iter().filter(counts);
-            voters.clone().filter(|voter| self.vouches(cx, **voter) && has_it(voter)).count()
-                >= majority(voters.count())
+            let is_majority = voters.clone().filter(|voter| holds(**voter)).count() >= majority(voters.count());
+            (is_majority || !cx.needs_collective(&write.scope))
+                && SITE_CONFIRMS.requires(write.scope.has_sites(&cx.roster, holds))
         };
-        match wait {
+        match write.wait {
             Wait::Local => is_here,
             // Whoever reads here after the reply must find the value, so this member's own disk counts in any case.
             Wait::Majority => ACK_BY_MAJORITY.prefers(is_here && majority(), || is_here),
@@ -372,7 +400,7 @@ impl Data {
     /// Notes which awaited changes as many members hold as the writes require. Each change is looked at once it is the first
     /// that is missing, so a message costs little however much is awaited.
     fn note_held(&mut self, cx: &Context) {
-        let count = |write: &PendingWrite| write.awaits().take_while(|id| self.is_held(cx, id, write.wait)).count();
+        let count = |write: &PendingWrite| write.awaits().take_while(|id| self.is_held(cx, id, write)).count();
         let counts: Vec<_> = self.writes.waiting.values().map(|write| count(write)).collect();
         self.writes.waiting.values_mut().zip(counts).for_each(|(write, count)| write.note_held(count));
     }
@@ -382,12 +410,9 @@ impl Data {
         if !self.writes.are_waiting() {
             return Vec::new();
         }
-        // I5: without quorum, this member's roster may be outdated, and a majority of its voters may no longer be one.
-        let is_quorate = leases.is_quorate(cx, cx.now.boot);
         self.note_held(cx);
-        let is_confirmed = |write: &PendingWrite| {
-            is_quorate && write.rest.is_empty() && write.awaits.is_empty() && write.may_proceed(cx, leases)
-        };
+        let is_confirmed =
+            |write: &PendingWrite| write.rest.is_empty() && write.awaits.is_empty() && write.may_proceed(cx, leases);
         let is_over = |write: &PendingWrite| is_confirmed(write) || cx.now.boot >= write.until;
         let ended: Vec<_> =
             self.writes.waiting.iter().filter(|(_, write)| is_over(write)).map(|(key, _)| *key).collect();
@@ -398,7 +423,7 @@ impl Data {
         ended.iter().filter_map(|key| self.writes.waiting.remove(key)).map(conclude).collect()
     }
 
-    /// Asks anew who holds the changes that writes wait for, after the voters changed. A member may have confirmed a change
+    /// Asks anew who holds the changes that writes wait for, after the voters or the sites changed. A member may have confirmed a change
     /// before it got others that the voters had, and vote now.
     pub(crate) fn confirm_anew(&mut self, cx: &mut Context) {
         self.writes.waiting.values_mut().for_each(|write| write.await_all());
@@ -406,7 +431,7 @@ impl Data {
         let shards: BTreeSet<_> = awaited.iter().map(|id| id.shard).collect();
         self.acks.forget(&shards);
         self.barrier.forget_all();
-        self.ask_voters(cx, &awaited);
+        self.ask_voters(cx, &self.writes.scope(), &awaited);
     }
 }
 
@@ -426,6 +451,10 @@ fn indeterminate(cx: &Context, write: &PendingWrite) -> Refusal {
             write.puts - missing,
             write.puts
         ),
+        None if !write.scope.sites.is_empty() => {
+            let sites: Vec<_> = write.scope.sites.iter().map(|site| site.as_str()).collect();
+            format!("stored here but not confirmed by a majority, or by site {} (indeterminate)", sites.join(", "))
+        }
         None => "stored here but not confirmed by a majority (indeterminate)".to_owned(),
     };
     let hint = if missing > 0 {

@@ -2,6 +2,7 @@
 //! its quorum) and granting leases to other members.
 
 pub(crate) mod quorum;
+pub(crate) mod site;
 pub(crate) mod write_lock;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,6 +23,7 @@ use collective_types::safeguards::{CLOCKS_IN_STEP, LOOK_AGAIN};
 use collective_types::time::Instant;
 
 use crate::context::{About, Context};
+use crate::leases::site::SiteLeases;
 use crate::leases::write_lock::WriteLock;
 use crate::peers::Peers;
 
@@ -33,8 +35,9 @@ pub(crate) struct Leases {
     /// This member's grants as a voter.
     pub(crate) voter: Voter,
     /// The write locks, in the order of [`Lock`](collective_api::Lock).
-    locks: [WriteLock; 2],
+    locks: [WriteLock; 3],
     pub(crate) standing: Standing,
+    pub(crate) site: SiteLeases,
     /// Until when quorum may be missing because a new roster was just adopted: all grants are still for the previous
     /// one.
     pub(crate) changing_over: Option<Instant>,
@@ -83,8 +86,13 @@ impl Leases {
         Self {
             holder,
             voter,
-            locks: ["nodes", "settings"].map(WriteLock::new),
+            locks: [
+                WriteLock::of_collective("nodes"),
+                WriteLock::of_collective("settings"),
+                WriteLock::of_site(roster, me),
+            ],
             standing: Standing::Isolated,
+            site: SiteLeases::default(),
             changing_over: None,
             tenure: Tenure::default(),
             isolated_since: Some(now),
@@ -112,10 +120,12 @@ impl Leases {
         request: &LeaseRequest,
         recorded: &dyn Fn(&Roster, &NodeName) -> Recorded,
     ) -> bool {
-        if !cx.is_voter() && from != cx.me {
-            // This member is no longer a voter. The sender learns that from the newer roster.
+        if !cx.roster.grants_to(cx.me, from) && from != cx.me {
+            // This member is no longer a voter, or does not know its site yet. The newer roster tells.
             if request.version < cx.roster.version {
                 cx.send_roster(from);
+            } else if request.site_seated.is_some() {
+                cx.ask_roster(from);
             }
             return true;
         }
@@ -139,6 +149,13 @@ impl Leases {
                     } else {
                         self.seated.remove(&from);
                     }
+                    cx.changed.members.insert(from);
+                    needs_update = true;
+                }
+                let seated = &mut self.site.seated;
+                let is_news =
+                    if request.site_seated == Some(true) { seated.insert(from) } else { seated.remove(&from) };
+                if is_news {
                     cx.changed.members.insert(from);
                     needs_update = true;
                 }
@@ -174,6 +191,7 @@ impl Leases {
     pub(crate) fn on_release(&mut self, cx: &mut Context, from: MemberId, release: &LeaseRelease) {
         self.voter.on_release(from, release, cx.now.boot);
         self.seated.remove(&from);
+        self.site.seated.remove(&from);
         cx.changed.all = true;
     }
 
@@ -182,8 +200,11 @@ impl Leases {
         if cx.stopping.is_some() {
             return;
         }
-        for (to, request) in self.holder.tick(&cx.roster, cx.stamp, may_manage, cx.now.boot) {
-            cx.send(to, Message::LeaseRequest(LeaseRequest { clock: Some(cx.clock.read(cx.now.boot)), ..request }));
+        let seated = may_manage && self.standing == Standing::Seated;
+        let site_seated = cx.site().map(|_| may_manage && self.site.standing == Standing::Seated);
+        for (to, request) in self.holder.tick(&cx.roster, cx.stamp, seated, cx.now.boot) {
+            let clock = Some(cx.clock.read(cx.now.boot));
+            cx.send(to, Message::LeaseRequest(LeaseRequest { clock, site_seated, ..request }));
         }
     }
 

@@ -1,4 +1,4 @@
-//! The collective-wide write locks, which let commands that read before they write run one at a time (R17).
+//! The write locks of the collective and of this member's site, which let commands that read before they write run one at a time (R17).
 //!
 //! A lock is a claim on a reserved node name. So the lease protocol makes it exclusive, and it expires when its holder
 //! fails or is cut off (R4 to R7).
@@ -10,15 +10,16 @@
 //! Members announce when their oldest command arrived, and the oldest of all goes first. That makes the lock fair, and
 //! rarely lets two members claim it at once. Safety does not depend on the announcements.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use collective_api::Lock;
 use collective_db::{LOCK_PREFIX, LogicalTime};
-use collective_protocols::lease::{ClaimEvent, Holder, LockQueue, RefusalReason, Voter};
+use collective_protocols::lease::{ClaimEvent, Holder, LockQueue, RefusalReason, Voter, site_lock};
 use collective_protocols::message::Message;
 use collective_types::identity::MemberId;
-use collective_types::name::NodeName;
+use collective_types::name::{NodeName, SiteName};
+use collective_types::roster::Roster;
 use collective_types::time::Instant;
 
 use crate::context::Context;
@@ -36,6 +37,15 @@ pub(crate) struct Demand {
     pub(crate) since: LogicalTime,
     /// Whether that one has begun.
     pub(crate) has_begun: bool,
+}
+
+/// The locks under which a command runs.
+#[derive(Clone, Debug)]
+pub(crate) struct HeldLocks {
+    pub(crate) lock: Lock,
+    /// The sites whose locks it shares, and since when it relies on that.
+    pub(crate) sites: BTreeSet<SiteName>,
+    pub(crate) since: Instant,
 }
 
 /// This member's view of one lock.
@@ -70,8 +80,19 @@ enum State {
 }
 
 impl WriteLock {
-    pub(super) fn new(name: &str) -> Self {
-        let node = NodeName::new(&format!("{LOCK_PREFIX}{name}")).expect("a valid name");
+    pub(super) fn of_collective(name: &str) -> Self {
+        Self::new(NodeName::new(&format!("{LOCK_PREFIX}{name}")).expect("a valid name"))
+    }
+
+    /// Returns the lock of a member's site. Without a site, no command uses it.
+    pub(super) fn of_site(roster: &Roster, me: MemberId) -> Self {
+        roster
+            .sites()
+            .of_member(me)
+            .map_or_else(|| Self::of_collective("unused"), |site| Self::new(site_lock(&site.name)))
+    }
+
+    fn new(node: NodeName) -> Self {
         Self { node, state: State::Free { claim_at: Instant::ZERO }, failures: 0, own: None, waiters: BTreeMap::new() }
     }
 
@@ -177,10 +198,23 @@ impl Leases {
         self.locks[lock as usize].update(cx, &mut self.holder, &self.voter, demand);
     }
 
-    /// Returns whether this member holds a lock at this moment (R5).
-    pub(crate) fn holds_lock(&self, cx: &Context, lock: Lock) -> bool {
-        let lock = self.lock(lock);
-        lock.is_granted() && self.holder.acts(&cx.roster, &lock.node, cx.now.boot)
+    /// Returns whether this member holds a command's locks at this moment (R5).
+    pub(crate) fn holds_locks(&self, cx: &Context, held: &HeldLocks) -> bool {
+        let lock = self.lock(held.lock);
+        lock.is_granted()
+            && self.holder.acts(&cx.roster, &lock.node, cx.now.boot)
+            && self.shares_locks(cx, &held.sites, held.since)
+    }
+
+    /// Gives up a lock, because its quorum is lost.
+    pub(crate) fn release_lock(&mut self, cx: &Context, lock: Lock) {
+        self.holder.release(&self.locks[lock as usize].node, cx.now.boot);
+    }
+
+    /// Gives up the lock of the former site, because this member's site has changed.
+    pub(crate) fn replace_site_lock(&mut self, cx: &Context) {
+        self.release_lock(cx, Lock::Site);
+        self.locks[Lock::Site as usize] = WriteLock::of_site(&cx.roster, cx.me);
     }
 
     /// Returns whether the next command may begin. Its logical time must be before that of any command of the next
@@ -230,6 +264,6 @@ impl Leases {
 
     /// Returns when a lock is next claimed, released or announced.
     pub(crate) fn locks_due(&self, cx: &Context) -> Option<Instant> {
-        self.locks.iter().filter_map(|lock| lock.next_due(cx)).min()
+        self.locks.iter().filter_map(|lock| lock.next_due(cx)).chain(self.shared_locks_due()).min()
     }
 }

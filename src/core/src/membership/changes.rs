@@ -4,7 +4,9 @@
 use std::time::Duration;
 
 use collective_api::{Done, ErrorCode, EventKind, Refusal, Response, Standing};
-use collective_protocols::epoch::{Adoption, EpochMessage, NotYet, ProposeError, ProposerOut, adopts, may_propose};
+use collective_protocols::epoch::{
+    Adoption, EpochMessage, NotYet, ProposeError, ProposerOut, Tenure, adopts, may_propose,
+};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_types::count::count;
@@ -19,6 +21,7 @@ use crate::data::Data;
 use crate::event::{JoinId, RequestId};
 use crate::leases::Leases;
 use crate::membership::joining::JoinOutcome;
+use crate::membership::sites::log_site_changes;
 use crate::membership::{Membership, timing};
 use crate::peers::Peers;
 
@@ -76,6 +79,11 @@ impl Membership {
     /// Returns whether this member was asked to leave.
     pub(crate) fn is_leaving(&self, cx: &Context) -> bool {
         self.pending_changes.iter().any(|pending| pending.removes(cx.me))
+    }
+
+    /// Returns whether a decided roster is being stored.
+    pub(crate) fn is_adopting(&self, cx: &Context) -> bool {
+        self.adopting.is_some_and(|version| version > cx.roster.version)
     }
 
     /// Returns whether a change is pending. Housekeeping waits for it.
@@ -194,7 +202,7 @@ impl Membership {
             }
             if pending.proposed
                 || pending.from > cx.now.boot
-                || self.adopting.is_some_and(|version| version > cx.roster.version)
+                || self.is_adopting(cx)
                 || self.must_wait(cx, leases, &pending.change).is_some()
             {
                 return;
@@ -213,7 +221,7 @@ impl Membership {
                 continue;
             }
             let change = pending.change.clone();
-            if !data.is_handed_over(cx, leases, &change) {
+            if !data.is_handed_over(cx, tenure_for(leases, &change), &change) {
                 return;
             }
             match self.proposer.propose(&cx.roster, change, cx.now.wall, cx.now.boot) {
@@ -307,8 +315,13 @@ impl Membership {
 
     /// R2: returns what a change must still wait for; none if it may be proposed or can never be made.
     fn must_wait(&self, cx: &Context, leases: &Leases, change: &Change) -> Option<NotYet> {
-        let quorate = leases.is_quorate(cx, cx.now.boot);
-        match may_propose(cx.me, &cx.roster, change, quorate, leases.tenure, cx.now.boot) {
+        let quorate = match change {
+            Change::CompleteSite { name } => {
+                cx.site().is_some_and(|site| site.name == *name) && leases.has_site_quorum(cx, cx.now.boot)
+            }
+            _ => leases.is_quorate(cx, cx.now.boot),
+        };
+        match may_propose(cx.me, &cx.roster, change, quorate, tenure_for(leases, change), cx.now.boot) {
             // The proposal itself refuses changes that cannot be made at all.
             Ok(()) | Err(NotYet::Roster(_)) => None,
             Err(wait) => Some(wait),
@@ -449,6 +462,7 @@ impl Membership {
                 cx.log(EventKind::MemberDeleted, About::member(member.name.clone()), message);
             }
         }
+        log_site_changes(cx, before);
         if after.timing != before.timing {
             let message = format!("the timing profile changed from {} to {}", before.timing, after.timing);
             cx.log(EventKind::EpochDecided, About::nothing(), message);
@@ -459,15 +473,30 @@ impl Membership {
     }
 }
 
+/// Returns how long this member has had the quorums that a change needs.
+fn tenure_for(leases: &Leases, change: &Change) -> Tenure {
+    if matches!(change, Change::CompleteSite { .. }) { leases.site.tenure } else { leases.tenure }
+}
+
 pub(crate) fn refuse_change(change: &Change, error: &RosterError) -> Refusal {
     let code = match error {
-        RosterError::NoSuchMember => ErrorCode::NotFound,
+        RosterError::NoSuchMember | RosterError::NoSuchSite => ErrorCode::NotFound,
+        RosterError::SiteExists(_) | RosterError::NodeInSite(..) | RosterError::MemberInSite(..) => ErrorCode::Exists,
+        RosterError::SitesFull => ErrorCode::BadData,
         RosterError::InviteUsed => ErrorCode::InviteSpent,
         RosterError::KeyInUse(_) | RosterError::NameInUse(_) | RosterError::NoChange => ErrorCode::Exists,
         _ => ErrorCode::Failure,
     };
     let hint = match (change, error) {
         (_, RosterError::LastVoter) => "make another member a voter first: collective role NAME voter",
+        (_, RosterError::SitesFull) => "select fewer nodes",
+        (
+            _,
+            RosterError::NoSuchSite
+            | RosterError::SiteExists(_)
+            | RosterError::NodeInSite(..)
+            | RosterError::MemberInSite(..),
+        ) => "list the sites: collective site list",
         (Change::Add { .. }, _) => "list the invitations: collective invites",
         _ => "list the members: collective members",
     };

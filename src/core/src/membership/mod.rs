@@ -6,6 +6,7 @@ pub(crate) mod changes;
 pub(crate) mod invitations;
 pub(crate) mod joining;
 mod rotation;
+pub(crate) mod sites;
 pub(crate) mod timing;
 pub(crate) mod voters;
 
@@ -107,7 +108,7 @@ impl Membership {
     }
 
     /// Does the housekeeping: the leader gives and takes votes and completes a change of the timing, and each member
-    /// finishes its own key rotation.
+    /// finishes its own key rotation and the joint phase of its site.
     pub(crate) fn housekeep(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, data: &mut Data) {
         if leases.standing != Standing::Seated || self.is_changing() || cx.stopping.is_some() {
             return;
@@ -118,6 +119,10 @@ impl Membership {
             return;
         }
         self.write_intent(cx, data);
+        if let Some(change) = sites::completion(cx, leases) {
+            self.want_change(cx, change, Origin::Housekeeping);
+            return self.update_changes(cx, peers, leases, data);
+        }
         if self.rotate_identity(cx, peers) || self.leader != cx.name {
             return;
         }

@@ -1,6 +1,7 @@
 //! Tracks which members are available to manage nodes, and runs the manager election (`election.rs`) with that input.
 
 use crate::ownership::shared_bmc::shared_bmc;
+use std::borrow::Cow;
 use std::time::Duration;
 
 use collective_api::Standing;
@@ -12,10 +13,10 @@ use collective_protocols::liveness::Liveness;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
-use collective_types::safeguards::{ABILITY_EXPIRES, HOLDER_KEEPS_NODE};
+use collective_types::safeguards::{ABILITY_EXPIRES, HOLDER_KEEPS_NODE, ONLY_SITE_MANAGES};
 use collective_types::time::Instant;
 
-use crate::context::{Context, REFUSES_FOR};
+use crate::context::{Context, REFUSES_FOR, Scope};
 use crate::data::Data;
 use crate::data::manager_records::{lease_id, record_of};
 use crate::election::{self, Candidate, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy};
@@ -94,10 +95,17 @@ impl Ownership {
         let now = cx.now.boot;
         let far = now + Duration::from_secs(3_600);
         if id == cx.me {
-            return (leases.standing == Standing::Seated).then_some(far);
+            return leases.has_any_seat().then_some(far);
         }
         if matches!(peers.state_of(id), Some(Liveness::Left)) {
             return None;
+        }
+        if cx.site().is_some_and(|site| site.members.contains(&id)) && leases.voter.quiet_until() <= now {
+            // In case of doubt it counts as unavailable: the claims of this member then only fail.
+            let is_seated = leases.site.seated.contains(&id)
+                && (leases.seated.contains_key(&id) || leases.standing != Standing::Seated);
+            let (_, expiry) = leases.voter.session(id, now)?;
+            return is_seated.then_some(expiry);
         }
         // A voter in its quiet start (R6) has an empty lease table.
         let has_table = cx.is_voter() && leases.voter.quiet_until() <= now;
@@ -116,13 +124,17 @@ impl Ownership {
 
     /// Returns the candidates as the election sees them now.
     pub(crate) fn electorate(&self, cx: &Context, data: &Data) -> Candidates {
+        let is_draining = |id: MemberId| is_draining(&data.documents, id);
+        // A partitioned site cannot undo a drain, which must not leave its nodes without a manager.
+        let ignores_drain =
+            cx.is_autonomous && cx.site().is_some_and(|site| site.members.iter().all(|id| is_draining(*id)));
         cx.roster
             .members()
             .map(|member| {
                 let candidate = Candidate {
                     id: member.id,
                     role: member.role,
-                    draining: is_draining(&data.documents, member.id),
+                    draining: is_draining(member.id) && !ignores_drain,
                     available: self.available.contains(&member.id),
                 };
                 (member.name.clone(), candidate)
@@ -166,12 +178,11 @@ impl Ownership {
     }
 }
 
-/// Returns whether a majority of the voters can store what is written.
+/// Returns whether a quorum can store what is written.
 pub(crate) fn can_store(cx: &Context, peers: &Peers) -> bool {
     let is_live = |id: MemberId| id == cx.me || matches!(peers.state_of(id), Some(Liveness::Alive));
-    let voters = cx.roster.voters();
-    let storing = voters.iter().filter(|id| is_live(**id) && peers.refuses_since(cx, **id).is_none()).count();
-    storing > voters.len() / 2
+    let scope = if cx.is_autonomous { cx.local_scope() } else { Scope::default() };
+    cx.suffice(&scope, |id| is_live(id) && peers.refuses_since(cx, id).is_none())
 }
 
 /// Returns whether a member is draining: it hands over its nodes.
@@ -199,14 +210,31 @@ fn verdict(
     let recorded = || id_of(&record.as_ref()?.value);
     // If the node is being handed over, its next manager counts as the holder.
     let handed_to = record.as_ref().and_then(|record| id_of(record.to.as_ref()?));
+    let (mut pinned, mut candidates) = (value(MANAGER), value(CANDIDATES).map(Cow::Borrowed));
+    let site = roster.sites().of_id(lease_id(values, node));
+    if let Some(site) = ONLY_SITE_MANAGES.prefers(site, || None) {
+        // R20: only the members of its site manage a node. If its attributes name none of them, all of them may.
+        let is_parked = candidates.is_none() && pinned.is_none() && lineage.get(CANDIDATES).is_some();
+        let is_in_site = |name: &MemberName| id_of(name).is_some_and(|id| site.members.contains(&id));
+        pinned = pinned.filter(|name| MemberName::new(name).is_ok_and(|name| is_in_site(&name)));
+        let is_only_pinned = pinned.is_some() && candidates.is_none();
+        let mut members = candidates.map(|text| expressions.members(&text, electorate, is_in_site)).unwrap_or_default();
+        if members.is_empty() && !is_only_pinned && !is_parked {
+            members = site.members.iter().filter_map(|id| Some(roster.member(*id)?.name.clone())).collect();
+            members.sort();
+        }
+        let names: Vec<_> = members.iter().map(MemberName::as_str).collect();
+        candidates = (!names.is_empty()).then(|| Cow::Owned(names.join(",")));
+    }
+    let is_allowed = |id: &MemberId| site.is_none_or(|site| ONLY_SITE_MANAGES.requires(site.members.contains(id)));
     let input = ElectionInput {
         cluster: roster.cluster,
         node,
-        pinned: value(MANAGER),
-        candidates: value(CANDIDATES),
+        pinned,
+        candidates: candidates.as_deref(),
         policy: value("collective.managerpolicy").map(Policy::from_attribute).unwrap_or_default(),
         fail_back: value("collective.failback").map(FailBack::from_attribute).unwrap_or_default(),
-        holder: HOLDER_KEEPS_NODE.prefers(handed_to.or_else(held_by).or_else(recorded), || None),
+        holder: HOLDER_KEEPS_NODE.prefers(handed_to.or_else(held_by).or_else(recorded).filter(is_allowed), || None),
         despite: record.as_ref().and_then(|record| record.despite.as_ref()).map(MemberName::as_str),
     };
     match shared_bmc(values, &lineage, node) {

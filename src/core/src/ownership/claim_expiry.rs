@@ -60,7 +60,7 @@ impl Ownership {
         token: FencingToken,
     ) -> Option<Instant> {
         let is_one_of_two = cx.roster.voters().len() == 2 && cx.is_voter();
-        if !is_one_of_two {
+        if !is_one_of_two || cx.roster.sites().of_id(self.claims.id(node)).is_some() {
             return None;
         }
         let (holder, term, expiry) = leases.voter.holder(self.claims.id(node), cx.now.boot)?;
@@ -80,10 +80,8 @@ impl Ownership {
         }
         self.look_for_lapsed_at = now + cx.roster.timing.renewal();
         let grants = leases.holder.under(&cx.roster);
-        if !grants.quorum(now).is_held() {
-            return;
-        }
-        let quorum_until = grants.quorum_until().unwrap_or(now);
+        let quorum_until = grants.quorum_until().max(grants.site_quorum_until()).filter(|until| *until > now);
+        let Some(quorum_until) = quorum_until else { return };
         if grants.all_at_once_until(now).is_some() {
             self.lapsed.clear();
             self.keep_hooks(cx, quorum_until);

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{EventKind, Wait};
+use collective_api::{EventKind, Standing, Wait};
 use collective_db::{Entity, Put};
 use collective_nodes::attributes;
 use collective_nodes::schema::MANAGER;
@@ -144,8 +144,12 @@ pub(super) fn claims_at_once(cx: &Context) -> usize {
 ///
 /// If not, this member may be the one that is cut off. Only its own voter would confirm a claim, and later refuse the
 /// holder's lower term for good.
-fn has_quorum_since(cx: &Context, leases: &Leases, lapsed: Instant) -> bool {
-    leases.holder.quorum_until(&cx.roster).is_some_and(|until| until >= lapsed + cx.roster.timing.usable())
+fn has_quorum_since(cx: &Context, leases: &Leases, id: &NodeName, lapsed: Instant) -> bool {
+    leases
+        .holder
+        .under(&cx.roster)
+        .quorum_until_for(id)
+        .is_some_and(|until| until >= lapsed + cx.roster.timing.usable())
 }
 
 impl Ownership {
@@ -233,7 +237,7 @@ impl Ownership {
             self.claims.insert(node.clone(), ClaimState::Waiting { since, at });
             return;
         }
-        if leases.voter.lapsed_at(&id, now).is_some_and(|lapsed| !has_quorum_since(cx, leases, lapsed)) {
+        if leases.voter.lapsed_at(&id, now).is_some_and(|lapsed| !has_quorum_since(cx, leases, &id, lapsed)) {
             leases.holder.hurry(now);
             self.claims.insert(node.clone(), ClaimState::Waiting { since, at: now + cx.roster.timing.lease() / 24 });
             return;
@@ -261,7 +265,7 @@ impl Ownership {
         if is_gone {
             return None;
         }
-        let is_unheard = cx.is_voter() && leases.voter.session(holder, now).is_none();
+        let is_unheard = cx.roster.grants_to(cx.me, holder) && leases.voter.session(holder, now).is_none();
         if leases.voter.lacks_claims_of(holder, now) {
             return Some(now + cx.roster.timing.lease() / 24);
         }
@@ -470,6 +474,15 @@ impl Ownership {
         let (member, token) = (cx.name.clone(), Some(token.to_string()));
         let about = About { member, node: Some(node.clone()), token, ..About::nothing() };
         cx.log(EventKind::ManagerChanged, about, format!("stopped managing {node}"));
+    }
+
+    /// R20: gives up the nodes for which this member has no standing, while it keeps others.
+    pub(crate) fn give_up_unseated(&mut self, cx: &mut Context, leases: &mut Leases) {
+        let is_lost = |node: &&NodeName| leases.standing_for(cx, self.claims.id(node)) != Standing::Seated;
+        for node in self.claims.by_node.keys().filter(is_lost).cloned().collect::<Vec<_>>() {
+            self.give_up(cx, leases, &node);
+        }
+        cx.changed.all = true;
     }
 
     /// Drops all claims at once, because quorum is lost or the daemon stops.

@@ -19,6 +19,7 @@ mod virtual_ips;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use collective_api::Standing;
 use collective_nodes::attributes::Source;
 use collective_types::identity::MemberId;
 use collective_types::manager_record::FencingToken;
@@ -284,7 +285,9 @@ impl Ownership {
         let verdict = exists.then(|| self.outcome(cx, leases, data, node, electorate, expressions));
         self.elections += 1 + verdict.as_ref().map_or(0, |verdict| verdict.ranked.len() as u64);
         let desired = verdict.as_ref().and_then(|verdict| verdict.desired.as_ref());
-        let here = desired.filter(|desired| Some(*desired) == cx.name.as_ref());
+        let id = lease_id(data.documents.values(), node);
+        let is_seated = leases.standing_for(cx, id) == Standing::Seated;
+        let here = desired.filter(|desired| is_seated && Some(*desired) == cx.name.as_ref());
         match (here, self.claims.get(node)) {
             (Some(me), None) => {
                 // R10: the k-th ranked member waits k x T/8.
@@ -292,8 +295,7 @@ impl Ownership {
                 let position = BACK_OFF.prefers(position, || 0);
                 let wait = cx.roster.timing.lease() / 8 * u32::try_from(position).unwrap_or(u32::MAX);
                 let since = cx.now.boot;
-                let id = lease_id(data.documents.values(), node).clone();
-                self.claims.begin(node.clone(), id, ClaimState::Waiting { since, at: since + wait });
+                self.claims.begin(node.clone(), id.clone(), ClaimState::Waiting { since, at: since + wait });
             }
             (Some(_), Some(ClaimState::Acting { token }))
                 if !self.busy.contains(node) && is_overtaken(data, node, token) =>

@@ -10,6 +10,7 @@ pub(crate) mod history;
 mod node_states;
 mod overview;
 mod renames;
+mod sites;
 mod snapshot;
 mod streaming;
 pub(crate) mod undo;
@@ -84,6 +85,7 @@ impl CoreView<'_> {
     /// the check at this moment fails (R5).
     pub fn moment_for(&self, request: &Request, now: Now) -> Option<ReadSnapshot> {
         let may_answer = request.needs() == Needs::Nothing
+            || (request.works_at_site() && self.serves_site(now.boot))
             || (self.is_quorate(now.boot)
                 && self.leases.standing == Standing::Seated
                 && self.cx.stopping.is_none()
@@ -101,7 +103,7 @@ impl CoreView<'_> {
     fn moment(&self, request: &Request, now: Now) -> ReadSnapshot {
         let managers = match request {
             // Others may have taken over all nodes.
-            _ if self.leases.standing == Standing::Isolated => Default::default(),
+            _ if self.leases.standing == Standing::Isolated && !self.cx.is_autonomous => Default::default(),
             Request::Managers { nodes, .. } => {
                 // Most requests are about one node.
                 let one = nodes.as_deref().and_then(|name| NodeName::new(name).ok());
@@ -137,12 +139,17 @@ impl CoreView<'_> {
             keyring: matches!(request, Request::Reveal { .. }).then(|| self.data.keyring(self.cx.me)),
             values: self.data.documents.values().clone(),
             standing: self.leases.standing,
+            sites: self.site_access(None),
             stale_for: self.stale_for(now),
             election: self.ownership.election_snapshot(self.cx, self.data),
             managers,
             votes_then: match request {
                 Request::WhatIf { lose } => self.quorum_report(lose).then,
                 _ => None,
+            },
+            live: match request {
+                Request::WhatIf { .. } => self.cx.roster.ids().filter(|id| self.is_live(*id)).collect(),
+                _ => BTreeSet::new(),
             },
         }
     }

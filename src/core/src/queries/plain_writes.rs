@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Done, ErrorCode, Lock, Person, Refusal, Request, Target};
+use collective_api::{Done, ErrorCode, Lock, Person, Refusal, Request, Standing, Target};
 use collective_db::{Entity, LogicalTime};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{self, Assignment, NODES, Source};
@@ -70,7 +70,10 @@ impl CoreView<'_> {
         };
         let values = self.data.documents.values();
         let is_migration_due = !values.is_migrated() && self.cx.roster.len() > 1 && self.releases().are_current();
-        if is_migration_due || person.is_some_and(|person| !edits_unconditionally(values, person)) {
+        if is_migration_due
+            || self.leases.standing != Standing::Seated
+            || person.is_some_and(|person| !edits_unconditionally(values, person))
+        {
             return None;
         }
         let nodes = self.named_nodes(nodes).filter(|nodes| nodes.len() <= NODES_MAX)?;
@@ -83,7 +86,11 @@ impl CoreView<'_> {
         let attributes = parsed.map(|parsed| plain_attribute(&parsed.ok()?)).collect::<Option<Vec<_>>>()?;
         let (resolver, names) = (Resolver::new(values), attributes.iter().map(String::as_str).collect::<BTreeSet<_>>());
         let may_be_removed = |node: &NodeName| values.is_removal_announced(&Entity::Node(node.clone()));
-        if nodes.iter().any(|node| may_be_removed(node) || needs_full_review(&resolver, node, &names)) {
+        let is_in_site = |node: &NodeName| self.cx.roster.sites().of_id(values.node_id(node)).is_some();
+        if nodes
+            .iter()
+            .any(|node| is_in_site(node) || may_be_removed(node) || needs_full_review(&resolver, node, &names))
+        {
             return None;
         }
         let nodes = nodes.iter().map(|node| (node.clone(), values.node_id(node).clone())).collect();

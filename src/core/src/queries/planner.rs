@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Done, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy};
+use collective_api::{Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy};
 use collective_db::{Actor, Entity, LogicalTime, PRESENT, Put, RENAMED_FROM, Requester, Values, WriteOptions};
 use collective_inventory::Replace;
 use collective_nodes::attributes::{GROUPS, sets_secret};
@@ -10,7 +10,7 @@ use collective_nodes::schema;
 use collective_nodes::secrets::MemberKey;
 use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
-use collective_types::name::{MemberName, NodeName};
+use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
 
@@ -25,6 +25,7 @@ use crate::queries::lookups::history::command_label;
 use crate::queries::lookups::members_of;
 use crate::queries::lookups::undo::as_typed;
 use crate::queries::plain_writes::PlainWrite;
+use crate::queries::plans::site_access::SiteAccess;
 use crate::queries::plans::{PlannedWrite, describe};
 use crate::queries::releases::Releases;
 use crate::queries::rights::needs::check_rights;
@@ -43,6 +44,7 @@ pub(crate) struct Planner {
     pub(super) name: MemberName,
     /// The candidates for elections, and random bytes. Plain writes need neither.
     pub(super) extras: Option<(ElectionSnapshot, [u8; 40])>,
+    pub(super) sites: SiteAccess,
     key: MemberKey,
     id: RequestId,
     actor: Actor,
@@ -56,10 +58,17 @@ pub(crate) struct Planner {
 
 impl CoreView<'_> {
     /// Returns the planner for a request whose write gets this logical time.
-    pub(crate) fn planner(&self, id: RequestId, time: LogicalTime, entropy: [u8; 40]) -> Planner {
+    pub(crate) fn planner(
+        &self,
+        id: RequestId,
+        time: LogicalTime,
+        entropy: [u8; 40],
+        locks: Option<(Lock, &BTreeSet<SiteName>)>,
+    ) -> Planner {
         let election = self.ownership.election_snapshot(self.cx, self.data);
         Planner {
             extras: Some((election, entropy)),
+            sites: self.site_access(locks),
             ..self.planner_from(self.data.documents.values().clone(), id, time)
         }
     }
@@ -79,6 +88,7 @@ impl CoreView<'_> {
             down: cx.roster.ids().filter(|id| !self.is_live(*id)).collect(),
             me: cx.me,
             extras: None,
+            sites: SiteAccess::default(),
             name: cx.name_of(cx.me),
             key: data.member_key().clone(),
             id,
@@ -101,7 +111,13 @@ impl Planner {
         let request = match subject {
             Subject::Request(request) => request,
             Subject::MemberRename { from, to } => {
-                return Ok(Plan::Write(self.prepare(self.plan_member_name(&from, &to))?));
+                let plan = self.plan_member_name(&from, &to);
+                let sites =
+                    if self.roster.sites().is_empty() { BTreeSet::new() } else { self.sites_to_lock_for(&plan)? };
+                if !sites.is_empty() {
+                    return Ok(Plan::LockSites(sites, Subject::MemberRename { from, to }));
+                }
+                return Ok(Plan::Write(self.prepare(plan)?));
             }
         };
         if let Some(person) = self.person() {
@@ -116,7 +132,35 @@ impl Planner {
         if holds_nodes_lock && let Some((puts, time)) = self.migration_before(&request) {
             return self.write_first(puts, time, request);
         }
+        if let Request::AddSite { site, members, nodes, dry_run } = &request {
+            let (site, done) = self.plan_site(site, members, nodes, *dry_run)?;
+            if *dry_run {
+                return Ok(Plan::Reply(Response::Done(done)));
+            }
+            return Ok(Plan::Execute(request, Resolved::Site(Box::new(site), Box::new(done))));
+        }
+        if self.roster.sites().is_empty() {
+            return self.plan_write(request, holds_nodes_lock, None);
+        }
+        let sites = self.sites_to_lock(self.named_by(&request).into_iter())?;
+        if !sites.is_empty() {
+            return Ok(Plan::LockSites(sites, Subject::Request(request)));
+        }
+        self.plan_write(request.clone(), holds_nodes_lock, Some(request))
+    }
+
+    /// Plans a request that writes values. `copy` is the same request, if there are sites for which it may be planned again.
+    fn plan_write(&self, request: Request, holds_nodes_lock: bool, copy: Option<Request>) -> Result<Plan, Refusal> {
         if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
+            if let Some(site) = &self.sites.alone_at {
+                let message =
+                    format!("site {site} is partitioned from the collective, so it cannot set the first secret");
+                return Err(Refusal::new(
+                    ErrorCode::NoQuorum,
+                    message,
+                    "repeat the command once the site has reconnected",
+                ));
+            }
             return Ok(Plan::CreateKey(Subject::Request(request)));
         }
         let is_import = matches!(request, Request::ImportParsed { .. });
@@ -130,6 +174,14 @@ impl Planner {
             check_capacity(&self.values, plan.stored_as.as_ref().unwrap_or(&plan.puts))?;
         }
         self.review(&mut plan)?;
+        let is_revocation = matches!(copy, Some(Request::Revoke { .. } | Request::RevokeToken { .. }));
+        if let Some(request) = copy {
+            let sites = self.sites_to_lock_for(&plan)?;
+            if !sites.is_empty() {
+                return Ok(Plan::LockSites(sites, Subject::Request(request)));
+            }
+            self.note_sites(&mut plan);
+        }
         if plan.dry_run {
             let PlannedWrite { puts, message, notes, .. } = plan;
             let changes: Vec<_> = puts.iter().filter_map(describe).collect();
@@ -151,7 +203,11 @@ impl Planner {
         if !self.expects_late_writes {
             plan.unchanged.clear();
         }
-        self.prepare(plan).map(Plan::Write)
+        let mut write = self.prepare(plan)?;
+        if is_revocation {
+            self.await_sites(&mut write);
+        }
+        Ok(Plan::Write(write))
     }
 
     /// Returns the step that writes puts, and then plans a request again.
@@ -197,7 +253,7 @@ impl Planner {
         // A single member keeps format 1 for as long as it can, so that it can still be joined by release 0.3.
         let is_needed = self.has_format_2
             || self.roster.len() > 1
-            || matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. });
+            || matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::AddSite { .. });
         if is_needed && self.releases.are_current() {
             return Some((self.values.migration_step(), self.time));
         }
@@ -232,7 +288,7 @@ impl Planner {
         };
         let batches = self.values.cut(puts, options).map_err(|error| refuse_write(&error))?;
         let response = Done { message, notes, change, changed, ..Done::default() };
-        Ok(PreparedWrite { batches, wait, response, output, audited })
+        Ok(PreparedWrite { batches, wait, response, output, audited, awaited_sites: BTreeSet::new(), shortfall: None })
     }
 
     /// Returns the nodes and groups that puts change.

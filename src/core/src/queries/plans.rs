@@ -14,6 +14,8 @@ mod overridden;
 pub(crate) mod rename;
 mod reservations;
 mod restore;
+pub(crate) mod site_access;
+mod sites;
 pub(crate) mod targets;
 
 use std::collections::BTreeSet;
@@ -268,6 +270,14 @@ impl Planner {
     fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
         let target = member_named(&self.roster, to)?;
         let owners = self.select_nodes(nodes)?.owners();
+        for entity in owners.iter().map(place) {
+            if let Entity::Node(node) = entity
+                && let Some(site) = self.site_of(&node).filter(|site| !site.members.contains(&target))
+            {
+                let message = format!("{node} belongs to site {}, but {to} does not", site.name);
+                return Err(Refusal::new(ErrorCode::BadData, message, "list the sites: collective site list"));
+            }
+        }
         let assignment =
             Assignment::Set { attribute: AttributeName::new(MANAGER).expect("a valid name"), value: to.to_string() };
         let will = if ask.dry_run { "would" } else { "to" };

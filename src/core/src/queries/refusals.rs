@@ -9,6 +9,7 @@ use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, MemberName};
 use collective_types::quorum::majority;
 use collective_types::roster::Roster;
+use collective_types::time::Instant;
 
 use crate::view::CoreView;
 
@@ -16,7 +17,15 @@ impl CoreView<'_> {
     /// Implements the table "Without quorum": a request that needs a seated member is refused before anything is
     /// stored.
     pub(crate) fn check_allowed(&self, request: &Request) -> Result<(), Refusal> {
+        if request.works_at_site() && self.serves_site(self.cx.now.boot) {
+            return Ok(());
+        }
         self.check_needs(request.needs(), matches!(request, Request::SecretKeys))
+    }
+
+    /// R20: returns whether this member serves requests for the nodes of its site without the collective.
+    pub(crate) fn serves_site(&self, now: Instant) -> bool {
+        self.is_autonomous(now) && self.cx.stopping.is_none() && !self.cx.stores_nothing()
     }
 
     /// Like [`Self::check_allowed`], for a request that is being planned.
@@ -31,6 +40,12 @@ impl CoreView<'_> {
             let is_read = needs == Needs::Quorum && !is_for_keys;
             return Err(if self.cx.removed.is_some() {
                 refusal
+            } else if let Some(site) = self.cx.site()
+                && self.is_autonomous(self.cx.now.boot)
+            {
+                let hint =
+                    format!("site {} cannot do this alone; repeat the command once it has reconnected", site.name);
+                Refusal { hint, ..refusal }
             } else if self.leases.is_starting(self.cx, self.peers) {
                 Refusal { hint: "wait for quorum: collective wait --quorum".into(), ..refusal }
             } else if is_read {
@@ -63,7 +78,7 @@ impl CoreView<'_> {
         let voters = self.cx.roster.voters();
         let full = voters.iter().filter(|id| **id != self.cx.me && self.peers.refuses_since(self.cx, **id).is_some());
         let full: Vec<_> = full.map(|id| self.cx.name_of(*id).to_string()).collect();
-        if voters.len() - full.len() >= majority(voters.len()) {
+        if voters.len() - full.len() >= majority(voters.len()) || self.cx.is_autonomous {
             return Ok(());
         }
         let message = format!("cannot write because these voters have a full disk: {}", full.join(", "));

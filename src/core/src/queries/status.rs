@@ -6,13 +6,14 @@ mod even_votes;
 mod health;
 mod imbalance;
 mod networks;
+mod sites;
 mod tolerance;
 
 use std::collections::BTreeSet;
 
 use collective_api::{
     DataSummary, Done, EventKind, Events, MemberStatus, Members, QuorumReport, Refusal, Response, Sees, Show, Silent,
-    Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
+    SitePhase, SiteState, SiteStatus, Standing, Status, View, ViewRow, ViewSummary, VoterReport, Votes,
 };
 use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
@@ -77,8 +78,18 @@ impl CoreView<'_> {
         let members: Vec<_> = self.cx.roster.members().map(|member| self.member_status(member)).collect();
         let nodes = self.data.documents.nodes().count();
         let managed = self.managed(&members);
-        let (unmanaged, of_nodes) = self.unmanaged(managed);
-        let mut health = self.health(&members, of_nodes);
+        let sites = self.site_statuses();
+        // An unreachable site may still manage its nodes.
+        let is_unknown = |site: &&SiteStatus| {
+            site.state == SiteState::Unreachable && site.phase == SitePhase::Active && site.waiting.is_none()
+        };
+        let unknown_managers = match self.leases.standing {
+            Standing::Seated => sites.iter().filter(is_unknown).map(|site| site.defined).sum(),
+            Standing::Isolated | Standing::Rejoining => nodes,
+        };
+        let unknown_managers = unknown_managers.min(nodes - managed);
+        let (unmanaged, of_nodes) = self.unmanaged(managed + unknown_managers, &sites);
+        let mut health = self.health(&members, of_nodes.into_iter().chain(self.health_of_sites(&sites)).collect());
         health.extend(self.not_joined());
         health.extend(self.nodes_without_standby());
         Status {
@@ -107,10 +118,11 @@ impl CoreView<'_> {
                 history_mb: self.machine.history_mb,
             },
             managed,
-            unknown_managers: if self.leases.standing == Standing::Seated { 0 } else { nodes - managed },
+            unknown_managers,
             unmanaged,
             health: self.with_missing_address(health),
             members,
+            sites,
             machines: Default::default(),
         }
     }

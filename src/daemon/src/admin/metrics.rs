@@ -8,7 +8,7 @@ mod counts;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
-use collective_api::{STATE_UNKNOWN, Standing, Status};
+use collective_api::{STATE_UNKNOWN, SiteState, SiteStatus, Standing, Status};
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -110,6 +110,17 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     let reserved = status.machines.reserved.iter().map(|found| found.nodes).sum::<usize>();
     families.one("reservations", "Number of node reservations made by users", reserved as f64);
     families.one("data_converged", "Whether all live members have the same data", truth(status.data.converged));
+    if !status.sites.is_empty() {
+        let label = |site: &SiteStatus| vec![("site", site.name.to_string())];
+        let connected = status.sites.iter().map(|site| (label(site), truth(site.state == SiteState::Connected)));
+        families.each(
+            "site_connected",
+            "Whether a site is connected to the collective, as this member sees it",
+            connected,
+        );
+        let waiting = status.sites.iter().filter_map(|site| Some((label(site), site.waiting? as f64)));
+        families.each("site_changes_waiting", "Number of changes that only this member's site has", waiting);
+    }
     // Several members may have the same trouble.
     let findings: BTreeSet<_> = status.health.iter().map(|finding| (&finding.code, &finding.severity)).collect();
     let findings = findings

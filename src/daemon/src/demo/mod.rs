@@ -1,9 +1,10 @@
 //! `collective demo`: three real members on loopback form a collective, import an inventory, lose a member, fail over,
-//! recover and resync. Every step is timed and checked.
+//! recover and resync, and then one of them works through a partition as a site. Every step is timed and checked.
 //!
 //! Each member is a complete daemon with its own key, disk and sockets, and they communicate by QUIC over UDP. They
 //! share one process, so that a `Switch` can disconnect one of them without root privileges.
 
+mod branch;
 mod racks;
 
 use std::net::SocketAddr;
@@ -281,6 +282,13 @@ impl DemoCluster {
         self.step("mgt3 catches up", catch_up(victim, "n1", "custom.note", "written-while-mgt3-was-away")).await?;
         self.step("every member has the same data", converge(&self.sites)).await?;
         self.step("no node has moved back", stay_moved(one, &moved)).await?;
+        self.step("mgt3 becomes the site north", branch::add(one)).await?;
+        victim.switch.cut(true);
+        self.step("north is partitioned, and writes", branch::write_alone(victim)).await?;
+        self.step("mgt1 cannot change north's nodes", branch::refuse_outside(one)).await?;
+        victim.switch.cut(false);
+        self.step("north reconnects and merges", branch::merge(one)).await?;
+        self.step("north hands its nodes back", branch::end(one)).await?;
         if with_racks {
             self.step("mgt1 adds sample racks", racks::add(&self.sites, self.dir.path())).await?;
         }

@@ -18,7 +18,9 @@ impl Driver {
         let request = &asked.request;
         let needs_rights = limited(&asked)
             .is_some_and(|person| !request.is_read_only() && !self.core.parts().is_plain_write(person, request));
-        let is_isolated = self.core.parts().standing() == Standing::Isolated;
+        // A partitioned site passes the barrier with its own quorum.
+        let works_at_site = request.works_at_site() && self.core.parts().is_autonomous(self.machine.now().boot);
+        let is_isolated = self.core.parts().standing() == Standing::Isolated && !works_at_site;
         // Administrators can read the local copy from the disk anyway. Others keep their last known rights for looking.
         let may_be_stale = match (needs_rights, request.needs()) {
             (false, needs) => needs == Needs::Nothing || is_isolated,

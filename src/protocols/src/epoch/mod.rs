@@ -31,7 +31,7 @@ use std::cmp::Ordering;
 use collective_types::identity::{MemberId, RosterHash};
 use collective_types::quorum::majority;
 use collective_types::roster::{Change, Roster, RosterError, Version};
-use collective_types::safeguards::{EPOCH_BY_MAJORITY, FORMER_LEASES_EXPIRE, VOTES_MOVE_SLOWLY};
+use collective_types::safeguards::{EPOCH_BY_MAJORITY, FORMER_LEASES_EXPIRE, SITE_MOVES_SLOWLY, VOTES_MOVE_SLOWLY};
 use collective_types::time::{Instant, WallTime};
 use minicbor::{Decode, Encode};
 
@@ -228,6 +228,11 @@ impl Tenure {
         }
     }
 
+    /// Notes that the phase of this member's site has changed. R20.
+    pub fn on_site_change(&mut self) {
+        self.since = None;
+    }
+
     /// Returns when this member first had quorum under the present voters.
     pub fn since(self) -> Option<Instant> {
         self.since
@@ -255,6 +260,9 @@ impl Tenure {
 /// R16: T is the longest lease that may be in use. By the same argument, all leases of a former timing have expired
 /// T(1+2rho) after the first quorum under the present one. It is dropped T/2 later, when their services have stopped.
 ///
+/// R20: the joint phase of a site ends after twice that wait, and quorum means both quorums. The second wait is for
+/// writes that began before the joint phase, which a member confirms for at most T/2 after it has learnt of it.
+///
 /// # Errors
 /// [`NotYet`] contains the reason and when to try again.
 pub fn may_propose(
@@ -273,6 +281,10 @@ pub fn may_propose(
     if *change == Change::DropFormerTiming {
         let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet() + longest.stop_time();
         return if FORMER_LEASES_EXPIRE.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) };
+    }
+    if let Change::CompleteSite { .. } = change {
+        let until = tenure.since.ok_or(NotYet::NoQuorum)? + longest.quiet() * 2;
+        return if SITE_MOVES_SLOWLY.forbids(now < until) { Err(NotYet::Wait { until }) } else { Ok(()) };
     }
     if next.same_voters(current) || current.voters().iter().eq([&me]) {
         return Ok(());

@@ -6,15 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use collective_types::identity::{MemberId, RosterHash, SessionId};
+use collective_types::identity::{MemberId, SessionId};
 use collective_types::name::NodeName;
-use collective_types::quorum::{Quorum, majority};
+use collective_types::quorum::Quorum;
 use collective_types::roster::{Roster, Version};
-use collective_types::safeguards::{
-    CLOCK_MARGIN, CONFIRMED_CLAIMS, COUNT_FROM_ASKING, QUORUM_BY_MAJORITY, SILENT_VOTERS_COUNT,
-};
+use collective_types::safeguards::{CLOCK_MARGIN, CONFIRMED_CLAIMS, COUNT_FROM_ASKING, QUORUM_BY_MAJORITY};
 use collective_types::time::Instant;
 
+use super::grants::{Counted, Grants, Usable};
 use super::ledger::Ledger;
 use super::peer::Peer;
 use super::{LeaseAck, LeaseRequest, OldDisk, RefusalReason, Stamp, Stamps, Verdict};
@@ -67,9 +66,9 @@ pub enum ClaimEvent {
 /// The requesting side of the leases: one session of one member.
 #[derive(Clone, Debug)]
 pub struct Holder {
-    me: MemberId,
+    pub(super) me: MemberId,
     session: SessionId,
-    ledger: Ledger,
+    pub(super) ledger: Ledger,
     /// The `seq` of the last request at the time when releases were last dropped from the ledger.
     dropped_at_seq: u64,
     /// Claims that no majority has confirmed yet, by their number.
@@ -107,45 +106,6 @@ impl Cache {
 
     fn forget_grants(&mut self) {
         self.counted = OnceLock::new();
-    }
-}
-
-/// The grants that count under one roster, longest first.
-#[derive(Clone, Debug)]
-struct Counted {
-    under: RosterHash,
-    grants: Vec<Usable>,
-}
-
-/// The parts of a voter's grant that every event needs. They change only when the grant does.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Usable {
-    /// The end of its usable time.
-    end: Instant,
-    voter: MemberId,
-    /// The version of the claim set that it covers.
-    applied: Option<u64>,
-    /// Whether it refuses some of those claims.
-    refuses: bool,
-}
-
-impl Counted {
-    /// Replaces a voter's previous grant with a new one. Returns whether there was a previous one.
-    fn renew(&mut self, renewed: Usable) -> bool {
-        let known = self.grants.iter_mut().find(|grant| grant.voter == renewed.voter);
-        let is_known = known.map(|grant| *grant = renewed).is_some();
-        self.grants.sort_by(|a, b| b.cmp(a));
-        is_known
-    }
-}
-
-impl Usable {
-    /// Returns a voter's last grant, which ends the time `usable` after the request was sent; none when it was given
-    /// under another roster (R5).
-    fn of(voter: MemberId, peer: &Peer, roster: &Roster, usable: Duration) -> Option<Self> {
-        let grant = peer.grant.filter(|grant| grant.version == roster.version && grant.mark == roster.mark())?;
-        // R5: counted from when the request was sent, not from when the answer arrived.
-        Some(Self { end: grant.sent_at + usable, voter, applied: grant.applied, refuses: !peer.refused.is_empty() })
     }
 }
 
@@ -270,12 +230,14 @@ impl Holder {
         self.voting(roster).flat_map(|(_, peer)| [Some(peer.round_at), peer.due_at()]).flatten().min()
     }
 
-    /// Returns the peers that are voters. Usually all of them are, so the two sorted lists are walked in parallel.
+    /// Returns the peers that are voters or in this member's site. Usually all of them are voters, so the two sorted
+    /// lists are walked in parallel.
     fn voting(&self, roster: &Roster) -> impl Iterator<Item = (MemberId, &Peer)> {
+        let site = roster.sites().of_member(self.me);
         let mut voters = roster.voters().iter().peekable();
         let mut is_voter = move |id: &MemberId| {
             while voters.next_if(|voter| *voter < id).is_some() {}
-            voters.next_if_eq(&id).is_some()
+            voters.next_if_eq(&id).is_some() || site.is_some_and(|site| site.members.contains(id))
         };
         self.peers.iter().filter(move |(id, _)| is_voter(id)).map(|(id, peer)| (*id, peer))
     }
@@ -306,11 +268,11 @@ impl Holder {
             self.renew_all_at = now + roster.timing.renewal();
             return Vec::new();
         }
-        let voters = roster.voters();
-        if !self.peers.keys().eq(voters) {
-            self.peers.retain(|id, _| voters.contains(id));
-            for id in voters {
-                self.peers.entry(*id).or_default();
+        let grantors = roster.grantors(self.me);
+        if !self.peers.keys().eq(&grantors) {
+            self.peers.retain(|id, _| grantors.contains(id));
+            for id in grantors {
+                self.peers.entry(id).or_default();
             }
             self.cache.forget_grants();
         }
@@ -341,7 +303,8 @@ impl Holder {
             self.seq += 1;
             let (claims, retried) = peer.next_claims(&self.ledger, self.dropped_at_seq, now);
             let (version, session, seq) = (roster.version, self.session, self.seq);
-            let mut request = LeaseRequest { version, mark, session, stamp, seq, seated, claims, clock: None };
+            let mut request =
+                LeaseRequest { version, mark, session, stamp, seq, seated, claims, clock: None, site_seated: None };
             let is_small = request.is_small();
             if is_small || peer.has_credit {
                 peer.note_sent(&request, retried, is_small, now);
@@ -404,11 +367,15 @@ impl Holder {
         if peer.due_at().is_some() {
             self.cache.forget_due_time();
         }
-        let renewed = Usable::of(from, peer, roster, usable);
+        let renewed = Usable::of(self.me, from, peer, roster, usable);
         let known = self.cache.counted.get_mut().filter(|counted| counted.under == roster.hash());
         if !known.zip(renewed).is_some_and(|(counted, renewed)| counted.renew(renewed)) {
             self.cache.forget_grants();
         }
+        let grants = self.under(roster);
+        events.retain(|(ClaimEvent::Refused { node, .. } | ClaimEvent::Confirmed { node, .. })| {
+            grants.has_say(from, node, roster)
+        });
         events.extend(self.newly_confirmed(roster, now));
         events
     }
@@ -419,7 +386,7 @@ impl Holder {
     }
 
     /// Returns the grants that count under a roster, for callers with several questions about the same roster.
-    pub fn under(&self, roster: &Roster) -> Grants<'_> {
+    pub fn under<'a>(&'a self, roster: &'a Roster) -> Grants<'a> {
         let counted = self.cache.counted.get_or_init(|| self.count(roster));
         let grants = if counted.under == roster.hash() {
             Cow::Borrowed(&counted.grants[..])
@@ -429,7 +396,7 @@ impl Holder {
         let voters = roster.voters().len();
         // Without the safeguard half of the voters is enough, which is a majority of two fewer.
         let voters = QUORUM_BY_MAJORITY.prefers(voters, || if voters > 2 { voters - 2 } else { voters });
-        Grants { holder: self, voters, grants }
+        Grants { holder: self, voters, sites: roster.sites(), site: roster.sites().of_member(self.me), grants }
     }
 
     fn count(&self, roster: &Roster) -> Counted {
@@ -441,7 +408,7 @@ impl Holder {
             let has_doubtful_vote = self.has_old_disk(roster) && roster.voters().len() > 1;
             let counts = |voter: MemberId| !(has_doubtful_vote && voter == self.me);
             let voting = self.voting(roster).filter(|(voter, _)| counts(*voter));
-            grants.extend(voting.filter_map(|(voter, peer)| Usable::of(voter, peer, roster, usable)));
+            grants.extend(voting.filter_map(|(voter, peer)| Usable::of(self.me, voter, peer, roster, usable)));
         }
         grants.sort_by(|a, b| b.cmp(a));
         Counted { under: roster.hash(), grants }
@@ -522,11 +489,12 @@ impl Holder {
 
     /// Returns whether a voter has just started, and its leases do not carry yet.
     pub fn is_starting(&self, roster: &Roster, voter: MemberId, now: Instant) -> bool {
-        let run = self.voting(roster).find(|(id, _)| *id == voter).map(|(_, peer)| peer.run);
-        run.is_some_and(|run| run.is_new(roster.longest_timing(), now)) && !self.carrying(roster, now).contains(&voter)
+        roster.voters().contains(&voter)
+            && self.peers.get(&voter).is_some_and(|peer| peer.run.is_new(roster.longest_timing(), now))
+            && !self.carrying(roster, now).contains(&voter)
     }
 
-    fn refuses(&self, voter: MemberId, node: &NodeName, number: u64) -> bool {
+    pub(super) fn refuses(&self, voter: MemberId, node: &NodeName, number: u64) -> bool {
         self.peers.get(&voter).is_none_or(|peer| peer.refuses(node, number))
     }
 
@@ -572,84 +540,6 @@ impl Holder {
 /// its answer. At the same pace their requests would always cross.
 fn pace(me: MemberId, voter: MemberId, renewal: Duration) -> Duration {
     if me <= voter { renewal - renewal / EARLY } else { renewal }
-}
-
-/// The grants that count under one roster, longest first.
-///
-/// Grants given under other rosters are left out, even if they are newer. The contents do not depend on the time.
-#[derive(Clone, Debug)]
-pub struct Grants<'a> {
-    holder: &'a Holder,
-    voters: usize,
-    /// See [`Counted`].
-    grants: Cow<'a, [Usable]>,
-}
-
-impl Grants<'_> {
-    /// Returns how many voters' grants have not expired.
-    pub fn quorum(&self, now: Instant) -> Quorum {
-        let granted = self.grants.iter().filter(|grant| grant.end > now).count();
-        Quorum { granted, voters: SILENT_VOTERS_COUNT.prefers(self.voters, || granted.max(1)) }
-    }
-
-    /// Returns the voters whose grants have not expired.
-    pub fn granted(&self, now: Instant) -> BTreeSet<MemberId> {
-        self.grants.iter().filter(|grant| grant.end > now).map(|grant| grant.voter).collect()
-    }
-
-    /// Returns until when one voter's grant may be used; that time may have passed.
-    pub fn until(&self, voter: MemberId) -> Option<Instant> {
-        self.grants.iter().find(|grant| grant.voter == voter).map(|grant| grant.end)
-    }
-
-    /// Returns when the majority expires, which is the end of the shortest grant that it needs.
-    pub fn quorum_until(&self) -> Option<Instant> {
-        self.grants.get(majority(self.voters) - 1).map(|grant| grant.end)
-    }
-
-    /// Returns until when this member may act for a node; that time may have passed.
-    ///
-    /// Returns none when it does not claim the node or no majority confirmed the claim under this roster. R5.
-    pub fn acts_until(&self, node: &NodeName) -> Option<Instant> {
-        let (number, _) = self.holder.ledger.hold(node)?;
-        self.confirmed_until(node, number)
-    }
-
-    /// Returns until when this member may act for every node it claims, if each unexpired grant confirms all of them.
-    /// This is the usual case, and it avoids checking a hundred thousand nodes one by one.
-    pub fn all_at_once_until(&self, now: Instant) -> Option<Instant> {
-        let last = self.holder.ledger.last_number();
-        let mut valid = self.grants.iter().filter(|grant| grant.end > now);
-        let covers_all = |grant: &Usable| !grant.refuses && grant.applied.is_some_and(|applied| applied >= last);
-        valid.clone().all(covers_all).then(|| valid.nth(majority(self.voters) - 1)).flatten().map(|grant| grant.end)
-    }
-
-    /// Returns until when it may act for each claimed node, in order. Faster than one call per node.
-    pub fn all_until(&self) -> impl Iterator<Item = (&NodeName, Option<Instant>)> {
-        self.holder.ledger.numbers().map(|(node, number)| (node, self.confirmed_until(node, number)))
-    }
-
-    fn confirmed_until(&self, node: &NodeName, number: u64) -> Option<Instant> {
-        let refuses = |grant: &Usable| grant.refuses && self.holder.refuses(grant.voter, node, number);
-        let covers = |grant: &Usable| grant.applied.is_some_and(|applied| applied >= number);
-        let mut confirming =
-            self.grants.iter().filter(|grant| CONFIRMED_CLAIMS.requires(covers(grant) && !refuses(grant)));
-        confirming.nth(majority(self.voters) - 1).map(|grant| grant.end)
-    }
-
-    /// Returns the number of the last claim that a majority has applied. No claim above it can be confirmed, so an
-    /// answer needs no search through a hundred thousand of them.
-    fn reach(&self, now: Instant) -> u64 {
-        let mut applied: Vec<u64> =
-            self.grants.iter().filter(|grant| grant.end > now).filter_map(|grant| grant.applied).collect();
-        applied.sort_unstable_by(|a, b| b.cmp(a));
-        applied.get(majority(self.voters) - 1).copied().unwrap_or(0)
-    }
-
-    /// Returns whether this member may act for a node now. R5.
-    pub fn acts(&self, node: &NodeName, now: Instant) -> bool {
-        self.acts_until(node).is_some_and(|end| end > now)
-    }
 }
 
 #[cfg(test)]

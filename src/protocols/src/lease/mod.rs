@@ -7,6 +7,8 @@
 //! implements safety rules R4 to R7, R9 and R10. The design follows PaxosLease (Trencseni, Gazso, Reinhardt 2012):
 //! leases need no disk and are separate from the data.
 //!
+//! The members of a site are also voters for each other, and their quorum confirms the claims on its nodes (R20).
+//!
 //! # Synchronizing the claim set
 //!
 //! A holder numbers its claims and releases: each one is a new *version* of its claim set. A request contains the whole
@@ -23,14 +25,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_db::LogicalTime;
+use collective_db::{LOCK_PREFIX, LogicalTime};
 use collective_types::identity::{MemberId, RosterMark, SessionId};
-use collective_types::name::NodeName;
+use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Roster, Version};
 use collective_types::safeguards::RISING_COUNTERS;
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::{Decode, Encode};
 
+mod grants;
 mod holder;
 mod ledger;
 mod peer;
@@ -40,7 +43,8 @@ mod voter_uptime;
 #[cfg(test)]
 mod fixture;
 
-pub use holder::{Claim, ClaimEvent, Grants, Holder};
+pub use grants::Grants;
+pub use holder::{Claim, ClaimEvent, Holder};
 pub use voter::{Recorded, Voter};
 
 /// Maximum number of claims and releases in one request.
@@ -174,6 +178,9 @@ pub struct LeaseRequest {
     /// The sender's logical clock (R18); none from releases before 0.4.
     #[n(7)]
     pub clock: Option<LogicalTime>,
+    /// Whether the sender is seated in its site (R20); none if it is in no site.
+    #[n(8)]
+    pub site_seated: Option<bool>,
 }
 
 impl LeaseRequest {
@@ -340,6 +347,36 @@ pub struct LockQueue {
     pub since: Option<LogicalTime>,
 }
 
+/// A request for the shared lock of a site, or its grant (R20). For one lease, the grantor then confirms no claim on the
+/// site's own write lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct SharedLock {
+    /// Whether this is the answer.
+    #[n(0)]
+    pub is_grant: bool,
+    /// The roster of both members.
+    #[n(1)]
+    pub mark: RosterMark,
+    /// The requester's session.
+    #[n(2)]
+    pub session: SessionId,
+    /// When the request was sent, in nanoseconds on the requester's boot clock.
+    #[n(3)]
+    pub sent_at: u64,
+    /// The sender's logical clock (R18).
+    #[n(4)]
+    pub clock: LogicalTime,
+}
+
+/// How the names of the sites' write locks continue after [`LOCK_PREFIX`].
+const SITE_LOCK: &str = "site.";
+
+/// Returns the reserved node name that stands for the write lock of a site.
+pub fn site_lock(site: &SiteName) -> NodeName {
+    NodeName::new(&format!("{LOCK_PREFIX}{SITE_LOCK}{site}")).expect("a valid name")
+}
+
 /// The highest counters seen from each member. R9.
 #[derive(Clone, Debug, Default)]
 struct Stamps {
@@ -430,6 +467,7 @@ mod tests {
             seated: true,
             claims,
             clock: None,
+            site_seated: None,
         }
     }
 

@@ -40,6 +40,8 @@ pub struct Voter {
     old_disk: OldDisk,
     /// R7: no new claim is confirmed before this time.
     settled_at: Instant,
+    /// R20: a write lock on which no new claim is confirmed before a time, because others share it.
+    shared: Option<(NodeName, Instant)>,
     sessions: BTreeMap<MemberId, Session>,
     /// No live session expires before this time; none when there is no live session. Renewals do not update it.
     soonest: Option<Instant>,
@@ -105,6 +107,7 @@ impl Voter {
             is_refilling: false,
             old_disk: OldDisk::default(),
             settled_at: Instant::ZERO,
+            shared: None,
             sessions: BTreeMap::new(),
             soonest: None,
             slots: BTreeMap::new(),
@@ -187,6 +190,16 @@ impl Voter {
         }
     }
 
+    /// Promises to confirm no claim on a site's write lock for one lease. Returns false if the lock may be held. R20.
+    pub fn share(&mut self, roster: &Roster, lock: NodeName, now: Instant) -> bool {
+        if now < self.quiet_until || self.abstains(roster) || self.holder(&lock, now).is_some() {
+            return false;
+        }
+        let before = self.shared.take().map_or(now, |(_, until)| until);
+        self.shared = Some((lock, before.max(now + roster.timing.lease())));
+        true
+    }
+
     /// Notes that this voter's own member got its vote, and which nodes that member holds under the roster `before`.
     ///
     /// R7 delays new claims because a former majority may have confirmed claims that this voter never received. These
@@ -194,7 +207,9 @@ impl Voter {
     pub fn on_vote(&mut self, me: MemberId, holder: &Holder, before: &Roster, now: Instant) {
         let mut held = holder.held(before, now);
         held.retain(|(node, term, _)| {
-            self.slots.get(node).is_none_or(|slot| slot.term <= *term && self.expiry_of(slot, now).is_none())
+            // A member of a site has granted to itself before.
+            let is_free = |slot: &Slot| slot.session == holder.session() || self.expiry_of(slot, now).is_none();
+            self.slots.get(node).is_none_or(|slot| slot.term <= *term && is_free(slot))
         });
         let Some(until) = held.iter().map(|(_, _, until)| *until).min() else { return };
         self.forget_claims(me);
@@ -455,6 +470,12 @@ impl Voter {
         if !is_renewal && now < self.settled_at {
             // R7: new claims wait; renewals do not.
             return Err(RefusalReason::Settling { for_ms: millis(self.settled_at.since(now)) });
+        }
+        if let Some((lock, until)) = &self.shared
+            && lock == node
+            && now < *until
+        {
+            return Err(RefusalReason::Settling { for_ms: millis(until.since(now)) });
         }
         if !is_renewal && session.rival.is_some() {
             return Err(RefusalReason::Duplicate);

@@ -3,9 +3,12 @@
 
 use minicbor::{Decode, Encode};
 
-use super::{CONSUMED_KEPT, Consumed, Derived, MEMBERS_MAX, Member, REMOVED_MAX, Removed, Role, Roster, Timing};
+use super::{
+    CONSUMED_KEPT, Consumed, Derived, MEMBERS_MAX, Member, REMOVED_MAX, Removed, Role, Roster, SITE_BYTES_MAX, Site,
+    SitePhase, Timing,
+};
 use crate::identity::{Fingerprint, InviteId, MemberId};
-use crate::name::MemberName;
+use crate::name::{MemberName, NodeName, SiteName};
 use crate::time::WallTime;
 
 /// One change of the roster. Each epoch makes exactly one.
@@ -110,10 +113,45 @@ pub enum Change {
     /// Drops the former timing once its leases have expired. R16.
     #[n(9)]
     DropFormerTiming,
+    /// Begins the joint phase in which a new site takes its nodes over. R20.
+    #[n(10)]
+    AddSite {
+        /// The site.
+        #[n(0)]
+        site: Site,
+    },
+    /// Begins the joint phase in which a site hands its nodes back. A site that is still being added ends at once.
+    #[n(11)]
+    EndSite {
+        /// The site.
+        #[n(0)]
+        name: SiteName,
+    },
+    /// Lets a site that is handing its nodes back keep them.
+    #[n(12)]
+    ResumeSite {
+        /// The site.
+        #[n(0)]
+        name: SiteName,
+    },
+    /// Ends a joint phase, once the older grants have expired and the data has moved.
+    #[n(13)]
+    CompleteSite {
+        /// The site.
+        #[n(0)]
+        name: SiteName,
+    },
+    /// Ends a site without its quorum, and removes its members.
+    #[n(14)]
+    AbandonSite {
+        /// The site.
+        #[n(0)]
+        name: SiteName,
+    },
 }
 
 impl Change {
-    /// Returns the member that the change is about, or the all-zero ID if it is about the timing.
+    /// Returns the member that the change is about, or the all-zero ID if it is about the timing or a site.
     pub const fn subject(&self) -> MemberId {
         match self {
             Self::Add { member, .. } | Self::Replace { member, .. } => member.id,
@@ -123,13 +161,20 @@ impl Change {
             | Self::AddFingerprint { id, .. }
             | Self::KeepFingerprint { id, .. }
             | Self::Rename { id, .. } => *id,
-            Self::SetTiming { .. } | Self::DropFormerTiming => MemberId([0; 16]),
+            Self::SetTiming { .. }
+            | Self::DropFormerTiming
+            | Self::AddSite { .. }
+            | Self::EndSite { .. }
+            | Self::ResumeSite { .. }
+            | Self::CompleteSite { .. }
+            | Self::AbandonSite { .. } => MemberId([0; 16]),
         }
     }
 
     /// Returns whether `roster` is as the change wants it, because of this change or another one.
     pub fn is_made_in(&self, roster: &Roster) -> bool {
         let subject = roster.member(self.subject());
+        let phase = |name| roster.sites.get(name).map(|site| site.phase);
         match self {
             Self::Add { .. } | Self::Replace { .. } => subject.is_some(),
             Self::Rename { name, .. } => subject.is_some_and(|member| member.name == *name),
@@ -144,6 +189,11 @@ impl Change {
             }
             Self::SetTiming { timing } => roster.timing == *timing,
             Self::DropFormerTiming => roster.former_timing.is_none(),
+            Self::AddSite { site } => roster.sites.get(&site.name).is_some_and(|added| added.is_like(site)),
+            Self::EndSite { name } => matches!(phase(name), None | Some(SitePhase::Ending)),
+            Self::ResumeSite { name } => phase(name) == Some(SitePhase::Active),
+            Self::CompleteSite { name } => matches!(phase(name), None | Some(SitePhase::Active)),
+            Self::AbandonSite { name } => phase(name).is_none(),
         }
     }
 }
@@ -188,6 +238,24 @@ pub enum RosterError {
     /// The roster is full.
     #[error("the collective has reached the limit of {MEMBERS_MAX} members")]
     Full,
+    /// No site has the name.
+    #[error("site not found")]
+    NoSuchSite,
+    /// Another site has the name.
+    #[error("a site named {0} already exists")]
+    SiteExists(SiteName),
+    /// The member belongs to a site, which must end first.
+    #[error("{0} is a member of site {1}")]
+    MemberInSite(MemberName, SiteName),
+    /// The node belongs to another site.
+    #[error("{0} belongs to site {1}")]
+    NodeInSite(NodeName, SiteName),
+    /// Removing the members of the site would take several votes at once. R2.
+    #[error("more than one member of the site has a vote")]
+    SiteHasVoters,
+    /// The node names of the sites do not fit into a roster.
+    #[error("the node names of all sites together exceed the limit of {SITE_BYTES_MAX} bytes")]
+    SitesFull,
 }
 
 impl Roster {
@@ -244,6 +312,20 @@ impl Roster {
             Change::DropFormerTiming => {
                 next.former_timing.take().ok_or(RosterError::NoChange)?;
             }
+            Change::AddSite { site } => next.add_site(site)?,
+            Change::EndSite { name } => next.move_site(name, |phase| match phase {
+                SitePhase::Adding => None,
+                SitePhase::Active | SitePhase::Ending => Some(SitePhase::Ending),
+            })?,
+            Change::ResumeSite { name } => next.move_site(name, |phase| match phase {
+                SitePhase::Adding => Some(SitePhase::Adding),
+                SitePhase::Active | SitePhase::Ending => Some(SitePhase::Active),
+            })?,
+            Change::CompleteSite { name } => next.move_site(name, |phase| match phase {
+                SitePhase::Adding | SitePhase::Active => Some(SitePhase::Active),
+                SitePhase::Ending => None,
+            })?,
+            Change::AbandonSite { name } => next.abandon_site(name)?,
         }
         if next.voters().is_empty() {
             return Err(RosterError::LastVoter);
@@ -280,6 +362,7 @@ impl Roster {
             if is_voter && self.voters().len() == 1 {
                 return Err(RosterError::ReplacesVoter);
             }
+            self.check_outside_sites(stale)?;
             // R2: the lost member's vote goes in this epoch. The new learner gets its vote in a later one.
             self.forget(stale);
         }
@@ -307,6 +390,7 @@ impl Roster {
         if !self.members.contains_key(&id) {
             return Err(RosterError::NoSuchMember);
         }
+        self.check_outside_sites(id)?;
         self.forget(id);
         Ok(())
     }
@@ -314,6 +398,7 @@ impl Roster {
     /// Moves a member to the removed members.
     pub(super) fn forget(&mut self, id: MemberId) {
         self.derived = Derived::default();
+        self.leave_site(id);
         if let Some(member) = self.members.remove(&id) {
             let removed = Removed { name: member.name, epoch: self.version.epoch, fingerprints: member.fingerprints };
             self.removed.insert(id, removed);

@@ -25,3 +25,14 @@ pub fn add(member: Member, invite: u8) -> Change {
 pub fn name(n: u8) -> MemberName {
     MemberName::new(&format!("m{n}")).expect("valid")
 }
+
+/// Returns a site of the members with these numbers.
+pub fn site(name: &str, members: &[u8], nodes: &[&str]) -> Site {
+    Site {
+        name: name.parse().expect("a valid name"),
+        members: members.iter().map(|number| MemberId([*number; 16])).collect(),
+        phase: SitePhase::Adding,
+        nodes: nodes.iter().map(|node| node.parse().expect("a valid name")).collect(),
+        renamed: Default::default(),
+    }
+}

@@ -65,6 +65,10 @@ pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
         Request::Delete { member, force, .. } => (member.to_string(), flag(*force, "--force")),
         Request::SetRole { member, role } => (member.to_string(), vec![role.to_string()]),
         Request::SetTiming { profile, force } => (profile.clone(), flag(*force, "--force")),
+        Request::AddSite { site, members, nodes, .. } => {
+            (site.to_string(), vec![format!("--members {members}"), format!("--nodes {nodes}")])
+        }
+        Request::EndSite { site, is_gone, .. } => (site.to_string(), flag(*is_gone, "--is-gone")),
         Request::RenameMember { member, to } => (member.to_string(), vec![to.to_string()]),
         Request::SetAddresses { member, addresses } => (member.to_string(), addresses.clone()),
         Request::Drain { member, now, .. } => (member.to_string(), flag(*now, "--now")),

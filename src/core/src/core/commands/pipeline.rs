@@ -7,21 +7,24 @@
 //!   the same, if quiet                                     Writing ─> Checking ─> reply
 //! ```
 //! So each command sees all that was acknowledged before it arrived (R14), and those that read before they write run one
-//! at a time in the whole collective (R17).
+//! at a time in the whole collective (R17). If the plan concerns the nodes of a site, the command goes through `Sharing`
+//! that site's lock, and through the barrier and planning again. A partitioned site uses its own lock instead (R20).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{Done, ErrorCode, Lock, Needs, ReadBarrier, Refusal, Request, Response, ServedBy, Wait};
 use collective_db::{ChangeId, LogicalTime, ShardId, WriteOptions};
-use collective_types::safeguards::{PLAN_OUTSIDE_LOOP, WRITE_LOCK};
+use collective_types::name::SiteName;
+use collective_types::safeguards::{PLAN_OUTSIDE_LOOP, SITE_LOCK, WRITE_LOCK};
 use collective_types::time::Instant;
 
 use super::Deferred;
+use crate::context::{Context, Scope};
 use crate::core::Core;
 use crate::data::read_barrier::Round;
 use crate::data::writes::{NewWrite, OnConfirmed, check_own_store, refuse_write};
 use crate::event::{Effect, RequestId};
-use crate::leases::write_lock::Demand;
+use crate::leases::write_lock::{Demand, HeldLocks};
 use crate::planning::{Plan, PlanJob, PreparedWrite, Subject};
 use crate::queries::plain_writes::PlainWrite;
 use crate::view::CoreView;
@@ -34,19 +37,58 @@ pub(crate) struct Pipeline(BTreeMap<RequestId, Command>);
 struct Command {
     id: RequestId,
     needs: Needs,
+    works_at_site: bool,
     /// When it arrived, which is its place in the queue for the lock.
     arrived: LogicalTime,
     /// When the requester stops waiting.
     until: Instant,
     entropy: Box<[u8; 40]>,
     lock: Option<Lock>,
+    /// The sites whose nodes it changes, and since when it relies on their locks.
+    sites: BTreeSet<SiteName>,
+    shared_since: Instant,
     stage: Stage,
+}
+
+impl Command {
+    /// Returns the sites whose locks it shares now.
+    fn shared_sites(&self) -> impl Iterator<Item = &SiteName> {
+        let shares = self.lock != Some(Lock::Site) && !matches!(self.stage, Stage::Queued(_));
+        shares.then_some(&self.sites).into_iter().flatten()
+    }
+
+    /// Returns the locks that it has. The stage does not matter.
+    fn locks(&self) -> Option<HeldLocks> {
+        let lock = self.lock?;
+        let sites = if SITE_LOCK.forbids(lock != Lock::Site) { self.sites.clone() } else { BTreeSet::new() };
+        Some(HeldLocks { lock, sites, since: self.shared_since })
+    }
+
+    /// Returns the quorums that confirm its write.
+    fn write_scope(&self, cx: &Context) -> Scope {
+        if self.lock == Some(Lock::Site) {
+            cx.local_scope()
+        } else {
+            Scope { sites: self.sites.clone(), is_local: false }
+        }
+    }
+
+    /// Returns the quorums with which it passes the read barrier.
+    fn read_scope(&self, cx: &Context) -> Scope {
+        match self.lock {
+            None if cx.is_autonomous && !matches!(self.stage, Stage::Checking(..)) => cx.local_scope(),
+            Some(Lock::Nodes | Lock::Settings) => SITE_LOCK.prefers(self.write_scope(cx), Scope::default),
+            _ => self.write_scope(cx),
+        }
+    }
 }
 
 #[derive(Debug)]
 enum Stage {
     /// It waits for the lock.
     Queued(Subject),
+    /// It has the lock, and waits for those of its sites.
+    Sharing(Subject),
     /// It waits for the read barrier, which began at that logical time.
     Barrier(Subject, Round, LogicalTime),
     /// It is being planned from a snapshot with these changes.
@@ -61,6 +103,8 @@ enum Stage {
 #[derive(Debug)]
 enum Then {
     Reply(Response),
+    /// The write is not in effect everywhere.
+    Report(Refusal),
     /// The write only prepared the command.
     PlanAgain(Subject),
     Check(Check),
@@ -106,7 +150,8 @@ impl Core {
             Subject::Request(request) => (request.needs(), self.parts().plain_write(self.cx.limited(id), request)),
             Subject::MemberRename { .. } => (Needs::Seat, None),
         };
-        let lock = if plain.is_some() { None } else { lock_of(&subject) };
+        let works_at_site = matches!(&subject, Subject::Request(request) if request.works_at_site());
+        let lock = if plain.is_some() { None } else { lock_of(&self.cx, &subject) };
         let stage = match (&subject, plain) {
             (Subject::Request(request), Some(plain)) => self.try_write_at_once(id, request, plain, until),
             _ => Ok(None),
@@ -114,11 +159,15 @@ impl Core {
         let stage = match stage {
             Ok(Some(stage)) => stage,
             Ok(None) if lock.is_some() => Stage::Queued(subject),
-            Ok(None) if needs == Needs::Nothing => self.plan(id, subject, arrived, *entropy, false),
+            Ok(None) if needs == Needs::Nothing => self.plan(id, subject, arrived, *entropy, None),
             Ok(None) => Stage::Barrier(subject, self.data.barrier.begin(), arrived),
             Err(refusal) => return self.cx.reply(id, refusal),
         };
-        self.pipeline.0.insert(id, Command { id, needs, arrived, until, entropy, lock, stage });
+        let (sites, shared_since) = Default::default();
+        self.pipeline.0.insert(
+            id,
+            Command { id, needs, works_at_site, arrived, until, entropy, lock, sites, shared_since, stage },
+        );
     }
 
     /// Begins a plain write before the read barrier, if that is likely to bring no news.
@@ -137,10 +186,10 @@ impl Core {
         match self.plan_plain(id, request, &plain) {
             planned if is_local => {
                 let (prepared, read) = planned?;
-                self.write(id, prepared, read, None, until).map(|done| Some(replying(done)))
+                self.write(id, prepared, read, Default::default(), until).map(|done| Some(replying(done)))
             }
             Ok((prepared, read)) if prepared.audited.is_some() => {
-                let response = self.write(id, prepared, read, None, until)?;
+                let response = self.write(id, prepared, read, Default::default(), until)?;
                 let barrier = Some(self.data.barrier.begin_with_write());
                 Ok(Some(Stage::Writing(Then::Check(Check {
                     write: plain,
@@ -172,6 +221,12 @@ impl Core {
     /// Advances the locks and all commands as far as they can go now.
     pub(crate) fn update_pipeline(&mut self) {
         self.data.note_barrier_progress();
+        for command in self.pipeline.0.values_mut() {
+            // The site may have lost or regained the collective.
+            if let Stage::Queued(subject) = &command.stage {
+                command.lock = lock_of(&self.cx, subject);
+            }
+        }
         self.update_locks();
         if !self.pipeline.is_empty() {
             for id in self.pipeline.0.keys().copied().collect::<Vec<_>>() {
@@ -180,11 +235,22 @@ impl Core {
             // Commands have ended or need a lock now.
             self.update_locks();
         }
+        let sites = self.pipeline.0.values().flat_map(Command::shared_sites).cloned().collect();
+        self.leases.update_shared_locks(&mut self.cx, &sites);
+        self.data.barrier.sites = sites;
         self.data.update_barrier(&mut self.cx);
     }
 
+    /// Ends the commands that are being planned without a new site.
+    pub(crate) fn on_new_site(&mut self) {
+        let is_outdated = |command: &&Command| command.lock.is_some() && matches!(command.stage, Stage::Planning(_));
+        for id in self.pipeline.0.values().filter(is_outdated).map(|command| command.id).collect::<Vec<_>>() {
+            self.change_stage(id, |_, _, _| Err(try_again("a site was added at the same time")));
+        }
+    }
+
     fn update_locks(&mut self) {
-        for lock in [Lock::Nodes, Lock::Settings] {
+        for lock in [Lock::Nodes, Lock::Settings, Lock::Site] {
             let first = self.pipeline.first_for(lock);
             let demand = first.map(|it| Demand { since: it.arrived, has_begun: !matches!(it.stage, Stage::Queued(_)) });
             let had_it = self.leases.lock(lock).is_granted();
@@ -194,10 +260,12 @@ impl Core {
             }
             let first = self.pipeline.first_for(lock).filter(|first| matches!(first.stage, Stage::Queued(_)));
             if let Some(id) = first.map(|first| first.id).filter(|_| self.leases.may_use_lock(&self.cx, lock)) {
-                self.change_stage(id, |core, _, stage| match stage {
-                    Stage::Queued(subject) => Ok(Some(core.begin_barrier(subject))),
+                self.change_stage(id, |_, _, stage| match stage {
+                    Stage::Queued(subject) => Ok(Some(Stage::Sharing(subject))),
                     stage => Ok(Some(stage)),
                 });
+                self.advance(id);
+                // A barrier may be passed at once.
                 self.advance(id);
             }
         }
@@ -224,14 +292,26 @@ impl Core {
 
     fn advance(&mut self, id: RequestId) {
         let Some(command) = self.pipeline.0.get(&id) else { return };
-        let has_lost_lock = command.lock.is_some_and(|lock| !self.leases.lock(lock).is_granted());
+        let has_lock = command.lock.is_none_or(|lock| self.leases.lock(lock).is_granted());
+        let shares = |since| command.locks().is_none_or(|held| self.leases.shares_locks(&self.cx, &held.sites, since));
+        let has_lost_lock = !has_lock || !(matches!(command.stage, Stage::Sharing(_)) || shares(command.shared_since));
         let obstacle = match &command.stage {
-            Stage::Writing(_) => return,
+            Stage::Writing(_) => {
+                if let Some(lock) = command.lock
+                    && has_lost_lock
+                {
+                    self.data.writes.abort_locked(&self.cx, lock);
+                }
+                return;
+            }
             _ => self.parts().obstacle(command),
         };
         // The first grants under a new roster are on their way. Until then it is unknown whether there is quorum.
-        let is_passed = |round: &Round| self.leases.changing_over.is_none() && self.data.has_passed(&self.cx, *round);
+        let is_passed = |round: &Round| {
+            self.leases.changing_over.is_none() && self.data.has_passed(&self.cx, *round, &command.read_scope(&self.cx))
+        };
         let is_due = match &command.stage {
+            Stage::Sharing(_) => has_lost_lock || shares(self.cx.now.boot),
             Stage::Barrier(_, round, _) => has_lost_lock || is_passed(round),
             Stage::Checking(_, round) => is_passed(round),
             Stage::Planning(_) => has_lost_lock,
@@ -247,7 +327,14 @@ impl Core {
                 Err(Refusal::new(ErrorCode::Indeterminate, message, "read the value again"))
             }
             (_, Some(refusal)) => Err(refusal),
-            (Stage::Barrier(subject, ..), None) if has_lost_lock => Ok(Some(Stage::Queued(subject))),
+            (Stage::Sharing(subject) | Stage::Barrier(subject, ..), None) if has_lost_lock => {
+                command.lock = lock_of(&core.cx, &subject);
+                Ok(Some(Stage::Queued(subject)))
+            }
+            (Stage::Sharing(subject), None) => {
+                command.shared_since = core.cx.now.boot;
+                Ok(Some(core.begin_barrier(subject)))
+            }
             (Stage::Barrier(subject, _, began), None) => core.after_barrier(command, subject, began),
             (_, None) => Err(try_again("this member lost the write lock")),
         });
@@ -268,19 +355,25 @@ impl Core {
             Subject::Request(ref request) if command.lock.is_none() => {
                 if let Some(write) = self.parts().plain_write(self.cx.limited(id), request) {
                     let (prepared, read) = self.plan_plain(id, request, &write)?;
-                    let response = self.write(id, prepared, read, None, command.until)?;
+                    let response = self.write(id, prepared, read, Default::default(), command.until)?;
                     let check = Check { write, response, began: self.cx.now.boot, barrier: None };
                     return Ok(Some(Stage::Writing(Then::Check(check))));
                 }
                 // What the barrier has brought may have made it another kind of write.
-                command.lock = lock_of(&subject);
+                command.lock = lock_of(&self.cx, &subject);
                 if command.lock.is_some() {
                     return Ok(Some(Stage::Queued(subject)));
                 }
             }
             _ => {}
         }
-        Ok(Some(self.plan(id, subject, began.minus(self.cx.backdating()), *command.entropy, command.lock.is_some())))
+        Ok(Some(self.plan(
+            id,
+            subject,
+            began.minus(self.cx.backdating()),
+            *command.entropy,
+            command.lock.map(|lock| (lock, &command.sites)),
+        )))
     }
 
     /// Hands a command and a snapshot to the daemon.
@@ -290,9 +383,10 @@ impl Core {
         subject: Subject,
         time: LogicalTime,
         entropy: [u8; 40],
-        holds_lock: bool,
+        locks: Option<(Lock, &BTreeSet<SiteName>)>,
     ) -> Stage {
-        let planner = self.parts().planner(id, time, entropy);
+        let holds_lock = locks.is_some();
+        let planner = self.parts().planner(id, time, entropy, locks);
         let job = if PLAN_OUTSIDE_LOOP.prefers(true, || false) {
             PlanJob::new(holds_lock, move || planner.run(subject))
         } else {
@@ -312,6 +406,7 @@ impl Core {
                 return Err(refusal);
             }
             let Command { lock, until, .. } = *command;
+            let (scope, locks) = (command.write_scope(&core.cx), command.locks());
             let then = OnConfirmed::Continue(id);
             let (batches, next) = match plan {
                 Plan::Execute(request, resolved) => {
@@ -320,10 +415,14 @@ impl Core {
                 }
                 Plan::Write(mut prepared) => {
                     let output = prepared.output.take();
-                    let done = core.write(id, prepared, read, lock, until)?;
-                    return Ok(Some(Stage::Writing(Then::Reply(
-                        output.map_or(Response::Done(done), |output| *output),
-                    ))));
+                    let shortfall = prepared.shortfall.take();
+                    let done = core.write(id, prepared, read, (scope, locks), until)?;
+                    let reply = Then::Reply(output.map_or(Response::Done(done), |output| *output));
+                    return Ok(Some(Stage::Writing(shortfall.map_or(reply, Then::Report))));
+                }
+                Plan::LockSites(sites, subject) => {
+                    command.sites.extend(sites);
+                    return Ok(Some(Stage::Sharing(subject)));
                 }
                 // A refusal, too, must not rest on a change that may still be lost.
                 Plan::Reply(response) if lock.is_some() && check_own_store(&core.cx).is_ok() => {
@@ -349,7 +448,7 @@ impl Core {
             if !batches.is_empty() {
                 core.parts().check_others_store()?;
             }
-            let write = NewWrite { batches, read, wait: Wait::Majority, lock, until, then };
+            let write = NewWrite { batches, read, wait: Wait::Majority, scope, locks, until, then };
             core.data.begin_write(&mut core.cx, write).map_err(|failed| failed.0)?;
             Ok(Some(Stage::Writing(next)))
         });
@@ -361,16 +460,17 @@ impl Core {
         id: RequestId,
         prepared: PreparedWrite,
         read: Vec<ChangeId>,
-        lock: Option<Lock>,
+        (mut scope, locks): (Scope, Option<HeldLocks>),
         until: Instant,
     ) -> Result<Done, Refusal> {
-        let PreparedWrite { batches, wait, response, audited, .. } = prepared;
+        let PreparedWrite { batches, wait, response, audited, awaited_sites, .. } = prepared;
+        scope.sites.extend(awaited_sites);
         // The next holder of the lock must find the result.
-        let wait = if lock.is_some() && wait == Wait::Local { Wait::Majority } else { wait };
+        let wait = if locks.is_some() && wait == Wait::Local { Wait::Majority } else { wait };
         if wait != Wait::Local && audited.is_some() {
             self.parts().check_others_store()?;
         }
-        let write = NewWrite { batches, read, wait, lock, until, then: OnConfirmed::Continue(id) };
+        let write = NewWrite { batches, read, wait, scope, locks, until, then: OnConfirmed::Continue(id) };
         self.data.begin_write(&mut self.cx, write).map_err(|failed| failed.0)?;
         self.log.on_write(&mut self.cx, id, audited, &response.message);
         Ok(response)
@@ -391,6 +491,7 @@ impl Core {
             }
             match then {
                 Then::Reply(response) => core.cx.reply(id, response),
+                Then::Report(refusal) => return Err(refusal),
                 Then::PlanAgain(subject) => return Ok(Some(core.begin_barrier(subject))),
                 Then::Check(check) => {
                     // A command with a lock may have missed a slow write, and yet have a later logical time. And members
@@ -422,13 +523,23 @@ impl CoreView<'_> {
     /// Returns why a command that has not written anything cannot go on.
     fn obstacle(&self, command: &Command) -> Option<Refusal> {
         let Self { cx, data, leases, .. } = self;
+        let works_at_site = command.works_at_site && !matches!(command.stage, Stage::Checking(..));
         if leases.changing_over.is_none()
+            && !(works_at_site && self.serves_site(cx.now.boot))
             && let Err(refusal) = self.check_needs(command.needs, false)
         {
             return Some(refusal);
         }
+        let mut sites = command.shared_sites().filter_map(|name| cx.roster.sites().get(name));
+        if let Some(site) = sites.find_map(|site| leases.unreachable(cx, self.peers, site))
+            && leases.is_quorate(cx, cx.now.boot)
+        {
+            return Some(site.refusal(None));
+        }
         match &command.stage {
-            Stage::Barrier(_, round, _) | Stage::Checking(_, round) if data.is_barrier_blocked(cx, *round) => {
+            Stage::Barrier(_, round, _) | Stage::Checking(_, round)
+                if data.is_barrier_blocked(cx, *round, &command.read_scope(cx)) =>
+            {
                 let message = "this member's disk is full, so it lacks the latest changes; nothing was done";
                 Some(Refusal::new(ErrorCode::TryAgain, message, "use another member; check the free space with df -h"))
             }
@@ -440,6 +551,7 @@ impl CoreView<'_> {
                     cx.name_of(holder)
                 )))
             }
+            Stage::Sharing(_) => Some(try_again("timed out waiting for the write lock of a site")),
             Stage::Planning(_) => {
                 let message = "timed out while preparing the command; nothing was done";
                 Some(Refusal::new(ErrorCode::TimedOut, message, "allow more time with --timeout"))
@@ -450,7 +562,7 @@ impl CoreView<'_> {
 }
 
 /// Returns the lock that a command needs unless it is a plain write.
-fn lock_of(subject: &Subject) -> Option<Lock> {
+fn lock_of(cx: &Context, subject: &Subject) -> Option<Lock> {
     let lock = match subject {
         Subject::Request(request) => match request.served_by() {
             ServedBy::Command(ReadBarrier::Locked(lock)) if !request.is_dry_run() => Some(lock),
@@ -458,7 +570,7 @@ fn lock_of(subject: &Subject) -> Option<Lock> {
         },
         Subject::MemberRename { .. } => Some(Lock::Nodes),
     };
-    WRITE_LOCK.prefers(lock, || None)
+    WRITE_LOCK.prefers(if cx.is_autonomous { lock.and(Some(Lock::Site)) } else { lock }, || None)
 }
 
 const fn replying(done: Done) -> Stage {

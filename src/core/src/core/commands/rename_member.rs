@@ -33,6 +33,10 @@ impl Core {
         // A member of an older release keeps the name that it had when it started. Once renamed, it would neither lead
         // nor manage.
         self.parts().releases().all_are_able("handle the renaming of a member")?;
+        let site = self.cx.roster.sites().of_member(member);
+        if let Some(site) = site.and_then(|site| self.leases.unreachable(&self.cx, &self.peers, site)) {
+            return Err(site.refusal(None));
+        }
         let change = Change::Rename { id: member, name: to.clone() };
         if !to.as_str().eq_ignore_ascii_case(name.as_str()) {
             self.parts().refuse_namesake(&to)?;

@@ -1,4 +1,4 @@
-//! Changes of the timing beside members and joiners of an older release.
+//! Changes of the timing and of the sites beside members and joiners of an older release.
 
 use collective_protocols::facts::Facts;
 use collective_protocols::invite::{JoinHello, JoinProof, Transcript, prove};
@@ -87,4 +87,16 @@ fn an_older_release_joins_only_after_the_former_leases_have_expired() {
     }
     assert_eq!(lone.core.parts().roster().former_timing(), None);
     assert_eq!(join(&mut lone, "0.3.0"), None);
+}
+
+#[test]
+fn no_site_is_added_beside_an_older_release() {
+    let mut lone = Lone::start();
+    assert_eq!(join(&mut lone, "0.3.0"), None);
+    lone.handle(Event::Gossip { peer: OTHER_KEY, facts: Facts { software: "0.3.0".into(), ..Facts::default() } });
+    let site = "north".parse().expect("a valid name");
+    let request = Request::AddSite { site, members: "mgt1".into(), nodes: "n[1-9]".into(), dry_run: false };
+    let Response::Error(refused) = ask(&mut lone, request) else { panic!("the site was added") };
+    assert_eq!(refused.error.code, ErrorCode::VersionMismatch);
+    assert!(lone.core.parts().roster().sites().is_empty());
 }

@@ -1,5 +1,5 @@
 //! Write-ahead audit records for actions: before an action that may change nodes starts, a majority of the voters has
-//! recorded it.
+//! recorded it. For the nodes of a site, its quorum has (R20).
 //!
 //! So every such action leaves a trace, and none starts on a member that has lost the majority without knowing it yet.
 //! The daemon classifies actions and writes the records to disk. Both are jobs, like the actions themselves.
@@ -17,7 +17,7 @@ use collective_types::time::{Instant, time_text};
 use super::{ActionInputs, Actions, Batch, Lane, Weight};
 use crate::calls::encoding::{self, Task};
 use crate::calls::{self, Arrived};
-use crate::context::Context;
+use crate::context::{Context, Scope};
 use crate::data::read_barrier::Round;
 use crate::event::{JobId, Work};
 
@@ -49,6 +49,7 @@ pub(super) enum Receipt {
         missing: BTreeMap<MemberId, usize>,
         /// The read barrier, which brings the reservations and addresses that were acknowledged before (R14).
         barrier: Round,
+        scope: Scope,
         until: Instant,
     },
     /// A majority has it, so the actions may begin.
@@ -150,7 +151,7 @@ impl Actions {
         }
         let Batch { task: Task::Run { action, arguments }, receipt, until, queue, .. } = batch else { return true };
         let until = *until;
-        let is_current = |round| RESERVATIONS_ARE_KNOWN.requires(inputs.data.has_passed(cx, round));
+        let is_current = |round, scope| RESERVATIONS_ARE_KNOWN.requires(inputs.data.has_passed(cx, round, scope));
         match &*receipt {
             Receipt::Kept(_) | Receipt::Unneeded => true,
             _ if queue.is_empty() => false,
@@ -164,11 +165,13 @@ impl Actions {
                 self.write_receipt(cx, inputs, key);
                 false
             }
-            Receipt::Writing { id, missing, barrier, .. } if is_majority(cx, missing) && is_current(*barrier) => {
+            Receipt::Writing { id, missing, barrier, scope, .. }
+                if cx.suffice(scope, |member| missing.get(&member) == Some(&0)) && is_current(*barrier, scope) =>
+            {
                 *receipt = Receipt::Kept(id.clone());
                 true
             }
-            Receipt::Writing { barrier, .. } if inputs.data.is_barrier_blocked(cx, *barrier) => {
+            Receipt::Writing { barrier, scope, .. } if inputs.data.is_barrier_blocked(cx, *barrier, scope) => {
                 let why = "the manager's disk is full, so it lacks the latest changes; nothing was done";
                 self.begin_no_more(
                     cx,
@@ -228,9 +231,11 @@ impl Actions {
             lines.extend(serde_json::to_string(&line).ok());
         }
         let until = batch.until.min(cx.now.boot + WRITTEN_WITHIN);
-        let voters = cx.roster.voters().clone();
+        let values = inputs.data.documents.values();
+        let scope = cx.scope_of(batch.queue.iter().map(|node| Some(values.node_id(node))));
+        let voters = scope.members(&cx.roster);
         let missing: BTreeMap<_, _> = voters.iter().map(|voter| (*voter, lines.len())).collect();
-        batch.receipt = Receipt::Writing { id, missing, barrier: inputs.data.barrier.next_round(), until };
+        batch.receipt = Receipt::Writing { id, missing, barrier: inputs.data.barrier.next_round(), scope, until };
         let others: Vec<_> = voters.into_iter().filter(|id| *id != cx.me && cx.links.contains_key(id)).collect();
         for line in lines {
             self.begin_duty(cx, InternalJob::Keep(key), Work::Keep { lines: vec![line.clone()] }, until);
@@ -304,18 +309,11 @@ impl Actions {
         }
         self.ends_due = None;
         let lines = std::mem::take(&mut self.ends);
-        let voters: Vec<_> = cx.roster.voters().iter().copied().filter(|id| cx.links.contains_key(id)).collect();
-        for voter in voters {
+        for voter in cx.linked_grantors() {
             for lines in lines.chunks(ENDS_A_CALL) {
                 calls::tell(cx, voter, encoding::keep(&cx.name_of(voter), lines.to_vec(), WRITTEN_WITHIN));
             }
         }
         self.begin_duty(cx, InternalJob::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
     }
-}
-
-/// Returns whether a majority of the voters has written down all lines of a receipt.
-fn is_majority(cx: &Context, missing: &BTreeMap<MemberId, usize>) -> bool {
-    let voters = cx.roster.voters();
-    voters.iter().filter(|voter| missing.get(voter) == Some(&0)).count() > voters.len() / 2
 }

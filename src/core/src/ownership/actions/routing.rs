@@ -61,6 +61,10 @@ impl ActionInputs<'_> {
     fn manager_of(self, cx: &Context, node: &NodeName) -> Option<MemberId> {
         self.ownership.manager_of(cx, self.peers, self.leases, self.data, node)
     }
+
+    fn refuse_node(self, cx: &Context, node: &NodeName) -> Option<Refusal> {
+        self.leases.refuse_node(cx, self.peers, node, self.data.documents.values().node_id(node))
+    }
 }
 
 impl Actions {
@@ -82,8 +86,15 @@ impl Actions {
             }
             let manager =
                 if parts.ownership.is_about_to_act(&node) { Some(cx.me) } else { parts.manager_of(cx, &node) };
+            let is_reached = |member| member == cx.me || calls::relay::is_reachable(cx, parts.peers, member);
+            if (cx.is_autonomous || !manager.is_some_and(is_reached))
+                && let Some(refusal) = parts.refuse_node(cx, &node)
+            {
+                self.close(key, ActionResult::not_run(node, None, refusal));
+                continue;
+            }
             match manager {
-                Some(member) if member == cx.me || calls::relay::is_reachable(cx, parts.peers, member) => {
+                Some(member) if is_reached(member) => {
                     by_manager.entry(member).or_default().push(node);
                 }
                 Some(member) => {

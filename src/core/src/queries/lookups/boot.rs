@@ -32,7 +32,7 @@ impl CoreView<'_> {
         BootVersion {
             schema: Default::default(),
             member: self.cx.name_of(self.cx.me),
-            stale: self.leases.standing != Standing::Seated,
+            stale: !self.leases.has_any_seat(),
             version: format!("{}-{}", HEXLOWER.encode(&self.data.documents.root()), self.cx.roster.version),
         }
     }
@@ -46,8 +46,8 @@ impl CoreView<'_> {
         {
             return Err(invalid_ticket(node));
         }
-        let mut settings =
-            BootSettings { stale: self.leases.standing != Standing::Seated, candidates, ..BootSettings::default() };
+        let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated;
+        let mut settings = BootSettings { stale, candidates, ..BootSettings::default() };
         let Some(mut profile) = data.boots(node, |name| data.is_diskless(name)).and_then(|name| data.profile(&name))
         else {
             return Ok(settings);
@@ -92,8 +92,10 @@ impl ReadSnapshot {
     }
 
     pub(super) fn deployments(&self, nodes: Option<&str>) -> Result<Deployments, Refusal> {
-        let nodes = self.nodes_or_all(nodes)?.iter().filter_map(|node| self.boot_data().deployment(node)).collect();
-        Ok(Deployments { schema: Default::default(), stale: self.standing != Standing::Seated, nodes })
+        let selected = self.nodes_or_all(nodes)?;
+        let stale = self.is_stale_for(if nodes.is_some() { &selected } else { &[] });
+        let nodes = selected.iter().filter_map(|node| self.boot_data().deployment(node)).collect();
+        Ok(Deployments { schema: Default::default(), stale, nodes })
     }
 
     /// Returns the buckets whose digests differ from the known ones. The digests cover the stored values, which is

@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, StrandedNodes};
-use collective_types::name::{MemberName, NodeName};
+use collective_api::{ErrorCode, Forecast, NodeMoves, Refusal, SiteForecast, StrandedNodes};
+use collective_types::name::{MemberName, NodeName, SiteName};
+use collective_types::roster::{Site, SitePhase};
 
 use crate::election::{Exclusion, Expressions, Ranked};
 use crate::queries::lookups::fold;
@@ -27,11 +28,24 @@ impl ReadSnapshot {
             };
             election.candidates.set_available(member.id, false);
         }
+        let roster = &self.election.roster;
+        let remains = |id| self.live.contains(&id) && roster.member(id).is_some_and(|it| !lost.contains(&it.name));
+        let is_quorate = |site: &Site| {
+            roster.is_quorum_of(site, remains) && (site.phase == SitePhase::Active || roster.is_majority(remains))
+        };
         let mut expressions = Expressions::default();
         let mut moves: BTreeMap<(MemberName, MemberName), Vec<NodeName>> = BTreeMap::new();
-        let mut stranded: BTreeMap<(String, Vec<MemberName>), Vec<NodeName>> = BTreeMap::new();
+        let mut stranded: BTreeMap<(String, Vec<MemberName>, Option<SiteName>), Vec<NodeName>> = BTreeMap::new();
         for node in self.values.nodes() {
             let Some(now) = self.manager_of(node).and_then(|id| election.roster.member(id)) else { continue };
+            if self.unreachable_site(node).is_some() {
+                continue;
+            }
+            if let Some(site) = roster.sites().of_id(self.values.node_id(node)).filter(|site| !is_quorate(site)) {
+                let allowed = format!("site {}", site.name);
+                stranded.entry((allowed, Vec::new(), Some(site.name.clone()))).or_default().push(node.clone());
+                continue;
+            }
             if !lost.contains(&now.name) {
                 continue;
             }
@@ -46,15 +60,16 @@ impl ReadSnapshot {
                     let draining = verdict.ranked.iter().filter(is_draining).map(|ranked| ranked.member.clone());
                     let mut draining: Vec<_> = draining.filter(|name| !lost.contains(name)).collect();
                     draining.sort();
-                    stranded.entry((allowed, draining)).or_default().push(node.clone());
+                    stranded.entry((allowed, draining, None)).or_default().push(node.clone());
                 }
             }
         }
         let moves = moves.into_iter().map(|((from, to), nodes)| NodeMoves { from, to, folded: fold(&nodes), nodes });
         let stranded = stranded.into_iter();
-        let of = |((allowed, draining), nodes): (_, Vec<_>)| StrandedNodes {
+        let of = |((allowed, draining, site), nodes): (_, Vec<_>)| StrandedNodes {
             allowed,
             draining,
+            site,
             folded: fold(&nodes),
             nodes,
         };
@@ -64,6 +79,13 @@ impl ReadSnapshot {
             quorum: self.votes_then,
             moves: moves.collect(),
             stranded: stranded.collect(),
+            sites: roster
+                .sites()
+                .iter()
+                // An unreachable site does not depend on the members here.
+                .filter(|site| !self.sites.unreachable.contains_key(&site.name))
+                .map(|site| SiteForecast { name: site.name.clone(), quorate: is_quorate(site) })
+                .collect(),
             ..Forecast::default()
         })
     }

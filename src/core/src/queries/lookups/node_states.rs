@@ -6,7 +6,7 @@ use std::num::NonZeroUsize;
 
 use collective_api::{
     KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation,
-    ReservedNodes, SERVICE_STATE, STATE_AWAITED, Standing, severity_of_state,
+    ReservedNodes, SERVICE_STATE, STATE_AWAITED, severity_of_state,
 };
 use collective_db::internal_keys::{RESERVATION_PREFIX, STATE_PREFIX};
 use collective_db::{Entity, ReservationRecord};
@@ -27,7 +27,8 @@ impl ReadSnapshot {
     /// Answers [`Request::Machines`](collective_api::Request::Machines).
     pub(super) fn machines(&self, nodes: Option<&str>, each: bool) -> Result<Machines, Refusal> {
         let selected = nodes.map(|range| nodes_of(&self.values, range)).transpose()?;
-        let mut machines = Machines { stale: self.standing != Standing::Seated, ..Machines::default() };
+        let mut machines =
+            Machines { stale: self.is_stale_for(selected.as_deref().unwrap_or_default()), ..Machines::default() };
         let mut summary = Summary::default();
         let mut reader = StateReader::new(self, selected.is_none());
         let mut scan = Scan::new(&self.values, StateReader::needs);

@@ -36,7 +36,7 @@ impl ReadSnapshot {
             let known = reader.read(node, values);
             let is_managed = self.manager_of(node).is_some();
             let lacks_manager = !is_managed && !is_parked(values);
-            let condition = match self.standing {
+            let condition = match self.standing_for(node) {
                 Standing::Seated if is_managed => condition(&known),
                 Standing::Seated if lacks_manager => Condition::Unmanaged,
                 Standing::Seated => Condition::Unmonitored,

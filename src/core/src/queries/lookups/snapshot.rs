@@ -30,6 +30,7 @@ use crate::queries::lookups::history::{EntityHistory, Entry, label_of};
 use crate::queries::lookups::streaming::{Answer, AnswerStream};
 use crate::queries::lookups::undo::Undo;
 use crate::queries::lookups::{fold, nodes_of, owner_name, owners, place, renames, unserved};
+use crate::queries::plans::site_access::SiteAccess;
 use crate::queries::refusals::refuse_attribute;
 use crate::queries::rights;
 
@@ -47,6 +48,7 @@ pub struct ReadSnapshot {
     /// The documents from which requests about the past and backups are answered.
     pub(crate) past: Option<ChangeHistory>,
     pub(crate) standing: Standing,
+    pub(crate) sites: SiteAccess,
     /// How long quorum has been missing.
     pub(crate) stale_for: Option<Duration>,
     pub(crate) election: ElectionSnapshot,
@@ -54,6 +56,8 @@ pub struct ReadSnapshot {
     pub(crate) managers: KnownManagers,
     /// The votes that would remain; none unless the request asks for them.
     pub(crate) votes_then: Option<Votes>,
+    /// The live members; empty unless the request asks what would happen without some.
+    pub(crate) live: BTreeSet<MemberId>,
 }
 
 impl ReadSnapshot {
@@ -117,7 +121,10 @@ impl ReadSnapshot {
         }
         match self.try_answer(request) {
             Ok(Found::Whole(response)) => Answer::Whole(response),
-            Ok(Found::Each(question, nodes)) => Answer::Parts(AnswerStream::of_nodes(self, question, nodes)),
+            Ok(Found::Each(question, nodes)) => match self.narrow_to(request, &nodes) {
+                Ok(()) => Answer::Parts(AnswerStream::of_nodes(self, question, nodes)),
+                Err(refusal) => refusal.into(),
+            },
             Err(refusal) => refusal.into(),
         }
     }
@@ -190,7 +197,7 @@ impl ReadSnapshot {
         SavedDocuments {
             schema: Default::default(),
             time: time_text(self.time),
-            stale: self.standing != Standing::Seated,
+            stale: self.standing != Standing::Seated || !self.sites.unreachable.is_empty(),
             stale_for_ms: self.stale_for.map(millis),
             nodes: self.values.nodes().count(),
             groups: self.values.groups().count(),
@@ -340,11 +347,11 @@ impl ReadSnapshot {
                 change,
             })
         });
-        let (schema, stale) = (Default::default(), self.standing != Standing::Seated);
-        let node = match target {
-            Target::Group(group) => group.to_string(),
-            Target::Nodes(node) => node.clone(),
+        let (node, nodes) = match target {
+            Target::Group(group) => (group.to_string(), Vec::new()),
+            Target::Nodes(node) => (node.clone(), Vec::from_iter(NodeName::new(node).ok())),
         };
+        let (schema, stale) = (Default::default(), self.is_stale_for(&nodes));
         Ok(Response::History(History { schema, stale, node, written: written.collect(), incomplete_until }))
     }
 
@@ -397,6 +404,10 @@ impl ReadSnapshot {
 
     /// Returns the acting manager of a node, as far as this member knows.
     pub(super) fn manager_of(&self, node: &NodeName) -> Option<MemberId> {
+        // A partitioned site knows only the managers of its own nodes.
+        if self.standing == Standing::Isolated && !self.is_at_own_site(node) {
+            return None;
+        }
         self.managers.manager_of(&self.election.roster, &self.values, node)
     }
 
@@ -406,7 +417,7 @@ impl ReadSnapshot {
         let verdict = self.election.elect(&self.values, node, || manager, expressions);
         let name_of = |id| self.election.roster.member(id).map(|member| member.name.clone());
         let manager = manager.and_then(name_of);
-        let reason = match (self.standing, &manager) {
+        let reason = match (self.standing_for(node), &manager) {
             (Standing::Rejoining, None) => {
                 "the manager is unknown because this member is still resyncing after regaining quorum; to wait \
                  for it: collective wait --converged"
@@ -423,7 +434,10 @@ impl ReadSnapshot {
         if manager.is_some() {
             return reason.to_string();
         }
-        match (self.standing, &verdict.desired) {
+        if let Some(site) = self.unreachable_site(node) {
+            return format!("the manager is unknown because {}", site.refusal(None).message);
+        }
+        match (self.standing_for(node), &verdict.desired) {
             (Standing::Isolated, _) => {
                 "the manager is unknown because this member has no quorum; for details: collective status".to_owned()
             }

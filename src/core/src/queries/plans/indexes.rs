@@ -49,6 +49,21 @@ impl Planner {
             return Ok(());
         }
         let (stored, wanted) = self.take_indexes(&mut plan.puts);
+        if let Some(site) = &self.sites.alone_at {
+            // The collective may give the same numbers to other nodes meanwhile.
+            let lacks = |(node, old): &(&NodeName, &Option<String>)| {
+                wanted.get(*node).map_or(!self.values.node_exists(node), |index| Some(index) != old.as_ref())
+            };
+            let nodes: Vec<_> = stored.iter().filter(lacks).map(|(node, _)| node.clone()).collect();
+            if !nodes.is_empty() {
+                let nodes = some_of(&nodes);
+                plan.notes.push(format!(
+                    "! {INDEX} is not assigned while site {site} is partitioned; afterwards: collective attrib {nodes} \
+                     {INDEX}={AUTO}"
+                ));
+            }
+            return Ok(());
+        }
         let mut numbers = Numbers::default();
         let mut rejected = Vec::new();
         // The nodes that keep their numbers come first, then those that ask for one, then those that were refused one.

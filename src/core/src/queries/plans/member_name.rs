@@ -6,7 +6,7 @@ use collective_db::{Entity, Put};
 use collective_nodes::noderange;
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::manager_record::ManagerRecord;
-use collective_types::name::MemberName;
+use collective_types::name::{MemberName, NodeName};
 
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
@@ -19,7 +19,10 @@ impl Planner {
     pub(crate) fn plan_member_name(&self, from: &MemberName, to: &MemberName) -> PlannedWrite {
         let mut puts = Vec::new();
         let mut ranges = BTreeSet::new();
-        let nodes = self.values.nodes().map(|node| (Entity::Node(node.clone()), node.to_string()));
+        // An unreachable site has no use for the name: it has no such member.
+        let is_reached =
+            |node: &&NodeName| self.site_of(node).is_none_or(|site| !self.sites.unreachable.contains_key(&site.name));
+        let nodes = self.values.nodes().filter(is_reached).map(|node| (Entity::Node(node.clone()), node.to_string()));
         let groups = self.values.groups().map(|group| (Entity::Group(group.clone()), format!("group {group}")));
         for (entity, called) in nodes.chain(groups) {
             let mut put = |attribute: &'static str, value: String| {

@@ -187,6 +187,8 @@ impl Held<'_> {
             | Request::Delete { .. }
             | Request::SetRole { .. }
             | Request::SetTiming { .. }
+            | Request::AddSite { .. }
+            | Request::EndSite { .. }
             | Request::RenameMember { .. }
             | Request::SetAddresses { .. }
             | Request::Drain { .. }

@@ -30,13 +30,13 @@ pub(super) fn finding(code: &str, severity: &str, message: impl Into<String>, hi
 }
 
 impl CoreView<'_> {
-    /// Returns all findings, the worst first. `unmanaged` is that about nodes without a manager.
-    pub(crate) fn health(&self, members: &[MemberStatus], unmanaged: Option<Health>) -> Vec<Health> {
+    /// Returns all findings, the worst first. `of_nodes` are those about nodes without a manager, and about sites.
+    pub(crate) fn health(&self, members: &[MemberStatus], of_nodes: Vec<Health>) -> Vec<Health> {
         if let Some(removed) = self.removal() {
             return vec![removed];
         }
         let votes = self.votes();
-        let mut health = Vec::from_iter(unmanaged);
+        let mut health = of_nodes;
         health.extend(self.health_of_quorum(votes));
         if let Some(reason) = &self.cx.out.disk_trouble {
             let message = format!("cannot write to the database: {reason}");
@@ -121,6 +121,9 @@ impl CoreView<'_> {
     /// A member that hears nothing from others cannot tell whether they are down or it is cut off itself. Those that
     /// were stopped have said so.
     pub(crate) fn way_to_quorum(&self) -> String {
+        if self.cx.is_autonomous {
+            return "check the link to the rest of the collective".to_owned();
+        }
         let is_silent = |id: &MemberId| {
             *id != self.cx.me && !matches!(self.peers.state_of(*id), Some(Liveness::Alive | Liveness::Left))
         };

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{Health, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
+use collective_api::{Health, SiteState, SiteStatus, Standing, Tolerance, Unmanaged, Votes, WeakSpot};
 use collective_nodes::schema::{CANDIDATES, MANAGER, SINGLE_MANAGER};
 use collective_nodes::{attributes, noderange};
 use collective_types::count::count;
@@ -83,6 +83,8 @@ impl CoreView<'_> {
             if let Allowed::Members(only) = allowed
                 && let [member] = only[..]
                 && able.contains(&member)
+                // Whoever adds a site of one member accepts that.
+                && self.cx.roster.sites().of_member(member).is_none_or(|site| site.members.len() > 1)
             {
                 members.push(member);
                 nodes += number;
@@ -92,10 +94,19 @@ impl CoreView<'_> {
             return None;
         }
         let have = if nodes == 1 { "has" } else { "have" };
+        let outside = members.iter().find(|id| self.cx.roster.sites().of_member(**id).is_none());
+        let site = outside.map(|id| {
+            let member = self.cx.name_of(*id);
+            format!(
+                "; to keep control during a partition: collective site add NAME --members {member} --nodes NODERANGE"
+            )
+        });
         let message =
             format!("{} {have} no standby manager ({})", count(nodes, "node"), folded(&self.names_of(members)));
-        let hint =
-            format!("Add a second candidate, or accept the risk: collective attrib NODERANGE {SINGLE_MANAGER}=true");
+        let hint = format!(
+            "Add a second candidate, or accept the risk: collective attrib NODERANGE {SINGLE_MANAGER}=true{}",
+            site.unwrap_or_default()
+        );
         Some(finding("no-standby", INFO, message, hint))
     }
 
@@ -107,17 +118,22 @@ impl CoreView<'_> {
     }
 
     /// Returns why nodes have no manager, if `managed` have one, and the finding for that.
-    pub(super) fn unmanaged(&self, managed: usize) -> (Unmanaged, Option<Health>) {
+    pub(super) fn unmanaged(&self, managed: usize, sites: &[SiteStatus]) -> (Unmanaged, Option<Health>) {
         let nodes = self.data.documents.nodes().count();
         if managed >= nodes || !self.elects() {
             return Default::default();
         }
         let (able, cover) = (self.able_members(), self.ownership.cover());
+        // A site has findings of its own.
+        let is_partitioned = |id: &MemberId| {
+            let name = self.cx.name_of(*id);
+            sites.iter().any(|site| site.state == SiteState::Unreachable && site.members.contains(&name))
+        };
         let mut found = Unmanaged::default();
         let mut causes = Vec::new();
         for (allowed, count) in cover.iter().flat_map(|cover| cover.kinds()) {
             match allowed {
-                _ if allowed.members().iter().any(|id| able.contains(id)) => continue,
+                _ if allowed.members().iter().any(|id| able.contains(id) || is_partitioned(id)) => continue,
                 Allowed::Members(_) | Allowed::AcceptedSingle(_) | Allowed::NoLonger => found.stranded += count,
                 Allowed::NotYet => found.unassigned += count,
                 Allowed::Parked => found.parked += count,

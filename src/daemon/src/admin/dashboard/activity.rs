@@ -129,6 +129,8 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "drain" => "Member maintenance change",
         "voters" => "Voter settings change",
         "set-timing" => "Timing profile change",
+        "add-site" => "Site added",
+        "end-site" => "Site ended",
         "restore-settings" => "Settings restore",
         "grant" | "revoke" => "Access rights change",
         "create-token" | "revoke-token" => "API token change",

@@ -127,11 +127,13 @@ pub(super) fn headline(status: &Status, alerts: &[Alert], has_nodes: bool) -> He
         None => Vec::new(),
     };
     let effect = problems().find(|alert| alert.cause.is_none()).map(|alert| match alert.code.as_str() {
+        "no-quorum" if status.partitioned_site().is_some() => "Only this site's nodes can be controlled.".to_owned(),
         "no-quorum" => "This member rejects writes and power control.".to_owned(),
         _ => first_clause(alert),
     });
     let is_calm = tone == Tone::Warning && problems().all(|alert| alert.code.is_empty());
     let title = match tone {
+        _ if status.partitioned_site().is_some() => "Site partitioned",
         _ if !status.quorum.quorate => "No quorum",
         Tone::Critical => "Critical",
         _ if is_calm => "Operational",

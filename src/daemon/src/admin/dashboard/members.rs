@@ -2,7 +2,7 @@
 
 use std::f64::consts::{PI, TAU};
 
-use collective_api::{MemberStatus, Status, View};
+use collective_api::{MemberStatus, SiteState, SiteStatus, Status, View};
 use maud::{Markup, html};
 
 use super::text::{self, Tone, number};
@@ -36,6 +36,27 @@ pub(super) fn panel(status: &Status, view: &View) -> Markup {
             }
         }
         @if members.len() > TABLE_MAX { p .note { (members.len() - TABLE_MAX) " more members: " code { "collective members" } } }
+        @if !status.sites.is_empty() { (sites(&status.sites)) }
+    }
+}
+
+fn sites(sites: &[SiteStatus]) -> Markup {
+    let mut sites = Vec::from_iter(sites);
+    sites.sort_by_key(|site| site.state == SiteState::Connected);
+    html! {
+        table {
+            tr { th { "Site" } th { "State" } th { "Members" } th .number { "Nodes" } }
+            @for site in sites.iter().take(TABLE_MAX) {
+                @let tone = if site.state == SiteState::Connected { Tone::Good } else { Tone::Warning };
+                tr {
+                    th { (site.name) }
+                    td .state.(tone.class()) { (site.summary()) }
+                    td { (text::names(site.members.iter().map(|member| member.as_str()))) }
+                    td .number { (number(site.defined)) }
+                }
+            }
+        }
+        @if sites.len() > TABLE_MAX { p .note { (sites.len() - TABLE_MAX) " more sites: " code { "collective site list" } } }
     }
 }
 

@@ -23,7 +23,17 @@ impl Bench {
         self.seq += 1;
         let (version, mark) = (self.roster.version, self.roster.mark());
         let (session, stamp) = (session(from), stamp(1));
-        LeaseRequest { version, mark, session, stamp, seq: self.seq, seated: true, claims, clock: None }
+        LeaseRequest {
+            version,
+            mark,
+            session,
+            stamp,
+            seq: self.seq,
+            seated: true,
+            claims,
+            clock: None,
+            site_seated: None,
+        }
     }
 
     fn send(&mut self, from: u8, request: &LeaseRequest, now: Instant) -> Verdict {

@@ -1,0 +1,76 @@
+//! The state of sites, as one member sees it.
+
+use collective_types::name::{MemberName, SiteName};
+pub use collective_types::roster::SitePhase;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A site: a few members that keep managing their nodes during a partition.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteStatus {
+    /// The name.
+    pub name: SiteName,
+    /// The members in natural order.
+    pub members: Vec<MemberName>,
+    /// The names of its nodes as a noderange, including those that are not defined.
+    pub nodes: String,
+    /// How many of these nodes are defined.
+    pub defined: usize,
+    /// Whether the site owns its nodes, or is taking them over or handing them back.
+    pub phase: SitePhase,
+    /// How the site is connected.
+    pub state: SiteState,
+    /// For how many milliseconds it has been partitioned or unreachable, if that is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub since_ms: Option<u64>,
+    /// How many database changes the site has made that the collective has not confirmed. Only its own members know.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waiting: Option<u64>,
+    /// When it last merged its changes after a partition, RFC 3339 UTC.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merged: Option<String>,
+}
+
+/// How a site is connected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum SiteState {
+    /// This member reaches a quorum of the site.
+    Connected,
+    /// This member is in the site, which works without the collective.
+    Partitioned,
+    /// This member reaches no quorum of the site.
+    Unreachable,
+}
+
+impl SiteStatus {
+    /// Returns the state in words, such as `partitioned for 3h, 12 changes waiting`.
+    pub fn summary(&self) -> String {
+        let state = match self.state {
+            SiteState::Connected => "connected",
+            SiteState::Partitioned => "partitioned",
+            SiteState::Unreachable => "unreachable",
+        };
+        let since = self.since_ms.map(|ms| format!(" for {}", collective_types::time::age(ms))).unwrap_or_default();
+        let phase = match self.phase {
+            SitePhase::Adding => ", being added",
+            SitePhase::Active => "",
+            SitePhase::Ending => ", being ended",
+        };
+        let waiting = match self.waiting.unwrap_or_default() {
+            0 => String::new(),
+            1 => ", 1 change waiting".to_owned(),
+            changes => format!(", {changes} changes waiting"),
+        };
+        format!("{state}{since}{phase}{waiting}")
+    }
+}
+
+/// Whether a site would keep working if members were lost.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SiteForecast {
+    /// The name.
+    pub name: SiteName,
+    /// Whether the remaining members are a quorum for its nodes.
+    pub quorate: bool,
+}

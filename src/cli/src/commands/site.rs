@@ -1,0 +1,111 @@
+//! `collective site`: adds, lists and ends sites, which keep managing their nodes during a partition.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use collective_api::{Done, ErrorCode, Request, SiteStatus, call};
+use collective_types::name::SiteName;
+use serde::Serialize;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::{fold_for_people, table};
+use crate::prompts::Question;
+use crate::timeouts::WRITE_TIMEOUT;
+
+/// How long a site may take to change: a few epochs with their waits on the slowest profile, and moving its data.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum SiteAction {
+    /// Make some members the quorum for some nodes
+    Add {
+        /// Name of the site
+        name: SiteName,
+        /// Its members, in noderange syntax
+        #[arg(long, value_name = "MEMBERS")]
+        members: String,
+        /// Its nodes; names need not be defined yet, and a group is expanded once
+        #[arg(long, value_name = "NODERANGE")]
+        nodes: String,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        /// Show what would happen without changing anything
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// List the sites, their states and their waiting changes
+    List,
+    /// Hand the nodes of a site back to the collective
+    End {
+        /// Name of the site
+        name: SiteName,
+        /// The site is permanently powered off: take its nodes by force and delete its members
+        #[arg(long)]
+        is_gone: bool,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        /// Show what would happen without changing anything
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+/// The JSON output of `collective site list`.
+#[derive(Serialize)]
+struct Listed<'a> {
+    schema: &'static str,
+    sites: &'a [SiteStatus],
+}
+
+/// Adds, lists or ends a site.
+pub(crate) fn run(cx: &mut Context<'_, '_>, action: SiteAction) -> Result<u8, Failure> {
+    let (request, must_confirm) = match action {
+        SiteAction::List => return list(cx),
+        // Adding a site can be undone, so scripts are not asked.
+        SiteAction::Add { name, members, nodes, yes, dry_run } => {
+            (Request::AddSite { site: name, members, nodes, dry_run }, !yes && !dry_run && cx.io.stdin_is_terminal)
+        }
+        SiteAction::End { name, is_gone, yes, dry_run } => {
+            (Request::EndSite { site: name, is_gone, dry_run }, is_gone && !yes && !dry_run)
+        }
+    };
+    if must_confirm {
+        confirm(cx, &request)?;
+    }
+    cx.change(&request, CHANGE_TIMEOUT)
+}
+
+/// Shows what a request would do, and fails unless the user agrees.
+fn confirm(cx: &mut Context<'_, '_>, request: &Request) -> Result<(), Failure> {
+    let ask = |cx: &mut Context<'_, '_>| {
+        let response = cx.request(&request.to_dry_run(), WRITE_TIMEOUT)?;
+        let effect = Done::try_from(response)?.message;
+        // The time of the last contact is computed anew, and may differ by a second.
+        let subject = effect.split(" since ").next().unwrap_or_default().to_owned();
+        Ok::<_, Failure>(Question { text: format!("{effect}. Continue?"), subject })
+    };
+    let question = ask(cx)?;
+    let effect = question.text.trim_end_matches(". Continue?").to_owned();
+    if cx.confirm_current(question, ask)? {
+        return Ok(());
+    }
+    let message = if cx.io.stdin_is_terminal { "nothing was changed".to_owned() } else { effect };
+    Err(refuse(ErrorCode::NeedsForce, message, "confirm with --yes"))
+}
+
+fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
+    let sites = cx.call(call::Status, ANSWER_TIMEOUT)?.sites;
+    if sites.is_empty() {
+        cx.note("there are no sites; to add one: collective site add NAME --members MEMBERS --nodes NODERANGE")?;
+    }
+    let row = |site: &SiteStatus| {
+        let members = fold_for_people(site.members.iter().map(|member| member.as_str()));
+        vec![site.name.to_string(), members, site.nodes.clone(), site.defined.to_string(), site.summary()]
+    };
+    let header = ["SITE", "MEMBERS", "NODES", "DEFINED", "STATE"];
+    let text = table((!sites.is_empty()).then_some(&header[..]), sites.iter().map(row).collect());
+    cx.print_document(&Listed { schema: "collective.sites/1", sites: &sites }, &text)?;
+    Ok(0)
+}

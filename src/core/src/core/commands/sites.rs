@@ -1,0 +1,188 @@
+//! Takes `site add` and `site end` through their roster changes (R20).
+//!
+//! This member proposes the changes that the collective alone decides. The site's members end each joint phase
+//! (`membership/sites.rs`), and the request is answered when the roster shows the result.
+
+use std::time::Duration;
+
+use collective_api::{Done, ErrorCode, Refusal, Request, Response, Standing};
+use collective_types::identity::MemberId;
+use collective_types::name::SiteName;
+use collective_types::roster::{Change, Role, Roster, Site, SitePhase};
+use collective_types::time::Instant;
+
+use crate::core::Core;
+use crate::event::RequestId;
+use crate::membership::changes::{Origin, refuse_change};
+
+/// After how many leases without both quorums the requester is told that a joint phase is blocked.
+const BLOCKED_AFTER: u32 = 3;
+
+/// A request that waits for a site to change.
+#[derive(Debug)]
+pub(crate) struct SiteOrder {
+    id: RequestId,
+    goal: Goal,
+    /// Whether a roster has shown the first step, so that another command which reverts it has the last word.
+    has_begun: bool,
+    /// When this member last reached both quorums.
+    reached_at: Instant,
+    then: Then,
+    until: Instant,
+}
+
+/// What follows once the site has changed.
+#[derive(Debug)]
+enum Then {
+    Reply(Done),
+    /// Serve the request that needed the site to end.
+    Serve(Box<Request>),
+}
+
+#[derive(Debug)]
+enum Goal {
+    Add(Site),
+    End(SiteName),
+    /// End it without its quorum.
+    Abandon(SiteName),
+}
+
+/// What an order needs next.
+enum Step {
+    Propose(Change),
+    /// The site's members have to complete the joint phase.
+    Wait,
+    Finish,
+    /// Another command has reverted it.
+    Fail,
+}
+
+impl SiteOrder {
+    fn step(&self, roster: &Roster) -> Step {
+        let begin = |change| if self.has_begun { Step::Fail } else { Step::Propose(change) };
+        match &self.goal {
+            Goal::Add(site) => match roster.sites().get(&site.name).filter(|found| found.is_like(site)) {
+                None => begin(Change::AddSite { site: site.clone() }),
+                Some(Site { phase: SitePhase::Adding, .. }) => Step::Wait,
+                Some(Site { phase: SitePhase::Active, .. }) => Step::Finish,
+                Some(Site { phase: SitePhase::Ending, .. }) => begin(Change::ResumeSite { name: site.name.clone() }),
+            },
+            Goal::End(name) => match roster.sites().get(name) {
+                None => Step::Finish,
+                Some(Site { phase: SitePhase::Ending, .. }) => Step::Wait,
+                Some(_) => begin(Change::EndSite { name: name.clone() }),
+            },
+            Goal::Abandon(name) => {
+                let Some(site) = roster.sites().get(name) else { return Step::Finish };
+                // R2: each epoch takes one vote.
+                Step::Propose(match site.members.intersection(roster.voters()).nth(1) {
+                    Some(id) => Change::SetRole { id: *id, role: Role::Nonvoting },
+                    None => Change::AbandonSite { name: name.clone() },
+                })
+            }
+        }
+    }
+
+    const fn site(&self) -> &SiteName {
+        match &self.goal {
+            Goal::Add(site) => &site.name,
+            Goal::End(name) | Goal::Abandon(name) => name,
+        }
+    }
+}
+
+impl Core {
+    /// Begins to add a site that the planner has checked.
+    pub(super) fn ask_add_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
+        self.order_site_change(id, Goal::Add(site), Then::Reply(done), within);
+    }
+
+    pub(super) fn ask_end_site(
+        &mut self,
+        id: RequestId,
+        name: SiteName,
+        (is_gone, dry_run): (bool, bool),
+        within: Duration,
+    ) -> Result<Option<Response>, Refusal> {
+        let done = self.parts().plan_site_end(&name, is_gone, dry_run)?;
+        if dry_run {
+            return Ok(Some(Response::Done(done)));
+        }
+        self.order_site_change(
+            id,
+            if is_gone { Goal::Abandon(name) } else { Goal::End(name) },
+            Then::Reply(done),
+            within,
+        );
+        Ok(None)
+    }
+
+    /// Ends the site of a member that is to be removed, and then serves the request again. Returns false if it has none.
+    pub(super) fn end_site_first(
+        &mut self,
+        id: RequestId,
+        member: MemberId,
+        request: Request,
+        within: Duration,
+    ) -> Result<bool, Refusal> {
+        let Some(name) = self.cx.roster.sites().of_member(member).map(|site| site.name.clone()) else {
+            return Ok(false);
+        };
+        self.parts().plan_site_end(&name, false, false)?;
+        self.order_site_change(id, Goal::End(name), Then::Serve(Box::new(request)), within);
+        Ok(true)
+    }
+
+    fn order_site_change(&mut self, id: RequestId, goal: Goal, then: Then, within: Duration) {
+        let now = self.cx.now.boot;
+        self.site_orders.push(SiteOrder { id, goal, has_begun: false, reached_at: now, then, until: now + within });
+    }
+
+    /// Takes each order one step further.
+    pub(crate) fn update_site_orders(&mut self) {
+        for mut order in std::mem::take(&mut self.site_orders) {
+            let (name, now) = (order.site().clone(), self.cx.now.boot);
+            let site = self.cx.roster.sites().get(&name);
+            let is_reached = site.is_none_or(|site| self.leases.unreachable(&self.cx, &self.peers, site).is_none());
+            if is_reached && self.leases.standing != Standing::Isolated {
+                order.reached_at = now;
+            }
+            match order.step(&self.cx.roster) {
+                Step::Finish => match order.then {
+                    Then::Reply(done) => self.cx.reply(order.id, Response::Done(done)),
+                    Then::Serve(request) => {
+                        self.on_request(order.id, *request, order.until.since(now), Box::new([0; 40]));
+                    }
+                },
+                Step::Fail => {
+                    let message = format!("another command changed site {name} at the same time");
+                    self.cx.reply(order.id, Refusal::new(ErrorCode::TryAgain, message, "collective site list"));
+                }
+                // The requester's own deadline must not come first: its error would not name the site.
+                _ if now + self.cx.roster.timing.renewal() * 2 >= order.until => {
+                    let message =
+                        format!("the change of site {name} was not completed in time; it may still take effect");
+                    self.cx.reply(order.id, Refusal::new(ErrorCode::TimedOut, message, "collective site list"));
+                }
+                Step::Wait if now >= order.reached_at + self.cx.roster.timing.lease() * BLOCKED_AFTER => {
+                    let message = format!(
+                        "a partition has interrupted the change of site {name}; its nodes have no manager until the link \
+                         returns, and the change then completes"
+                    );
+                    self.cx.reply(order.id, Refusal::new(ErrorCode::Indeterminate, message, "collective check"));
+                }
+                Step::Wait => self.site_orders.push(SiteOrder { has_begun: true, ..order }),
+                Step::Propose(change) => {
+                    if !self.membership.is_changing() && !self.membership.is_adopting(&self.cx) {
+                        if let Err(error) = self.cx.roster.next(&change, self.cx.now.wall) {
+                            self.cx.reply(order.id, refuse_change(&change, &error));
+                            continue;
+                        }
+                        self.membership.want_change(&self.cx, change, Origin::Housekeeping);
+                    }
+                    self.site_orders.push(order);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Decides how current a snapshot is for the nodes of sites (R20).
+
+use collective_api::{Needs, Refusal, Request, Standing};
+use collective_types::name::{NodeName, SiteName};
+
+use super::snapshot::ReadSnapshot;
+use crate::leases::site::{UnreachableSite, outside_site};
+
+impl ReadSnapshot {
+    fn site_of(&self, node: &NodeName) -> Option<&SiteName> {
+        Some(&self.election.roster.sites().of_id(self.values.node_id(node))?.name)
+    }
+
+    /// Returns whether a node belongs to this member's site, which works without the collective.
+    pub(super) fn is_at_own_site(&self, node: &NodeName) -> bool {
+        self.sites.alone_at.is_some() && self.site_of(node) == self.sites.alone_at.as_ref()
+    }
+
+    /// Returns the site of a node if this member does not reach it.
+    pub(super) fn unreachable_site(&self, node: &NodeName) -> Option<&UnreachableSite> {
+        if self.is_at_own_site(node) { None } else { self.sites.unreachable.get(self.site_of(node)?) }
+    }
+
+    /// Returns this member's standing as far as one node is concerned.
+    pub(super) fn standing_for(&self, node: &NodeName) -> Standing {
+        if self.is_at_own_site(node) {
+            Standing::Seated
+        } else if self.unreachable_site(node).is_some() {
+            Standing::Isolated
+        } else {
+            self.standing
+        }
+    }
+
+    /// Returns whether what is known about some nodes may be outdated.
+    pub(super) fn is_stale_for(&self, nodes: &[NodeName]) -> bool {
+        if nodes.is_empty() || self.election.roster.sites().is_empty() {
+            return self.standing != Standing::Seated;
+        }
+        nodes.iter().any(|node| self.standing_for(node) != Standing::Seated)
+    }
+
+    /// Sets the standing of this snapshot to that for the nodes of a request.
+    ///
+    /// # Errors
+    /// A refusal if a partitioned site is asked for the current values of other nodes.
+    pub(super) fn narrow_to(&mut self, request: &Request, nodes: &[NodeName]) -> Result<(), Refusal> {
+        if let Some(site) = &self.sites.alone_at {
+            let needs_quorum = request.needs() != Needs::Nothing && !matches!(request, Request::FindNodes { .. });
+            match nodes.iter().find(|node| !self.is_at_own_site(node)) {
+                None => (self.standing, self.stale_for) = (Standing::Seated, None),
+                Some(node) if needs_quorum => return Err(outside_site(node, site)),
+                Some(_) => {}
+            }
+        } else if !matches!(request, Request::Managers { .. })
+            && let Some(site) = nodes.iter().find_map(|node| self.unreachable_site(node))
+        {
+            (self.standing, self.stale_for) = (Standing::Isolated, site.silent_for);
+        }
+        Ok(())
+    }
+}

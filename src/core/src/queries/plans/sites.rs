@@ -1,0 +1,177 @@
+//! Checks the requests that add and end a site, and describes their effect (R20).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_api::{Done, ErrorCode, Refusal};
+use collective_db::Entity;
+use collective_nodes::attributes::{self, Source};
+use collective_nodes::noderange;
+use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
+use collective_types::roster::{Change, Roster, Site, SitePhase};
+use collective_types::time::{WallTime, millis, time_text};
+
+use crate::membership::changes::refuse_change;
+use crate::queries::lookups::{members_of, nodes_of, some_of};
+use crate::queries::planner::Planner;
+use crate::queries::refusals::refuse_range;
+use crate::view::CoreView;
+
+impl Planner {
+    /// Returns the site that a request adds, and the response.
+    pub(crate) fn plan_site(
+        &self,
+        name: &SiteName,
+        members: &str,
+        nodes: &str,
+        dry_run: bool,
+    ) -> Result<(Site, Done), Refusal> {
+        self.releases.all_read_format_2("work with sites")?;
+        let members: Vec<_> =
+            members_of(&self.roster, members)?.iter().filter_map(|it| self.roster.by_name(it)).collect();
+        if !members.iter().any(|member| member.role.manages()) {
+            let message = "a site needs a member that can manage nodes, which a witness cannot";
+            return Err(Refusal::new(ErrorCode::BadData, message, "list the roles: collective members -o wide"));
+        }
+        if let Some(member) = members.iter().find(|member| self.down.contains(&member.id)) {
+            let message = format!("{} is unreachable, so it cannot take over nodes", member.name);
+            return Err(Refusal::new(ErrorCode::TryAgain, message, "check the members: collective members"));
+        }
+        let nodes = self.site_nodes(nodes)?;
+        let members = members.iter().map(|member| member.id).collect();
+        let site = Site { name: name.clone(), members, phase: SitePhase::Adding, renamed: self.renamed(&nodes), nodes };
+        let existing = self.roster.sites().get(name).filter(|existing| existing.is_like(&site));
+        if existing.is_none() {
+            let change = Change::AddSite { site: site.clone() };
+            self.roster.next(&change, self.now).map_err(|error| refuse_change(&change, &error))?;
+        }
+        let changed = Some(existing.is_none_or(|existing| existing.phase != SitePhase::Active));
+        let defined = site.nodes.iter().filter(|node| self.values.node_exists(node)).count();
+        let nodes = format!("{} ({defined} defined)", describe_nodes(&site));
+        let members = describe_members(&self.roster, &site);
+        let message = if dry_run {
+            let are = if site.members.len() == 1 { "is" } else { "are" };
+            format!("{name} will own {nodes}. No other member can take them over if {members} {are} lost")
+        } else {
+            format!("site {name} owns {nodes}")
+        };
+        Ok((site, Done { message, dry_run, changed, ..Done::default() }))
+    }
+
+    /// Returns the names in a noderange. Those that are spelt out need not exist, and groups are expanded now.
+    fn site_nodes(&self, text: &str) -> Result<BTreeSet<NodeName>, Refusal> {
+        let parsed = noderange::parse(text).map_err(|error| refuse_range(&error))?;
+        let mut nodes = BTreeSet::new();
+        match noderange::expand_names(&parsed) {
+            Ok(names) => {
+                for name in names {
+                    let node = NodeName::new(&name)
+                        .map_err(|error| Refusal::new(ErrorCode::BadData, error.to_string(), ""))?;
+                    let is_group =
+                        GroupName::new(&name).is_ok_and(|group| attributes::group_exists(&self.values, &group));
+                    if is_group && !self.values.node_exists(&node) {
+                        nodes.extend(nodes_of(&self.values, &format!("@{name}"))?);
+                    } else {
+                        nodes.insert(node);
+                    }
+                }
+                // Exclusions and intersections may name groups too.
+                if let Ok(selected) = nodes_of(&self.values, text) {
+                    nodes.retain(|node| !self.values.node_exists(node));
+                    nodes.extend(selected);
+                }
+            }
+            Err(_) => nodes.extend(nodes_of(&self.values, text)?),
+        }
+        if nodes.is_empty() {
+            let hint = "name the nodes, such as 'fra[001-200]'; they need not be defined yet";
+            return Err(Refusal::new(ErrorCode::BadData, format!("{text} selects no nodes"), hint));
+        }
+        Ok(nodes)
+    }
+
+    /// Returns the IDs that were renamed into or out of these names, also those of removed nodes, which may return.
+    fn renamed(&self, names: &BTreeSet<NodeName>) -> BTreeMap<NodeName, bool> {
+        let mut renamed = BTreeMap::new();
+        for name in names {
+            // The node whose ID is this name has another name now.
+            if let Entity::Node(present) = self.values.name(&Entity::Node(name.clone()))
+                && !names.contains(&present)
+            {
+                renamed.insert(name.clone(), false);
+            }
+            if let Entity::Node(id) = self.values.id(&Entity::Node(name.clone()))
+                && !names.contains(&id)
+            {
+                renamed.insert(id, true);
+            }
+        }
+        for node in self.values.nodes().filter(|node| !names.contains(*node)) {
+            let id = self.values.node_id(node);
+            let stem = id.as_str().rsplit_once('-').and_then(|(stem, _)| NodeName::new(stem).ok());
+            if id != node && stem.is_some_and(|stem| names.contains(&stem)) {
+                renamed.insert(id.clone(), false);
+            }
+        }
+        renamed
+    }
+}
+
+impl CoreView<'_> {
+    /// Checks that a site can be ended, and returns the response.
+    pub(crate) fn plan_site_end(&self, name: &SiteName, is_gone: bool, dry_run: bool) -> Result<Done, Refusal> {
+        let Self { cx, peers, leases, .. } = self;
+        let Some(site) = cx.roster.sites().get(name) else {
+            let message = format!("site {name} not found");
+            return Err(Refusal::new(ErrorCode::NotFound, message, "list the sites: collective site list"));
+        };
+        let (nodes, members) = (describe_nodes(site), describe_members(&cx.roster, site));
+        let message = match (leases.unreachable(cx, peers, site), is_gone) {
+            (None, true) => {
+                let message = format!("site {name} is reachable, so it can hand its nodes back without loss");
+                return Err(Refusal::new(ErrorCode::Usage, message, format!("collective site end {name}")));
+            }
+            (Some(_), true) if site.members.contains(&cx.me) => {
+                let message = format!("this member belongs to site {name}, and would be deleted");
+                return Err(Refusal::new(ErrorCode::Usage, message, "run the command on a member outside the site"));
+            }
+            (Some(unreachable), true) if dry_run => {
+                let last_contact =
+                    unreachable.silent_for.map(|silent| WallTime(cx.now.wall.0.saturating_sub(millis(silent))));
+                let since = last_contact.map_or_else(|| "its partition began".to_owned(), time_text);
+                format!(
+                    "{members} will be permanently deleted. Changes that site {name} has made since {since} will be lost. \
+                     If it is still running, {nodes} will have two managers"
+                )
+            }
+            (Some(_), true) => format!("site {name} has ended; deleted {members}"),
+            // Until the site has taken its nodes over, the collective has all their data.
+            (Some(unreachable), false) if site.phase != SitePhase::Adding => {
+                let message = format!("{}, so it cannot hand its nodes back", unreachable.refusal(None).message);
+                let hint = format!(
+                    "reconnect it; if it is permanently lost and powered off: collective site end {name} --is-gone"
+                );
+                return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
+            }
+            _ if dry_run => format!("site {name} will hand {nodes} back to the collective"),
+            _ => format!("site {name} has ended; the collective owns {nodes} again"),
+        };
+        Ok(Done { message, dry_run, changed: Some(true), ..Done::default() })
+    }
+
+    /// Refuses to replace a member of a site, whose quorum never changes.
+    pub(crate) fn refuse_site_member(&self, name: &MemberName) -> Result<(), Refusal> {
+        let site = self.cx.roster.by_name(name).and_then(|member| self.cx.roster.sites().of_member(member.id));
+        let Some(Site { name: site, .. }) = site else { return Ok(()) };
+        let message = format!("{name} is a member of site {site}, which must end before {name} can be replaced");
+        Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective site end {site}")))
+    }
+}
+
+fn describe_nodes(site: &Site) -> String {
+    noderange::with_dashes(&some_of(&Vec::from_iter(site.nodes.iter().cloned())))
+}
+
+fn describe_members(roster: &Roster, site: &Site) -> String {
+    let names = site.members.iter().filter_map(|id| Some(roster.member(*id)?.name.as_str()));
+    noderange::with_dashes(&noderange::fold(names))
+}

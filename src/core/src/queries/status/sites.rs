@@ -1,0 +1,90 @@
+//! Reports the sites and their health checks.
+
+use collective_api::{Health, SiteState, SiteStatus, Standing};
+use collective_db::Entity;
+use collective_db::internal_keys::SITE_MERGED_PREFIX;
+use collective_nodes::attributes::Source;
+use collective_nodes::noderange;
+use collective_types::name::NodeName;
+use collective_types::roster::{Site, SitePhase};
+use collective_types::time::millis;
+
+use super::health::{CRITICAL, INFO, WARNING, finding};
+use crate::view::CoreView;
+
+impl CoreView<'_> {
+    pub(super) fn site_statuses(&self) -> Vec<SiteStatus> {
+        self.cx.roster.sites().iter().map(|site| self.site_status(site)).collect()
+    }
+
+    fn site_status(&self, site: &Site) -> SiteStatus {
+        let Self { cx, leases, data, .. } = self;
+        let is_own = site.members.contains(&cx.me);
+        let (state, since) = match leases.unreachable(cx, self.peers, site) {
+            _ if is_own && cx.is_autonomous => {
+                (SiteState::Partitioned, leases.isolated_since.map(|since| cx.now.boot.since(since)))
+            }
+            Some(unreachable) => (SiteState::Unreachable, unreachable.silent_for),
+            None if is_own && leases.site.standing != Standing::Seated => (SiteState::Unreachable, None),
+            None => (SiteState::Connected, None),
+        };
+        let merged = data.documents.get(&Entity::Settings, &format!("{SITE_MERGED_PREFIX}{}", site.name));
+        SiteStatus {
+            name: site.name.clone(),
+            members: self.names_of(site.members.iter().copied()),
+            nodes: noderange::with_dashes(&noderange::fold(site.nodes.iter().map(NodeName::as_str))),
+            defined: site.nodes.iter().filter(|node| data.documents.node_exists(node)).count(),
+            phase: site.phase,
+            state,
+            since_ms: since.map(millis),
+            waiting: is_own.then(|| data.waiting_changes(cx)),
+            merged: merged.map(str::to_owned),
+        }
+    }
+
+    /// Returns the findings for sites that are partitioned, unreachable or in a joint phase.
+    pub(super) fn health_of_sites(&self, sites: &[SiteStatus]) -> Vec<Health> {
+        let is_quorate = self.is_quorate(self.cx.now.boot);
+        let mut health = Vec::new();
+        for site in sites {
+            let (name, is_own) = (&site.name, site.waiting.is_some());
+            let state = format!("site {name} is {}", site.summary());
+            health.push(match (site.state, site.phase) {
+                (SiteState::Connected, SitePhase::Active) => continue,
+                (SiteState::Connected, _) => finding("site-changing", INFO, state, "This takes a few leases"),
+                (SiteState::Partitioned, _) => {
+                    let message = format!("{state}; it keeps managing its own nodes");
+                    finding("site-partitioned", WARNING, message, "The changes merge when the link returns")
+                }
+                // Without quorum, this member may be the one that is partitioned.
+                (SiteState::Unreachable, _) if !is_quorate && !is_own => continue,
+                (SiteState::Unreachable, SitePhase::Active) if is_own => {
+                    let message = format!("site {name} has no quorum; its nodes have no manager");
+                    finding("site-no-quorum", CRITICAL, message, "Start its other members: collective site list")
+                }
+                (SiteState::Unreachable, SitePhase::Active) => {
+                    let hint = format!("Reconnect it; if it is permanently lost: collective site end {name} --is-gone");
+                    finding("site-unreachable", WARNING, format!("{state}; its nodes can only be changed there"), hint)
+                }
+                (SiteState::Unreachable, phase) => {
+                    let message = format!("{state}; its nodes need both quorums, and so have no manager");
+                    let hint = if phase == SitePhase::Adding && is_quorate {
+                        format!("Reconnect it, or cancel: collective site end {name}")
+                    } else {
+                        "Reconnect it; the change then completes automatically".to_owned()
+                    };
+                    finding("site-blocked", CRITICAL, message, hint)
+                }
+            });
+        }
+        health
+    }
+
+    /// Returns whether this member is seated in its site, and comes before all others there that are.
+    pub(crate) fn is_first_in_site(&self) -> bool {
+        let Self { cx, leases, .. } = self;
+        let is_seated = |id: &_| leases.site.seated.contains(id) && leases.voter.session(*id, cx.now.boot).is_some();
+        leases.site.standing == Standing::Seated
+            && cx.site().is_some_and(|site| !site.members.range(..cx.me).any(is_seated))
+    }
+}

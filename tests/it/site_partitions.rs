@@ -1,0 +1,300 @@
+//! Tests of `collective site`: sites keep managing their nodes while they are partitioned.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::process::CommandExt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+use crate::actions::{action, manager, script};
+use crate::consoles::{Visitor, share_machine};
+use crate::lab::Lab;
+use crate::manual::bmcs::{self, Bmcs};
+use crate::metrics::get;
+use crate::power::lines_of;
+use crate::rights::{BMC, words};
+use crate::site::{PATIENCE, Plan, Site, assemble, clean, run, wait_until};
+
+#[track_caller]
+fn ok(member: &Site, line: &str) -> String {
+    member.ok(&words(line))
+}
+
+#[track_caller]
+fn refuses(member: &Site, line: &str, code: i32) -> String {
+    member.refuses(&words(line), code)
+}
+
+/// Waits until the output of a command contains a text.
+#[track_caller]
+fn prints(member: &Site, line: &str, text: &str) -> Duration {
+    let what = format!("`{line}` on {} prints {text:?}", member.name());
+    wait_until(&what, PATIENCE * 3, || member.run(&words(line)).stdout.contains(text))
+}
+
+/// Replaces the `bmc` program of a member with a script.
+fn replace_bmc(member: &Site, text: &str) {
+    fs::create_dir(member.home().join("bin")).expect("our own directory");
+    script(&member.home().join("bin/bmc"), text);
+}
+
+#[test]
+fn a_partitioned_site_works_on_and_merges() {
+    let Some(lab) = Lab::build(3) else { return };
+    let mut members = lab.three();
+    members.iter().for_each(|member| replace_bmc(member, BMC));
+    share_machine(&members);
+    let [office, _, branch] = &mut members;
+    ok(office, "group define fra bmc=10.0.1.{n1} bmcpass=hush-fra");
+    ok(office, "node define fra[1-3],hq1 groups=fra");
+    ok(office, "rights grant 61002 switch --nodes fra[1-2]");
+    assert!(ok(office, "site add north --members mgt3 --nodes fra[1-9]").contains("north owns fra[1-9] (3 defined)"));
+    ok(office, "attrib fra1 custom.before=office");
+    ok(office, "node rename fra3 fra4");
+    assert!(refuses(office, "node rename fra4 hq4", 65).contains("belongs to site north"));
+    refuses(office, "move fra1 --to mgt1", 65);
+    ok(office, "wait --managed --converged");
+    ok(office, "drain mgt3");
+    let client = branch.open_up();
+
+    lab.isolate(3);
+    prints(branch, "site list", "partitioned");
+    branch.kill();
+    branch.start();
+    prints(branch, "power fra1 on", "fra1: on");
+    let visitor = Visitor::enter(branch, &["fra4"]);
+    visitor.sees("mgt3 is connected");
+    drop(visitor);
+    let edit = branch.run(&words("attrib fra1 custom.during=branch bmcpass=hush-new"));
+    assert!(edit.code == 0 && edit.stderr.contains("stored only at site north"), "{edit:?}");
+    assert_eq!(branch.attribute("fra1", "custom.before").as_deref(), Some("office"));
+    ok(branch, "attrib fra1 --if custom.during=branch custom.checked=yes");
+    ok(branch, "node define fra5 groups=fra");
+    let file = branch.home().join("new.csv");
+    fs::write(&file, "name,groups\nfra8,fra\n").expect("our own directory");
+    ok(branch, &format!("node import {} --yes", file.display()));
+    ok(branch, "monitor fra5 power --every 5s");
+    prints(branch, "node list fra5 --state power=on", "fra5");
+    ok(branch, "reserve fra2 --for 1h repair");
+    for line in
+        ["attrib hq1 custom.a=1", "power hq1 off", "node remove fra5 -y", "node rename fra5 fra6", "group define g"]
+    {
+        assert_eq!(branch.run(&words(line)).code, 106, "{line}");
+    }
+    let as_operator = |line: &str| {
+        run(clean(&client.to_string_lossy()).uid(61_002).gid(61_002).arg("-s").arg(branch.socket()).args(words(line)))
+    };
+    as_operator("power fra1 off").good();
+    as_operator("power fra4 off").refused(77);
+    assert!(get(branch, "/metrics").contains("collective_site_changes_waiting{site=\"north\"}"));
+
+    prints(office, "site list", "unreachable");
+    assert!(refuses(office, "attrib fra1 custom.during=office", 106).contains("fra1 belongs to site north"));
+    assert_eq!(office.run(&words("power fra1 off")).code, 106);
+    refuses(office, "node define fra7", 106);
+    refuses(office, "group define fra8", 106);
+    for line in ["attrib fra1", "attrib history fra1", "reserve"] {
+        assert!(office.run(&words(line)).stderr.contains("STALE: site north is unreachable"), "{line}");
+    }
+    refuses(office, "site end north", 107);
+    refuses(office, "delete mgt3", 107);
+    assert!(refuses(office, "rights revoke 61002", 109).contains("still in effect at site north"));
+    assert!(office.run(&words("attrib --group fra custom.owner=ops")).stderr.contains("not in effect at site north"));
+    ok(office, "attrib hq1 custom.during=office");
+    prints(office, "power hq1 on", "hq1: on");
+
+    lab.heal();
+    office.sees("fra1", "custom.checked", "yes");
+    branch.sees("fra5", "custom.owner", "ops");
+    prints(branch, "site list", "connected\n");
+    as_operator("power fra1 on").refused(77);
+    assert!(ok(office, "attrib fra1 bmcpass --reveal").contains("hush-new"));
+    assert!(ok(office, "log fra1").contains("61002@mgt3"));
+
+    ok(office, "site end north");
+    branch.kill();
+    prints(office, "power fra5 on", "fra5: on");
+    assert!(ok(office, "reserve").contains("repair"));
+}
+
+#[test]
+fn a_site_that_is_partitioned_while_it_is_added_can_be_cancelled() {
+    let Some(lab) = Lab::build(3) else { return };
+    let members = lab.three();
+    let office = &members[0];
+    ok(office, "node define fra1");
+    thread::scope(|scope| {
+        let adding = scope.spawn(|| refuses(office, "site add north --members mgt3 --nodes fra1", 109));
+        prints(office, "site list", "being added");
+        lab.isolate(3);
+        assert!(adding.join().expect("it is refused").contains("its nodes have no manager"));
+    });
+    ok(office, "site end north");
+    ok(office, "attrib fra1 custom.owner=office");
+    wait_until("the office manages the node", PATIENCE, || manager(office, "fra1").is_some_and(|it| it != "mgt3"));
+}
+
+#[test]
+fn a_lost_site_is_taken_back_only_after_a_confirmation() {
+    let Some(lab) = Lab::build(3) else { return };
+    let members = lab.three();
+    action(&members, "who", "echo $COLLECTIVE_MEMBER", "");
+    let [office, _, branch] = &members;
+    ok(office, "node define fra1");
+    ok(office, "site add north --members mgt3 --nodes fra1");
+    refuses(office, "site end north --is-gone --yes", 64);
+
+    lab.isolate(3);
+    prints(branch, "site list", "partitioned");
+    ok(branch, "attrib fra1 custom.late=yes");
+    prints(office, "site list", "unreachable");
+    assert!(refuses(office, "site end north --is-gone", 107).contains("will be lost"));
+    ok(office, "site end north --is-gone --yes");
+    wait_until("the office manages the node", PATIENCE, || manager(office, "fra1").is_some_and(|it| it != "mgt3"));
+    assert_eq!(office.member("mgt3"), serde_json::Value::Null);
+
+    // The site was not off after all. The first contact locks it, and its edits can still be saved.
+    lab.heal();
+    prints(branch, "status", "removed");
+    assert_ne!(branch.run(&words("run fra1 who")).code, 0);
+    assert!(ok(branch, "node export --stale").contains("custom.late"));
+    assert_eq!(office.attribute("fra1", "custom.late"), None);
+}
+
+/// The sites of [`no_bmc_has_two_managers_whatever_happens_to_its_site`] and their members.
+const SITES: [(&str, &[usize]); 3] = [("one", &[4]), ("two", &[5, 6]), ("three", &[7, 8, 9])];
+
+#[test]
+#[ignore = "needs an idle machine and libfaketime; .ci/nightly runs it"]
+fn no_bmc_has_two_managers_whatever_happens_to_its_site() {
+    // Machines 10 to 12 are the BMCs. Every member always reaches them, so only the protocol prevents a second manager.
+    let Some(lab) = Lab::build(12) else { return };
+    let shared = tempfile::tempdir().expect("a temporary directory");
+    let (dir, mut bmcs) = (shared.path().display().to_string(), Bmcs::default());
+    let set_clock = |member: usize, offset: &str| fs::write(format!("{dir}/clock{member}"), offset).expect("our file");
+    let start = |number: usize| {
+        set_clock(number, "+0");
+        let member = (lab.plan(number))
+            .with_variable("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1")
+            .with_variable("FAKETIME_TIMESTAMP_FILE", &format!("{dir}/clock{number}"))
+            .with_variable("FAKETIME_CACHE_DURATION", "1")
+            .with_variable("DONT_FAKE_MONOTONIC", "1");
+        let member = Plan::start(member);
+        let bmc = env!("CARGO_BIN_EXE_bmc");
+        let text = format!(
+            "exec 9>>{dir}/$COLLECTIVE_NODE.calls\nflock -n 9 || echo overlap >&9\n\
+             echo $COLLECTIVE_TOKEN $COLLECTIVE_MEMBER >&9\nexec {bmc} \"$@\""
+        );
+        replace_bmc(&member, &text);
+        member
+    };
+    let mut members: Vec<_> = (1..=9).map(start).collect();
+    assemble(&members[..3]);
+    members[3..].iter().for_each(|member| member.join_with(&members[0], "--nonvoting"));
+    for (machine, (name, numbers)) in (10..).zip(SITES) {
+        let (mut simulator, host) = (clean("ip"), Lab::address(machine));
+        simulator.args(["netns", "exec", &lab.namespace(machine), "ipmi_sim"]);
+        bmcs.add(simulator, &shared.path().join(name), 1, format!("{host}:623").parse().expect("an address"));
+        ok(&members[0], &format!("node define {name} bmc={host} bmcuser=admin bmcpass={}", bmcs::PASSWORD));
+        ok(&members[0], &format!("attrib {name} hardwaremanagement.method=ipmi"));
+        let names: Vec<_> = numbers.iter().map(|number| format!("mgt{number}")).collect();
+        prints(&members[0], "wait --converged", "");
+        ok(&members[0], &format!("site add {name} --members {} --nodes {name},{name}[1-100]", names.join(",")));
+    }
+    ok(&members[0], "node define one[1-100]");
+    ok(&members[0], "wait --managed --converged");
+
+    let (sockets, is_over) = (members.iter().map(Site::socket).collect::<Vec<_>>(), AtomicBool::new(false));
+    let two_leases = Duration::from_secs(4);
+    thread::scope(|scope| {
+        // Somebody keeps trying on every member.
+        scope.spawn(|| {
+            for socket in sockets.iter().cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
+                run(clean(crate::site::COLLECTIVE)
+                    .arg("-s")
+                    .arg(socket)
+                    .args(words("power one,two,three on --timeout 1s")));
+            }
+        });
+        let _stop = Stop(&is_over);
+        for (name, numbers) in SITES {
+            let switch = |member: &Site| {
+                let took = prints(member, &format!("power {name} off"), &format!("{name}: off"));
+                eprintln!("site {name}: power control on {} after {took:.1?}", member.name());
+                took
+            };
+            let first = numbers[0] - 1;
+            for outside in (1..=9).filter(|number| !numbers.contains(number)) {
+                numbers.iter().for_each(|inside| lab.cut(*inside, outside));
+            }
+            let took = prints(&members[first], "site list", "partitioned") + switch(&members[first]);
+            assert!(took < two_leases, "{took:?}");
+
+            numbers.iter().for_each(|number| members[number - 1].kill());
+            set_clock(numbers[0], if numbers.len() == 2 { "-365d" } else { "+365d" });
+            numbers.iter().for_each(|number| members[number - 1].start());
+            assert!(switch(&members[first]) < two_leases);
+            let now =
+                members[first].json(&["status"])["time"].as_str().and_then(|time| humantime::parse_rfc3339(time).ok());
+            let offset =
+                SystemTime::now().duration_since(now.expect("a time")).unwrap_or_else(|ahead| ahead.duration());
+            assert!(offset > Duration::from_secs(364 * 86_400), "the clock is off by {offset:?}");
+            if numbers.len() == 3 {
+                let lost = manager(&members[first], name).expect("a manager");
+                let (lost, rest): (Vec<usize>, Vec<usize>) =
+                    numbers.iter().partition(|number| lost == format!("mgt{number}"));
+                members[lost[0] - 1].kill();
+                assert!(switch(&members[rest[0] - 1]) < two_leases);
+                members[lost[0] - 1].start();
+            }
+            ok(&members[first], &format!("attrib {name} custom.round=site"));
+            if name == "one" {
+                write_ten_thousand_changes(&members[first]);
+            }
+
+            lab.heal();
+            let merged = wait_until("the changes merge", PATIENCE, || {
+                ok(&members[first], "site list")
+                    .lines()
+                    .all(|line| !line.contains("partitioned") && !line.contains("waiting"))
+            });
+            eprintln!("site {name}: merged after {merged:.1?}");
+            members[0].sees(name, "custom.round", "site");
+            // A later write wins, although the site's clock is a year off.
+            prints(&members[0], &format!("attrib {name} custom.round=office"), "");
+            members[first].sees(name, "custom.round", "office");
+        }
+        assert_eq!(members[0].attribute("one100", "custom.round").as_deref(), Some("249"));
+    });
+
+    for (name, numbers) in SITES {
+        let calls = lines_of(&shared.path().join(format!("{name}.calls")));
+        let mut holders = BTreeMap::new();
+        for call in &calls {
+            let (token, member) = call.split_once(' ').unwrap_or_else(|| panic!("{name}: {call}"));
+            assert!(numbers.iter().any(|number| member == format!("mgt{number}")), "{name}: {call}");
+            assert_eq!(*holders.entry(token).or_insert(member), member, "{name}: {call}");
+        }
+        // No member acts under a token after another token has been used.
+        assert_eq!(calls.chunk_by(|one, next| one == next).count(), holders.len(), "{name}: {calls:?}");
+    }
+}
+
+/// Sets a flag when it is dropped, even if the test fails.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
+/// Edits a hundred nodes again and again, until at least 10,000 changes are waiting.
+fn write_ten_thousand_changes(member: &Site) {
+    for round in 0..250 {
+        ok(member, &format!("attrib one[1-100] custom.round={round}"));
+    }
+    let waiting = member.json(&["site", "list"])["sites"][0]["waiting"].as_u64();
+    assert!(waiting >= Some(10_000), "{waiting:?}");
+}
