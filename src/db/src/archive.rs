@@ -460,7 +460,7 @@ mod tests {
                 let mut ops: Vec<_> = ops.collect();
                 ops.sort_by_key(|(id, ..)| (id.counter, id.actor));
                 let known = |(id, time, op): &(OpId, i64, &decode::Op)| {
-                    (id.actor.0.to_vec(), *time, op.entity.key(&op.attribute), op.value.clone())
+                    (id.actor.0.to_vec(), *time, op.entity.key(&op.attribute), op.value.clone().map(String::from))
                 };
                 // Without the oldest changes, the end of a value may be all that is left of it.
                 let all: Vec<_> = ops.iter().map(known).collect();

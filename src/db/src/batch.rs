@@ -11,6 +11,7 @@ use collective_nodes::attributes::GROUPS;
 use collective_nodes::schema;
 use collective_types::time::WallTime;
 use smallvec::SmallVec;
+use smol_str::SmolStr;
 
 use super::decode::{Op, Preds};
 use super::internal_keys::{LAST_HOLDER, NAME, PRESENT, REQUESTER, belongs_to_name};
@@ -63,12 +64,8 @@ impl Batch {
     fn has_room(&self, ops: &[Op]) -> bool {
         self.ops.is_empty()
             || (self.ops.len() + ops.len() <= PUTS_MAX
-                && self.bytes + ops.iter().map(size).sum::<usize>() <= PUT_BYTES_MAX)
+                && self.bytes + ops.iter().map(Op::size).sum::<usize>() <= PUT_BYTES_MAX)
     }
-}
-
-fn size(op: &Op) -> usize {
-    op.entity.key_bytes(&op.attribute) + op.value.as_ref().map_or(0, String::len)
 }
 
 impl Values {
@@ -98,7 +95,7 @@ impl Values {
             for puts in puts.chunk_by_mut(|a, b| a.entity == b.entity) {
                 let (ops, time) = self.ops_of(puts, options, document(shard));
                 // An entity changes atomically, unless it alone needs several changes.
-                let pieces = if ops.len() <= PUTS_MAX && ops.iter().map(size).sum::<usize>() <= PUT_BYTES_MAX {
+                let pieces = if ops.len() <= PUTS_MAX && ops.iter().map(Op::size).sum::<usize>() <= PUT_BYTES_MAX {
                     ops.len().max(1)
                 } else {
                     1
@@ -109,7 +106,7 @@ impl Values {
                         let next = Batch { shard, ops: Vec::new(), time: earliest, bytes: 0 };
                         batches.push_back(std::mem::replace(&mut batch, next));
                     }
-                    batch.bytes += piece.iter().map(size).sum::<usize>();
+                    batch.bytes += piece.iter().map(Op::size).sum::<usize>();
                     batch.ops.extend(ops.by_ref().take(pieces));
                     batch.time = batch.time.max(time);
                     // No value may be older than the definition of its entity.
@@ -182,7 +179,7 @@ impl Values {
                 _ => false,
             };
             let is_rewritten = has_time && options.rewrites && !schema::is_internal(attribute);
-            let value = value.take().or_else(|| needs_tombstone.then(|| TOMBSTONE.to_owned()));
+            let value = value.take().map(SmolStr::from).or_else(|| needs_tombstone.then(|| TOMBSTONE.into()));
             if (is_there && !is_rewritten) || (value.is_none() && versions.is_empty()) {
                 continue;
             }

@@ -148,7 +148,7 @@ mod tests {
                 2 => Entity::Group(GroupName::new("rack1").expect("a name")),
                 _ => Entity::Settings,
             };
-            let value = (below(spread + 1) > 0).then(|| "ä".repeat([3, 0, 4, 2_000][below(spread) as usize]));
+            let value = (below(spread + 1) > 0).then(|| "ä".repeat([3, 0, 4, 2_000][below(spread) as usize]).into());
             let preds = (0..below(spread)).map(|_| {
                 let (digits, actor) = (below(spread) * 10, actors[below(5) as usize]);
                 OpId { counter: 1 + below(2 << digits) as u32, actor }

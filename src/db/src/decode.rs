@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use smol_str::SmolStr;
 
 use super::chunk::{CHANGE, DELETE, MAGIC, PUT, STRING};
-use super::key::{Actor, Entity, VALUE_BYTES_MAX};
+use super::key::{Actor, Entity, ShardId, VALUE_BYTES_MAX};
 use super::logical_time::{LogicalTime, Timestamp};
 
 /// Maximum size of an uncompressed change in bytes. One change always fits into a frame.
@@ -58,9 +58,16 @@ pub(super) struct Op {
     pub(super) entity: Entity,
     pub(super) attribute: SmolStr,
     /// `None` deletes.
-    pub(super) value: Option<String>,
+    pub(super) value: Option<SmolStr>,
     /// The versions it replaces.
     pub(super) preds: Preds,
+}
+
+impl Op {
+    /// Returns the size of its key and value in bytes.
+    pub(super) fn size(&self) -> usize {
+        self.entity.key_bytes(&self.attribute) + self.value.as_ref().map_or(0, SmolStr::len)
+    }
 }
 
 /// A change that was parsed from its bytes.
@@ -88,6 +95,11 @@ impl Parsed {
     pub(super) fn op_id(&self, index: usize) -> OpId {
         // `read` refuses changes whose last counter does not fit into 32 bits.
         OpId { counter: u32::try_from(self.start_op + index as u64).unwrap_or(u32::MAX), actor: self.actor }
+    }
+
+    /// Returns whether all its operations belong to a document.
+    pub(super) fn belongs_to(&self, shard: ShardId) -> bool {
+        self.ops.chunk_by(|one, next| one.entity == next.entity).all(|ops| ops[0].entity.shard() == shard)
     }
 
     /// Returns whether this change, which has these bytes, is far from all limits.
@@ -341,17 +353,21 @@ impl<'a> Columns<'a> {
 
     fn ops(&self, actors: &[Actor]) -> Result<Vec<Op>, Malformed> {
         let RawOps { ops, preds } = self.raw_ops(actors)?;
-        let mut checked = Vec::with_capacity(ops.len());
+        let mut checked: Vec<Op> = Vec::with_capacity(ops.len());
+        let mut bucket = 0;
         for RawOp { object, key, value, preds: own } in ops {
             let (entity, attribute) = Entity::from_key(key).ok_or("has a key that names no attribute")?;
-            if object != (Some(GENESIS), bucket_counter(entity.bucket())) {
+            if checked.last().is_none_or(|previous| previous.entity != entity) {
+                bucket = entity.bucket();
+            }
+            if object != (Some(GENESIS), bucket_counter(bucket)) {
                 return Err("writes outside the bucket of its key");
             }
             let preds = Preds::from_slice(&preds[own]);
             if !preds.is_sorted_by(|a, b| (a.counter, a.actor) < (b.counter, b.actor)) {
                 return Err("has predecessors out of order");
             }
-            checked.push(Op { entity, attribute: attribute.into(), value: value.map(str::to_owned), preds });
+            checked.push(Op { entity, attribute: attribute.into(), value: value.map(SmolStr::new), preds });
         }
         Ok(checked)
     }

@@ -97,7 +97,10 @@ pub struct Writing {
 impl Writing {
     /// Returns the old and the new name if this is a rename.
     pub fn rename(&self) -> Option<(&str, &str)> {
-        let (new, old) = self.value.as_deref().filter(|_| self.attribute == NAME)?.split_once(' ')?;
+        if self.attribute != NAME {
+            return None;
+        }
+        let (new, old) = self.value.as_deref()?.split_once(' ')?;
         Some((old, new))
     }
 
@@ -227,10 +230,14 @@ pub(super) fn writings_in(
             let op_id = change.op_id(index);
             values.apply(op, op_id, change.time);
             let versions = op.preds.iter().map(|pred| (pred.counter, pred.actor));
-            let replaced = versions.max().and_then(|version| written.get(&version)).cloned();
+            let replaced: Option<String> = versions.max().and_then(|version| written.get(&version)).cloned();
             // A hidden value that was written again took the place of the one that hid it.
-            let replaced = if replaced.is_some() && replaced == op.value { before.clone() } else { replaced };
-            let value = op.value.clone().filter(|value| value != TOMBSTONE);
+            let replaced = if replaced.is_some() && replaced.as_deref() == op.value.as_deref() {
+                before.clone()
+            } else {
+                replaced
+            };
+            let value = op.value.as_deref().filter(|value| *value != TOMBSTONE).map(str::to_owned);
             written.extend(value.clone().map(|value| ((op_id.counter, op_id.actor), value)));
             // The first ended while this member was away, by an unknown author. The second only confirmed a value.
             if change.actor == GENESIS || (value == before && value == replaced && op.value.is_some()) {

@@ -48,11 +48,12 @@ mod tests;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use automerge::ChangeHash;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
+use ring::digest::{SHA256, digest};
 use smol_str::SmolStr;
 
 pub use batch::{Batch, WriteOptions};
@@ -78,8 +79,10 @@ pub const PUTS_MAX: usize = 1_000;
 const PUT_BYTES_MAX: usize = 96 * 1024;
 /// After how many bytes of changes a document is stored whole again, unless it is larger itself.
 const SNAPSHOT_AFTER: usize = 16 * 1024;
-/// How many bytes of changes a document keeps in memory for members that merge them, unless it is larger itself.
+/// How many bytes of changes a document keeps in memory for members that merge them, unless it is large.
 const LOGGED_BYTES_MAX: usize = 32 * 1024;
+/// The same for a large document, as a multiple of its compressed snapshot. An import thus stores it whole only a few times.
+const LOGGED_SNAPSHOTS_MAX: usize = 8;
 
 /// The number of changes of each actor that a member has, without gaps.
 pub type Vector = BTreeMap<Actor, u64>;
@@ -295,7 +298,8 @@ pub struct Documents {
     latest: LogicalTime,
     /// Digests of the durable changes, by document number. Cached, because every event needs them.
     digests: [[u8; 8]; SHARDS],
-    root: [u8; 8],
+    /// The hash of the digests. It is computed on demand, so that a batch of changes needs it once.
+    root: OnceLock<[u8; 8]>,
     /// After how many bytes of changes a document is stored whole again.
     snapshot_after: usize,
 }
@@ -316,11 +320,10 @@ impl Documents {
     /// Creates the empty database, which is the same on every member.
     pub fn new() -> Self {
         let shards = ShardId::all().map(|shard| Arc::new(Shard::genesis(shard))).collect();
-        let (digests, root, snapshot_after) = ([[0; 8]; SHARDS], [0; 8], SNAPSHOT_AFTER);
+        let (digests, root, snapshot_after) = ([[0; 8]; SHARDS], OnceLock::new(), SNAPSHOT_AFTER);
         let mut documents =
             Self { shards, read: Values::default(), latest: LogicalTime::NONE, digests, root, snapshot_after };
         ShardId::all().for_each(|shard| documents.renew_digest(shard));
-        documents.renew_root();
         documents
     }
 
@@ -345,7 +348,6 @@ impl Documents {
         for (shard, (snapshot, changes)) in stored {
             damages.extend(documents.read_in(shard, snapshot, &changes).err());
         }
-        documents.renew_root();
         (documents, damages)
     }
 
@@ -458,7 +460,6 @@ impl Documents {
             read.apply_and_report(op, *id, *time, |changed| touched.push(changed))
         });
         self.renew_digest(id.shard);
-        self.renew_root();
         touched
     }
 
@@ -509,18 +510,13 @@ impl Documents {
 
     /// Returns an eight-byte hash of the whole database.
     pub fn root(&self) -> [u8; 8] {
-        self.root
+        *self.root.get_or_init(|| key::first_eight(digest(&SHA256, self.digests.as_flattened()).as_ref()))
     }
 
-    /// Updates the digest of a document after its durable changes changed. The root must be updated afterwards.
+    /// Updates the digest of a document after its durable changes changed.
     fn renew_digest(&mut self, shard: ShardId) {
         self.digests[shard.index()] = key::digest_of(Generation::default(), self.heads(shard));
-    }
-
-    /// Updates the digest of the whole database after digests of documents changed.
-    fn renew_root(&mut self) {
-        let hash = ring::digest::digest(&ring::digest::SHA256, self.digests.as_flattened());
-        self.root = key::first_eight(hash.as_ref());
+        self.root.take();
     }
 
     /// Returns what `theirs` lacks of a document: changes of up to `bytes_max` bytes, but at least one if there is any.
@@ -540,12 +536,12 @@ impl Documents {
 
     /// Returns whether so much was written to a document that it should be stored whole again.
     pub fn is_snapshot_due(&self, shard: ShardId) -> bool {
-        self.shards[shard.index()].is_snapshot_due(self.snapshot_after)
+        self.shards[shard.index()].has_grown(self.snapshot_after, 1)
     }
 
     /// Returns whether the changes since a document was stored whole take too much memory.
     pub fn is_log_full(&self, shard: ShardId) -> bool {
-        self.shards[shard.index()].is_snapshot_due(LOGGED_BYTES_MAX)
+        self.shards[shard.index()].has_grown(LOGGED_BYTES_MAX, LOGGED_SNAPSHOTS_MAX)
     }
 
     /// Drops the changes of a document from the memory that were stored with the last snapshot.

@@ -116,7 +116,7 @@ fn time_of(times: &Times, op: OpId) -> i64 {
 /// Adds one value to the read map.
 fn fill_one(read: &mut Values, times: &Times, key: &str, value: Option<&str>, id: &ObjId) {
     let (Some((entity, attribute)), Some(value), Some(id)) = (Entity::from_key(key), value, op_id(id)) else { return };
-    let op = Op { entity, attribute: attribute.into(), value: Some(value.to_owned()), preds: Default::default() };
+    let op = Op { entity, attribute: attribute.into(), value: Some(value.into()), preds: Default::default() };
     read.apply(&op, id, Timestamp { seconds: time_of(times, id), ..Timestamp::default() });
 }
 

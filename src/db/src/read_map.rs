@@ -13,6 +13,7 @@ use collective_types::name::{GroupName, NodeName};
 use collective_types::time::WallTime;
 use elsa::sync::FrozenBTreeMap;
 use smallvec::SmallVec;
+use smol_str::SmolStr;
 
 use super::decode::{Op, OpId};
 use super::internal_keys::{NAME, PRESENT};
@@ -115,6 +116,25 @@ pub(super) struct Stored<'a> {
     pub(super) time: LogicalTime,
 }
 
+/// What a record has of the attribute that an operation writes.
+struct ValueState {
+    visible: Option<SmolStr>,
+    versions: usize,
+    bytes: usize,
+}
+
+impl ValueState {
+    fn of(record: &Record, op: &Op) -> Self {
+        let visible = record.cell(&op.attribute);
+        let versions = record.hidden_versions(&op.attribute).iter().chain(visible);
+        Self {
+            visible: visible.map(|cell| cell.value.clone()),
+            versions: versions.clone().count(),
+            bytes: versions.map(|cell| value_bytes(&op.entity, &op.attribute, &cell.value)).sum(),
+        }
+    }
+}
+
 impl Values {
     /// Applies one durable operation, and returns the values that it replaced.
     pub(super) fn apply(&mut self, op: &Op, id: OpId, time: Timestamp) -> Vec<Replaced> {
@@ -129,9 +149,9 @@ impl Values {
         time: Timestamp,
         mut report: impl FnMut(Touched),
     ) -> Vec<Replaced> {
-        let new = op.value.as_deref().map(|value| Cell {
+        let new = op.value.clone().map(|value| Cell {
             attribute: self.intern_attribute(&op.attribute),
-            value: value.into(),
+            value,
             time: time.logical,
             counter: id.counter,
             actor: self.intern_actor(id.actor),
@@ -142,15 +162,11 @@ impl Values {
         bytes.resize(SHARDS, 0);
         let write = |record: &mut Record| {
             let shard = *record.shard.get_or_insert_with(|| op.entity.shard());
-            let size = |record: &Record| -> usize {
-                record.versions(&op.attribute).map(|cell| value_bytes(&op.entity, &op.attribute, &cell.value)).sum()
-            };
-            let size_before = size(record);
-            let before = record.cell(&op.attribute).map(|cell| cell.value.clone());
+            let before = ValueState::of(record, op);
             let replaced = record.write(&op.attribute, new, &op.preds, actors);
-            bytes[shard.index()] = (bytes[shard.index()] + size(record)).saturating_sub(size_before);
-            let is_changed = record.get(&op.attribute) != before.as_deref();
-            (replaced, is_changed, record.versions(&op.attribute).nth(1).is_some())
+            let after = ValueState::of(record, op);
+            bytes[shard.index()] = (bytes[shard.index()] + after.bytes).saturating_sub(before.bytes);
+            (replaced, after.visible != before.visible, after.versions > 1)
         };
         let affects_name = [PRESENT, NAME].contains(&op.attribute.as_str());
         let mut report_name = |entity| report(Touched { entity, attribute: PRESENT.into(), is_changed: true });
@@ -230,7 +246,7 @@ impl Values {
 
     fn written_value(&self, entity: &Entity, cell: &Cell) -> WrittenValue {
         let (entity, attribute) = (entity.clone(), cell.attribute.as_ref().into());
-        let op = Op { entity, attribute, value: Some(cell.value.to_string()), preds: SmallVec::new() };
+        let op = Op { entity, attribute, value: Some(cell.value.clone()), preds: SmallVec::new() };
         let time = Timestamp { seconds: cell.seconds.into(), logical: cell.time };
         WrittenValue { op, id: cell.op(&self.actors), time }
     }
@@ -248,9 +264,9 @@ impl Values {
         }
     }
 
-    /// Returns the estimated size of a document.
-    pub(super) fn bytes_of(&self, shard: ShardId) -> usize {
-        self.bytes.get(shard.index()).copied().unwrap_or(0)
+    /// Returns the estimated size of each document.
+    pub(super) fn document_bytes(&self) -> [usize; SHARDS] {
+        self.bytes[..].try_into().unwrap_or([0; SHARDS])
     }
 
     /// Returns the visible value, if the entity is present.

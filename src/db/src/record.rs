@@ -87,12 +87,22 @@ impl Record {
 
     /// Returns all versions of an attribute, including tombstones, the highest last.
     pub(super) fn versions(&self, attribute: &str) -> impl DoubleEndedIterator<Item = &Cell> + use<'_> {
-        self.hidden[self.hidden_range(attribute)].iter().chain(self.cell(attribute))
+        self.hidden_versions(attribute).iter().chain(self.cell(attribute))
+    }
+
+    /// Returns the versions of an attribute that are not visible.
+    pub(super) fn hidden_versions(&self, attribute: &str) -> &[Cell] {
+        &self.hidden[self.hidden_range(attribute)]
     }
 
     /// Returns the logical time of the entity's definition; none if it does not exist.
     pub(super) fn defined_at(&self) -> Option<LogicalTime> {
-        self.cell(PRESENT).map(|cell| cell.time)
+        // Internal keys come first, so this is quicker than a binary search.
+        self.visible
+            .iter()
+            .take_while(|cell| cell.attribute.starts_with('!'))
+            .find(|cell| &*cell.attribute == PRESENT)
+            .map(|cell| cell.time)
     }
 
     pub(super) fn is_empty(&self) -> bool {

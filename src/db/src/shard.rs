@@ -256,7 +256,12 @@ impl Shard {
             self.add_pending(&mut versions, &entity, REQUESTER);
             let mut preds: Preds = versions.into_iter().map(|version| version.op).collect();
             preds.sort_unstable_by_key(|op| (op.counter, op.actor));
-            ops.push(Op { entity, attribute: REQUESTER.into(), value: Some(requester.text(self.max_op())), preds });
+            ops.push(Op {
+                entity,
+                attribute: REQUESTER.into(),
+                value: Some(requester.text(self.max_op()).into()),
+                preds,
+            });
         }
         // Automerge's convention for the time of a change is whole seconds.
         let seconds = i64::try_from(wall.0 / 1000).unwrap_or(i64::MAX);
@@ -335,10 +340,10 @@ impl Shard {
         if parsed.deps.is_empty() || !self.follows(&parsed, is_vouched) || parsed.max_op() > COUNTER_MAX {
             return Err(Rejected::StartOp { expected: self.start_after(&parsed), found: parsed.start_op });
         }
+        if !parsed.belongs_to(self.id) {
+            return Err(Rejected::Malformed("writes a key that belongs to another document"));
+        }
         for op in &parsed.ops {
-            if op.entity.shard() != self.id {
-                return Err(Rejected::Malformed("writes a key that belongs to another document"));
-            }
             if !op.preds.iter().all(|pred| self.has_op(*pred)) {
                 return Err(Rejected::Malformed("replaces a version that does not exist"));
             }
@@ -454,9 +459,10 @@ impl Shard {
         Snapshot::of(read, self.id, reached, self.heads.clone(), self.lacks_past)
     }
 
-    /// Returns whether the changes since the last snapshot take more than `bytes`, and more than the document.
-    pub(super) fn is_snapshot_due(&self, bytes: usize) -> bool {
-        self.new_bytes > bytes.max(self.snapshot_bytes)
+    /// Returns whether the changes since the last snapshot take more than `bytes`, and more than `factor` times that
+    /// snapshot.
+    pub(super) fn has_grown(&self, bytes: usize, factor: usize) -> bool {
+        self.new_bytes > bytes.max(factor * self.snapshot_bytes)
     }
 
     /// Returns the document for the store, and drops the changes that the last snapshot covered.

@@ -209,7 +209,13 @@ impl ShardHistory {
                 (u32::try_from(change.time.seconds).unwrap_or_default(), Some(change.time.logical));
             let ids: Vec<_> = (0..change.ops.len()).map(|index| key_of(change.op_id(index))).collect();
             for (op, (actor, counter)) in change.ops.into_iter().zip(ids).filter(|(_, id)| untold.contains(id)) {
-                replaced.extend(op.value.map(|value| Replaced { counter, actor, value, time, logical_time }));
+                replaced.extend(op.value.map(|value| Replaced {
+                    counter,
+                    actor,
+                    value: value.into(),
+                    time,
+                    logical_time,
+                }));
             }
         }
         self.complete(chosen, &replaced)
@@ -244,7 +250,7 @@ impl ShardHistory {
             for op in changes().flat_map(|change| &change.ops) {
                 for id in &op.preds {
                     if let Some(one) = replaced.get(&key_of(*id)) {
-                        let op = Op { value: Some(one.value.clone()), preds: Default::default(), ..op.clone() };
+                        let op = Op { value: Some(one.value.as_str().into()), preds: Default::default(), ..op.clone() };
                         older.insert(key_of(*id), WrittenValue { op, id: *id, time: one.timestamp() });
                     }
                 }
@@ -305,8 +311,8 @@ fn is_kept(change: &Parsed) -> bool {
 fn use_names(op: &mut Op, now: &Values) {
     op.entity = now.name(&op.entity);
     match (op.attribute.as_str(), op.value.as_mut().filter(|value| *value != TOMBSTONE)) {
-        (GROUPS, Some(list)) => *list = now.group_names(list).into_owned(),
-        (NAME, Some(name)) => op.entity.name().clone_into(name),
+        (GROUPS, Some(list)) => *list = now.group_names(list).into(),
+        (NAME, Some(name)) => *name = op.entity.name().into(),
         (LAST_HOLDER, _) => op.value = None,
         _ => {}
     }

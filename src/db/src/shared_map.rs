@@ -1,7 +1,7 @@
 //! A copy-on-write ordered map: clones are very cheap, and share all data until one of them is modified.
 //!
-//! The map consists of chunks. For every clone in use, a write copies only one chunk of keys and the record that it
-//! changes. So a query about a hundred thousand nodes can be answered from a clone while writes continue.
+//! The map consists of chunks. For every clone in use, a write copies only the list of chunks, one chunk of keys and the
+//! record that it changes. So a query about a hundred thousand nodes can be answered from a clone while writes continue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,53 +9,64 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// Maximum number of entries in a chunk.
 const CHUNK_MAX: usize = 256;
 
-/// Entries ordered by key; never empty.
-type Chunk<K, V> = Arc<Vec<(K, Arc<V>)>>;
+/// Consecutive entries.
+#[derive(Clone, Debug)]
+struct Chunk<K, V> {
+    /// Keys above this one belong to later chunks, if there are any.
+    bound: K,
+    /// Ordered by key; never empty.
+    entries: Arc<Vec<(K, Arc<V>)>>,
+}
 
 /// An ordered map that is cheap to copy.
 #[derive(Debug)]
 pub(super) struct SharedMap<K, V> {
-    chunks: Vec<Chunk<K, V>>,
-    /// The last chunk that was used. Usually the same name is looked up several times, and then its neighbour.
-    last_chunk: AtomicUsize,
+    chunks: Arc<Vec<Chunk<K, V>>>,
+    len: usize,
+    /// Where the last key was found, as `chunk * CHUNK_MAX + place`. Usually the same key is looked up several times, and
+    /// then the next one.
+    hint: AtomicUsize,
 }
 
 impl<K, V> Default for SharedMap<K, V> {
     fn default() -> Self {
-        Self { chunks: Vec::new(), last_chunk: AtomicUsize::new(0) }
+        Self { chunks: Arc::default(), len: 0, hint: AtomicUsize::new(0) }
     }
 }
 
 impl<K, V> Clone for SharedMap<K, V> {
     fn clone(&self) -> Self {
-        Self { chunks: self.chunks.clone(), last_chunk: AtomicUsize::new(0) }
+        Self { chunks: self.chunks.clone(), len: self.len, hint: self.hint.load(Ordering::Relaxed).into() }
     }
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// Returns the chunk that contains a key or would get it, and the position in it.
     fn find(&self, key: &K) -> (usize, Result<usize, usize>) {
-        let at = self.chunk_of(key);
-        let chunk = self.chunks.get(at).map_or(&[][..], |chunk| chunk);
-        (at, chunk.binary_search_by(|(other, _)| other.cmp(key)))
+        let Some((_, bounded)) = self.chunks.split_last() else { return (0, Err(0)) };
+        let hint = self.hint.load(Ordering::Relaxed);
+        for guess in [hint, hint + 1] {
+            let (chunk, place) = (guess / CHUNK_MAX, guess % CHUNK_MAX);
+            if self.chunks.get(chunk).and_then(|chunk| chunk.entries.get(place)).is_some_and(|(found, _)| found == key)
+            {
+                self.hint.store(guess, Ordering::Relaxed);
+                return (chunk, Ok(place));
+            }
+        }
+        let chunk = bounded.partition_point(|chunk| chunk.bound < *key);
+        let found = self.chunks[chunk].entries.binary_search_by(|(other, _)| other.cmp(key));
+        let (Ok(place) | Err(place)) = found;
+        self.hint.store(chunk * CHUNK_MAX + place, Ordering::Relaxed);
+        (chunk, found)
     }
 
-    fn chunk_of(&self, key: &K) -> usize {
-        let last = self.last_chunk.load(Ordering::Relaxed);
-        if let Some([(first, _), .., (end, _)]) = self.chunks.get(last).map(|chunk| &chunk[..])
-            && (first..=end).contains(&key)
-        {
-            return last;
-        }
-        let ends_before = |chunk: &Chunk<K, V>| chunk.last().is_some_and(|(end, _)| end < key);
-        let at = self.chunks.partition_point(ends_before).min(self.chunks.len().saturating_sub(1));
-        self.last_chunk.store(at, Ordering::Relaxed);
-        at
+    fn entries_mut(&mut self, chunk: usize) -> &mut Vec<(K, Arc<V>)> {
+        Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[chunk].entries)
     }
 
     pub(super) fn get(&self, key: &K) -> Option<&V> {
-        let (chunk, place) = self.find(key);
-        self.chunks.get(chunk)?.get(place.ok()?).map(|(_, value)| &**value)
+        let (chunk, Ok(place)) = self.find(key) else { return None };
+        Some(&self.chunks[chunk].entries[place].1)
     }
 
     /// Returns the mutable value of a key. A missing value is created.
@@ -67,57 +78,62 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
             (chunk, Ok(place)) => (chunk, place),
             (chunk, Err(place)) => self.insert_at(chunk, place, key.clone(), V::default()),
         };
-        Arc::make_mut(&mut Arc::make_mut(&mut self.chunks[chunk])[place].1)
+        Arc::make_mut(&mut self.entries_mut(chunk)[place].1)
     }
 
     pub(super) fn insert(&mut self, key: K, value: V) {
         match self.find(&key) {
-            (chunk, Ok(place)) => Arc::make_mut(&mut self.chunks[chunk])[place].1 = Arc::new(value),
+            (chunk, Ok(place)) => self.entries_mut(chunk)[place].1 = Arc::new(value),
             (chunk, Err(place)) => drop(self.insert_at(chunk, place, key, value)),
         }
     }
 
     /// Inserts an entry where [`Self::find`] missed it, and returns where it is.
     fn insert_at(&mut self, mut chunk: usize, mut place: usize, key: K, value: V) -> (usize, usize) {
-        if self.chunks.is_empty() {
-            self.chunks.push(Arc::default());
+        let chunks = Arc::make_mut(&mut self.chunks);
+        if chunks.is_empty() {
+            chunks.push(Chunk { bound: key.clone(), entries: Arc::default() });
         }
-        if self.chunks[chunk].len() >= CHUNK_MAX {
+        if chunks[chunk].entries.len() >= CHUNK_MAX {
             // Names are usually added in order, so a full chunk at the end is not split.
-            let is_last = chunk + 1 == self.chunks.len() && place == CHUNK_MAX;
+            let is_last = chunk + 1 == chunks.len() && place == CHUNK_MAX;
             let middle = if is_last { CHUNK_MAX } else { CHUNK_MAX / 2 };
-            let rest = Arc::make_mut(&mut self.chunks[chunk]).split_off(middle);
-            self.chunks.insert(chunk + 1, Arc::new(rest));
+            let full = &mut chunks[chunk];
+            let entries = Arc::new(Arc::make_mut(&mut full.entries).split_off(middle));
+            let bound = std::mem::replace(&mut full.bound, full.entries[middle - 1].0.clone());
+            chunks.insert(chunk + 1, Chunk { bound, entries });
             if place >= middle {
                 (chunk, place) = (chunk + 1, place - middle);
             }
         }
-        Arc::make_mut(&mut self.chunks[chunk]).insert(place, (key, Arc::new(value)));
+        self.entries_mut(chunk).insert(place, (key, Arc::new(value)));
+        self.len += 1;
         (chunk, place)
     }
 
     pub(super) fn remove(&mut self, key: &K) -> Option<V> {
         let (chunk, Ok(place)) = self.find(key) else { return None };
-        let entries = Arc::make_mut(&mut self.chunks[chunk]);
+        let entries = self.entries_mut(chunk);
         let (_, value) = entries.remove(place);
         if entries.is_empty() {
-            self.chunks.remove(chunk);
+            Arc::make_mut(&mut self.chunks).remove(chunk);
         }
+        self.len -= 1;
         Some(Arc::unwrap_or_clone(value))
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.chunks.is_empty()
+        self.len == 0
     }
 
     /// Returns the number of entries.
     pub(super) fn len(&self) -> usize {
-        self.chunks.iter().map(|chunk| chunk.len()).sum()
+        self.len
     }
 
     /// Returns all entries in order.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.chunks.iter().flat_map(|chunk| chunk.iter()).map(|(key, value)| (key, &**value))
+        self.chunks.iter().flat_map(|chunk| chunk.entries.iter()).map(|(key, value)| (key, &**value))
     }
 }
 
@@ -143,6 +159,11 @@ mod tests {
                 *theirs.entry(key).or_default() += step;
             }
             assert_eq!(ours.get(&key), theirs.get(&key));
+            if step % 3_000 == 0 {
+                // Whole chunks go, including the first and the last.
+                let start = step / 3_000 % 5 * 1_000;
+                (start..start + 1_000).for_each(|key| assert_eq!(ours.remove(&key), theirs.remove(&key)));
+            }
             if step % 2_500 == 0 {
                 copies.push((ours.clone(), theirs.clone()));
             }
@@ -150,7 +171,9 @@ mod tests {
         copies.push((ours, theirs));
         for (ours, theirs) in copies {
             assert!(ours.iter().eq(theirs.iter()));
-            assert!(ours.chunks.iter().all(|chunk| (1..=CHUNK_MAX).contains(&chunk.len())));
+            assert!(ours.chunks.iter().all(|chunk| (1..=CHUNK_MAX).contains(&chunk.entries.len())));
+            assert_eq!(ours.len(), theirs.len());
+            assert!((0..5_000).all(|key| ours.get(&key) == theirs.get(&key)));
         }
     }
 }

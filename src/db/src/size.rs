@@ -1,8 +1,6 @@
 //! Estimates the size of documents before and after a write. The estimate is never below that of an unpacked snapshot.
 
-use std::collections::BTreeMap;
-
-use super::key::{Entity, ShardId};
+use super::key::{Entity, SHARDS};
 use super::read_map::Values;
 use super::snapshot::UNPACKED_BYTES_MAX;
 use super::{PRESENT, Put};
@@ -17,8 +15,8 @@ const VALUE_OVERHEAD: usize = 128;
 pub struct Size {
     /// The number of nodes.
     pub nodes: usize,
-    /// The bytes of each document.
-    pub documents: BTreeMap<ShardId, usize>,
+    /// The bytes of each document, by its number.
+    pub documents: [usize; SHARDS],
 }
 
 /// Returns what one version of a value adds to its document.
@@ -29,14 +27,13 @@ pub(super) fn value_bytes(entity: &Entity, attribute: &str, value: &str) -> usiz
 impl Values {
     /// Returns the size after these puts. The time does not depend on the size of the database.
     pub fn size_after(&self, puts: &[Put]) -> Size {
-        let mut size =
-            Size { nodes: self.nodes().count(), documents: ShardId::all().map(|id| (id, self.bytes_of(id))).collect() };
+        let mut size = Size { nodes: self.nodes().count(), documents: self.document_bytes() };
         // Of several puts of one attribute the last counts. The sort is stable, and quick for puts that are in order.
         let mut puts: Vec<_> = puts.iter().collect();
         puts.sort_by_key(|put| (&put.entity, &put.attribute));
         for of_entity in puts.chunk_by(|a, b| a.entity == b.entity) {
             let (exists, entity) = (self.entity(&of_entity[0].entity).is_some(), &self.id(&of_entity[0].entity));
-            let bytes = size.documents.entry(entity.shard()).or_default();
+            let bytes = &mut size.documents[entity.shard().index()];
             for put in of_entity.chunk_by(|a, b| a.attribute == b.attribute).filter_map(<[_]>::last) {
                 let bytes_of = |value: &str| value_bytes(entity, &put.attribute, value);
                 let old: usize = self.versions(entity, &put.attribute).map(|stored| bytes_of(stored.value)).sum();
@@ -71,7 +68,7 @@ mod tests {
             let expected =
                 values.size_after(&[Put { value: Some("overwritten".to_owned()), ..put.clone() }, put.clone()]);
             let preds = values.versions(&node, attribute).map(|stored| stored.op).collect();
-            let op = Op { entity: node.clone(), attribute: attribute.into(), value: put.value, preds };
+            let op = Op { entity: node.clone(), attribute: attribute.into(), value: put.value.map(Into::into), preds };
             // With gaps between the counters, each value is a change of its own.
             values.apply(
                 &op,
@@ -81,7 +78,7 @@ mod tests {
             assert_eq!(values.size_after(&[]), expected);
             let changes = changes_of(values.of_shard(node.shard()));
             let encoded: usize = changes.iter().map(|change| change.bytes().len() + 5).sum();
-            assert!(encoded <= expected.documents[&node.shard()], "{encoded} {expected:?}");
+            assert!(encoded <= expected.documents[node.shard().index()], "{encoded} {expected:?}");
         }
         values.forget(node.shard());
         assert_eq!(values.size_after(&[]), Values::default().size_after(&[]));

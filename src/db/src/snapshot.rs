@@ -142,8 +142,8 @@ impl Snapshot {
             if !is_within(change.actor, change.max_op()) {
                 return Err("has a value beyond its end".to_owned());
             }
-            let is_value = |op: &Op| op.value.is_some() && op.preds.is_empty() && op.entity.shard() == shard;
-            if !change.ops.iter().all(is_value) {
+            let is_value = |op: &Op| op.value.is_some() && op.preds.is_empty();
+            if !change.belongs_to(shard) || !change.ops.iter().all(is_value) {
                 return Err("contains entries that do not belong to its document".to_owned());
             }
             let ids: Vec<_> = (0..change.ops.len()).map(|index| change.op_id(index)).collect();
@@ -194,7 +194,7 @@ pub(super) fn changes_of(mut values: Vec<WrittenValue>) -> Vec<Parsed> {
     let mut changes: Vec<Parsed> = Vec::new();
     let mut bytes = 0;
     for WrittenValue { op, id, time } in values {
-        let size = op.entity.key_bytes(&op.attribute) + op.value.as_ref().map_or(0, String::len);
+        let size = op.size();
         bytes += size;
         match changes.last_mut() {
             Some(last)

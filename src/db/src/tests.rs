@@ -460,7 +460,7 @@ fn a_compressed_change_or_a_document_is_refused_unopened() {
 /// Corrects the checksum, as a hostile peer would.
 fn seal(bytes: &mut [u8]) {
     if bytes.len() > 8 {
-        let hash = ring::digest::digest(&ring::digest::SHA256, &bytes[8..]);
+        let hash = digest(&SHA256, &bytes[8..]);
         bytes[4..8].copy_from_slice(&hash.as_ref()[..4]);
     }
 }

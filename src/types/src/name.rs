@@ -3,13 +3,13 @@
 use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
-use std::sync::Arc;
 
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use smol_str::SmolStr;
 
 /// The maximum length of a member or group name, and of a node name that the first release can read, in bytes.
 pub const NAME_BYTES_MAX: usize = 63;
@@ -131,11 +131,11 @@ macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $kind:literal, $check:ident, $rule:ident) => {
         $(#[$doc])*
         ///
-        /// Cheap to clone. Ordered naturally: `n2` before `n10`.
+        /// Cheap to clone, and stored inline if it is short. Ordered naturally: `n2` before `n10`.
         #[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
         #[serde(try_from = "String", into = "String")]
         #[schemars(inline, description = "")]
-        pub struct $type(Arc<str>);
+        pub struct $type(SmolStr);
 
         impl $type {
             /// Validates a text and makes a name of it.
@@ -175,8 +175,7 @@ macro_rules! name {
 
         impl Ord for $type {
             fn cmp(&self, other: &Self) -> Ordering {
-                // A successful lookup compares a name with itself, mostly at the same place in memory.
-                if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { natural_cmp(&self.0, &other.0) }
+                natural_cmp(&self.0, &other.0)
             }
         }
 
@@ -198,7 +197,7 @@ macro_rules! name {
 
         impl From<$type> for String {
             fn from(name: $type) -> Self {
-                name.0.as_ref().to_owned()
+                name.0.into()
             }
         }
 
@@ -247,7 +246,7 @@ name!(
 impl MemberName {
     /// Returns the name under which a member's own answers travel. They have the form of the results of actions.
     pub fn as_node(&self) -> NodeName {
-        NodeName(Arc::clone(&self.0))
+        NodeName(self.0.clone())
     }
 }
 

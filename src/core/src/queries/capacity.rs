@@ -22,11 +22,11 @@ fn check(before: &Size, after: &Size) -> Result<(), Refusal> {
             format!("there would be {} nodes, and the limit is {NODES_MAX}; nothing was changed", after.nodes);
         return Err(Refusal::new(ErrorCode::BadData, message, "remove unused nodes: collective node remove NODERANGE"));
     }
-    let shrinks = after.documents.values().sum::<usize>() <= before.documents.values().sum();
-    for ((shard, &new), &old) in after.documents.iter().zip(before.documents.values()) {
+    let shrinks = after.documents.iter().sum::<usize>() <= before.documents.iter().sum();
+    for ((shard, new), old) in ShardId::all().zip(after.documents).zip(before.documents) {
         let is_tolerated = shrinks && (new <= DOCUMENT_BYTES_MAX || old > DOCUMENT_BYTES_MAX);
         if new > GROWTH_BYTES_MAX.max(old) && !is_tolerated {
-            let what = if *shard == ShardId::SETTINGS {
+            let what = if shard == ShardId::SETTINGS {
                 "groups and settings".to_owned()
             } else {
                 format!("the nodes in document {}", shard.number())
@@ -66,8 +66,10 @@ mod tests {
 
     #[test]
     fn a_database_that_is_too_large_can_shrink() {
-        let size =
-            |nodes, mib: [usize; 2]| Size { nodes, documents: ShardId::all().zip(mib.map(|mib| mib << 20)).collect() };
+        let size = |nodes, mib: [usize; 2]| Size {
+            nodes,
+            documents: std::array::from_fn(|at| mib.get(at).map_or(0, |mib| mib << 20)),
+        };
         for (before, after, is_allowed) in [
             (size(150_000, [70, 1]), size(149_999, [69, 1]), true),
             (size(150_000, [70, 1]), size(150_000, [70, 2]), true),
