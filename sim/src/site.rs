@@ -53,7 +53,7 @@ pub(crate) struct Site {
     /// Events that arrived while the process was paused or busy.
     pub(crate) inbox: VecDeque<Event>,
     /// Whether its core has taken in events whose effects are still to come.
-    pub(crate) is_turn_open: bool,
+    pub(crate) is_batch_open: bool,
     /// Whether a slow processor is busy, so that events must wait.
     pub(crate) is_busy: bool,
     /// Earlier enrolments whose disks are lost, with the documents on them.
@@ -116,7 +116,7 @@ impl Site {
             core: None,
             kept: None,
             inbox: VecDeque::new(),
-            is_turn_open: false,
+            is_batch_open: false,
             is_busy: false,
             lost: Vec::new(),
             release: Release::default(),
@@ -214,7 +214,7 @@ impl Site {
         self.disk.crash(survive);
         self.kept = Some(self.disk.load()?);
         self.inbox.clear();
-        self.is_turn_open = false;
+        self.is_batch_open = false;
         self.is_busy = false;
         self.wake = None;
         self.published = None;

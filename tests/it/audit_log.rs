@@ -60,7 +60,7 @@ fn an_action_whose_manager_is_lost_has_a_receipt_without_an_end() {
     let mut command = sites[asked].client();
     command.args(["run", "n1", "flash"]);
     let asker = spawn(move || crate::site::run(&mut command));
-    // An action that is only listed may still wait for its receipt, and would be begun by the next manager.
+    // An action that is only listed may still wait for its audit record, and would be begun by the next manager.
     wait_until("the action has begun", PATIENCE, || begun.exists());
     assert!(sites[asked].ok(&["jobs"]).contains("flash on n1"));
     sites[lost].kill();

@@ -65,7 +65,7 @@ impl SimJobs {
 impl Jobs for SimJobs {
     fn run(&mut self, id: JobId, job: Job, member: MemberName, until: Instant, done: Done) {
         if !job.work.is_for_node() {
-            // All actions here change machines, so each needs a receipt.
+            // All actions here change machines, so each needs an audit record.
             let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
             let (manager, token, output, stderr) = (Some(member), Some(job.token), Vec::new(), Vec::new());
             return done(ActionResult { node: job.node, manager, token, status, output, stderr, error: None });

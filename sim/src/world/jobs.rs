@@ -63,7 +63,7 @@ impl World {
         self.run.services.values_mut().filter(is_meant).for_each(|served| served.stop_at(now, now, lease_ms));
     }
 
-    /// Does what concerns the member itself. All actions here change machines, so each needs a receipt.
+    /// Does what concerns the member itself. All actions here change machines, so each needs an audit record.
     pub(super) fn do_duty(&mut self, at: usize, id: JobId, job: Job) {
         let status = Some(i32::from(matches!(job.work, Work::Classify { .. })));
         let (manager, life) = (Some(self.sites[at].name.clone()), self.sites[at].life);

@@ -133,9 +133,9 @@ impl World {
     }
 
     fn decide(&mut self, at: usize, event: Event) {
-        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.parts().may_share_turn(&event));
-        if !may_share && self.sites[at].is_turn_open {
-            self.end_turn(at, "a shared turn", 0);
+        let may_share = self.sites[at].core.as_ref().is_some_and(|core| core.parts().may_share_batch(&event));
+        if !may_share && self.sites[at].is_batch_open {
+            self.end_batch(at, "a shared turn", 0);
         }
         self.is_woken |= self.run.disturb_before(at, &event);
         match &event {
@@ -167,18 +167,18 @@ impl World {
             Ok(work) => work,
             Err(panic) => return self.violate(Rule::NoPanic, format!("m{at} panicked: {}", words(&*panic))),
         };
-        let (was_open, life) = (std::mem::replace(&mut site.is_turn_open, true), site.life);
+        let (was_open, life) = (std::mem::replace(&mut site.is_batch_open, true), site.life);
         if was_open {
             self.count("shared turn");
         }
         if !(may_share && self.run.shares_turns && self.run.mix.chance(Purpose::Turn, self.run.events, 800)) {
-            return self.end_turn(at, kind, work);
+            return self.end_batch(at, kind, work);
         }
         self.charge(at, kind, work);
         if !was_open {
             // A wake-up shares no turn. It ends this one, unless the process is paused or busy.
             self.then(self.run.mix.range(Purpose::Turn, !self.queued, 0, TURN), move |world| {
-                if world.sites[at].life == life && world.sites[at].is_turn_open {
+                if world.sites[at].life == life && world.sites[at].is_batch_open {
                     world.handle(at, Event::Wake);
                 }
             });
@@ -187,14 +187,14 @@ impl World {
 
     /// Lets a core derive what follows from the events that it has taken in, and performs it. `kind` and `work` are
     /// those of the event that ends the turn.
-    fn end_turn(&mut self, at: usize, kind: &str, work: u64) {
+    fn end_batch(&mut self, at: usize, kind: &str, work: u64) {
         let site = &mut self.sites[at];
-        site.is_turn_open = false;
+        site.is_batch_open = false;
         let now = site.now(self.time);
         let Some(core) = &mut site.core else { return };
         core.others_wait(!site.inbox.is_empty());
         let before = core.parts().elections();
-        let (decided, derived) = measure(|| catch_unwind(AssertUnwindSafe(|| core.end_turn(now))));
+        let (decided, derived) = measure(|| catch_unwind(AssertUnwindSafe(|| core.end_batch(now))));
         let elections = core.parts().elections() - before;
         self.charge(at, kind, work + derived);
         match decided {
@@ -296,7 +296,9 @@ impl World {
             Effect::Plan { id, job } => {
                 let (life, takes) = (self.sites[at].life, self.run.mix.range(Purpose::Turn, id.0, 0, TURN));
                 self.then(takes, move |world| {
-                    if let Some(plan) = job.run().filter(|_| world.sites[at].life == life) {
+                    if let Some(plan) = job.run()
+                        && world.sites[at].life == life
+                    {
                         world.handle(at, Event::Planned { id, plan });
                     }
                 });

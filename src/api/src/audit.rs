@@ -19,13 +19,13 @@ pub use merge::Gathered;
 pub use search::{AuditQuery, AuditSearch, LogFilter};
 pub use summary::{LineKind, LogLine};
 
-/// One line of a receipt, as members keep it: JSON. Lines with the same `id` belong together.
+/// One line of an audit record, as members keep it: JSON. Lines with the same `id` belong together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "receipt", rename_all = "kebab-case")]
 pub enum AuditRecord {
     /// Written down at a majority before the action begins.
     Begun {
-        /// The receipt.
+        /// The audit record.
         id: String,
         /// When, in milliseconds since 1970.
         at_ms: u64,
@@ -45,7 +45,7 @@ pub enum AuditRecord {
     },
     /// Written down when the action has ended on a node.
     Ended {
-        /// The receipt.
+        /// The audit record.
         id: String,
         /// When, in milliseconds since 1970.
         at_ms: u64,
@@ -182,7 +182,7 @@ pub struct LogCut {
 /// An action on one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LogEntry {
-    /// When its receipt was written, in RFC 3339.
+    /// When its audit record was written, in RFC 3339.
     pub time: String,
     /// The node.
     pub node: NodeName,

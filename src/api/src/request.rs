@@ -240,7 +240,7 @@ pub enum Request {
         /// The member.
         member: MemberName,
     },
-    /// Returns what was done and changed, from the receipts of all members that answer. Answered without quorum.
+    /// Returns what was done and changed, from the audit records of all members that answer. Answered without quorum.
     Log {
         /// The nodes; all if omitted.
         #[serde(default)]

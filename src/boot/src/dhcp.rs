@@ -128,7 +128,8 @@ impl<'a> Request<'a> {
     /// Returns the reply for a node's interface; none if the request needs no answer from this server.
     pub(crate) fn answer(&self, link: Link, node: &BootNode, interface: &BootInterface) -> Option<Reply> {
         let boot_file = if interface.bootable { self.boot_file(link) } else { None };
-        let Some(address) = interface.address.filter(|_| !link.is_proxy_port) else {
+        let address = if link.is_proxy_port { None } else { interface.address };
+        let Some(address) = address else {
             return self.answer_as_proxy(link, &boot_file?);
         };
         let kind = match self.kind {

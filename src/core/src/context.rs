@@ -29,7 +29,7 @@ use crate::event_log::EventLog;
 /// How long a store may take no writes before others manage the nodes of its member. A disk is often full for a moment only.
 pub(crate) const REFUSES_FOR: Duration = Duration::from_secs(3);
 
-/// Up to this size, the changes of one turn share a save. A full disk refuses a save as a whole.
+/// Up to this size, the changes of one batch share a save. A full disk refuses a save as a whole.
 const SHARED_BYTES_MAX: usize = 16 << 10;
 
 /// The context of all parts. See the module's documentation.
@@ -126,7 +126,7 @@ pub(crate) struct Outbox {
     pub(crate) to_self: VecDeque<Message>,
     pub(crate) saves: BTreeMap<Ticket, Vec<AfterSave>>,
     last_ticket: Ticket,
-    /// The place of this turn's last save among the effects, and its size, if it only has changes of documents.
+    /// The place of this batch's last save among the effects, and its size, if it only has changes of documents.
     open_save: Option<(usize, usize)>,
     /// Why the store takes no writes; none if it does.
     pub(crate) disk_trouble: Option<String>,
@@ -157,7 +157,7 @@ impl Outbox {
         self.saves.get(&ticket).is_some_and(|after| after.iter().all(is_visible))
     }
 
-    /// Adds a save. Changes of documents join the last save of this turn if that has only such, so the order stays.
+    /// Adds a save. Changes of documents join the last save of this batch if that has only such, so the order stays.
     fn save(&mut self, mut records: Vec<Record>, after: Vec<AfterSave>) {
         let size = |record: &Record| if let Record::Change { bytes, .. } = record { Some(bytes.len()) } else { None };
         let size: Option<usize> = records.iter().map(size).sum();

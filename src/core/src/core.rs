@@ -1,7 +1,7 @@
 //! The state machine of one member: it consumes events and returns effects for the daemon to perform.
 //!
 //! ```text
-//!   Event ──> take_in: change state ──> end_turn: recompute derived state ──> Vec<Effect>
+//!   Event ──> take_in: change state ──> end_batch: recompute derived state ──> Vec<Effect>
 //!     ^──────────────┘ more events in the same batch, if they only concern values
 //! ```
 //!
@@ -96,13 +96,13 @@ pub struct Core {
     pipeline: Pipeline,
     /// Requests that add or end a site, until the roster shows the result.
     site_orders: Vec<SiteOrder>,
-    /// The receipts of changes that are not written yet.
+    /// The audit records of changes that are not written yet.
     log: ChangeLog,
     /// What keeps this machine from taking part.
     pub(super) machine: MachineTrouble,
     /// Whether this member has stopped.
     halted: bool,
-    turn: EventBatch,
+    batch: EventBatch,
     derived: Derived,
     wake: Option<Instant>,
 }
@@ -143,7 +143,7 @@ impl Core {
             log: ChangeLog::default(),
             machine: MachineTrouble::default(),
             halted: false,
-            turn: EventBatch::default(),
+            batch: EventBatch::default(),
             derived: Derived::default(),
             wake: None,
             cx: Context {
@@ -183,7 +183,7 @@ impl Core {
         (core, effects)
     }
 
-    /// Tells whether other events wait already, before a turn ends. What takes long then waits for them.
+    /// Tells whether other events wait already, before a batch ends. What takes long then waits for them.
     pub fn others_wait(&mut self, do_wait: bool) {
         self.cx.others_wait = do_wait;
     }
@@ -208,7 +208,7 @@ impl Core {
                 // A frame may still arrive from a key that is no longer on the roster. It is ignored.
                 if let Some(from) = self.cx.roster.by_fingerprint(peer).map(|member| member.id) {
                     if self.peers.on_frame(&mut self.cx, from, &message) {
-                        self.turn.mark_all_dirty();
+                        self.batch.mark_all_dirty();
                     }
                     return self.on_message(from, message);
                 }

@@ -433,7 +433,7 @@ pub enum Work {
     },
     /// Write down what was done or is about to be done.
     Keep {
-        /// Lines of receipts.
+        /// Lines of audit records.
         lines: Vec<String>,
     },
     /// Answer a question about this member, for another one.
@@ -441,7 +441,7 @@ pub enum Work {
         /// The question.
         question: Box<Request>,
     },
-    /// Print the receipts that this member has kept.
+    /// Print the audit records that this member has kept.
     ReadReceipts(AuditQuery),
 }
 

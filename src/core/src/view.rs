@@ -196,9 +196,15 @@ impl<'a> CoreView<'a> {
         self.leases.has_any_seat() && self.cx.stopping.is_none() && !self.membership.is_leaving(self.cx)
     }
 
-    /// Returns whether an event may share a turn with others of which that is true. It only writes or receives values, or
-    /// tells how far they have spread, so the next event depends on nothing that is derived from it.
+    #[doc(hidden)]
+    #[deprecated(since = "0.4.0", note = "renamed to `may_share_batch`")]
     pub fn may_share_turn(&self, event: &Event) -> bool {
+        self.may_share_batch(event)
+    }
+
+    /// Returns whether an event may share a batch with others of which that is true. It only writes or receives values, or
+    /// tells how far they have spread, so the next event depends on nothing that is derived from it.
+    pub fn may_share_batch(&self, event: &Event) -> bool {
         let is_of_values = match event {
             Event::Request { request, .. } => matches!(request, Request::SetAttributes { .. }),
             Event::Received { message: Message::Sync(message), .. } => {

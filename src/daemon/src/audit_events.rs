@@ -12,7 +12,7 @@ use collective_types::roster::Roster;
 /// How soon a note is written down.
 const WRITTEN_WITHIN: Duration = Duration::from_millis(500);
 
-/// The receipts of a member, with what is still to be written to them.
+/// The audit records of a member, with what is still to be written to them.
 #[derive(Debug)]
 pub(super) struct AuditBuffer {
     receipts: Mutex<AuditLog>,
@@ -59,7 +59,7 @@ impl AuditBuffer {
         let _ = tokio::task::spawn_blocking(move || drop(notes.receipts())).await;
     }
 
-    /// Returns the receipts, with all notes in them. If the disk fails, other findings say so.
+    /// Returns the audit records, with all notes in them. If the disk fails, other findings say so.
     pub(super) fn receipts(&self) -> MutexGuard<'_, AuditLog> {
         let mut receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
         let lines = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));

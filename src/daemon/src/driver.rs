@@ -129,7 +129,7 @@ pub(super) struct Driver {
     route_watch: RouteWatch,
     loop_events: mpsc::UnboundedReceiver<LoopEvent>,
     to_loop: mpsc::UnboundedSender<LoopEvent>,
-    turns: Batching,
+    batching: Batching,
     replies: BTreeMap<RequestId, oneshot::Sender<Answer>>,
     join_replies: BTreeMap<JoinId, oneshot::Sender<JoinAnswer>>,
     /// Saves that a full disk refused, and all later ones, in order.
@@ -281,7 +281,7 @@ impl Driver {
             route_watch: RouteWatch::new(),
             loop_events,
             to_loop,
-            turns: Batching::default(),
+            batching: Batching::default(),
             replies: BTreeMap::new(),
             join_replies: BTreeMap::new(),
             held_back: BTreeMap::new(),
@@ -361,7 +361,7 @@ impl Driver {
                 () = sleep_until_some(self.save_again) => self.try_saves_again(),
                 () = tokio::time::sleep_until(self.past_watch.due) => self.complete_past(),
                 () = tokio::time::sleep_until(self.route_watch.due) => self.note_routes(),
-                () = sleep_until_some(self.turns.writes_due) => {}
+                () = sleep_until_some(self.batching.writes_due) => {}
                 // Last, so that no lease waits for documents, however many there are.
                 () = tokio::task::yield_now(), if !self.bulk.is_empty() || self.may_write() => self.on_bulk(),
             }

@@ -120,14 +120,14 @@ impl Commands {
         }
     }
 
-    /// Works on this member's receipts, beside the loop.
+    /// Works on this member's audit records, beside the loop.
     fn keep_or_read(&self, job: Job, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
         tokio::task::spawn_blocking(move || {
             let ended = match &job.work {
                 Work::Keep { lines } => notes.receipts().append(lines).map(|()| Vec::new()),
                 Work::ReadReceipts(query) => {
-                    // No action waits for its receipt while somebody reads the log.
+                    // No action waits for its audit record while somebody reads the log.
                     let reader = notes.receipts().reader();
                     reader.read(query)
                 }

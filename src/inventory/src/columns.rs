@@ -211,7 +211,10 @@ pub(super) fn destinations(table: &Table<'_>, naming: usize, builder: &mut Inven
         // A node that is listed twice may repeat its address.
         let (mut sample, mut seen) = (samples[at].clone(), BTreeSet::new());
         sample.retain(|(row, text)| seen.insert((table.rows[*row].text(naming), *text)));
-        let guess = by_values(name, &sample).filter(is_free).filter(|_| !is_second());
+        let guess = match by_values(name, &sample) {
+            Some(to) if is_free(&to) && !is_second() => Some(to),
+            _ => None,
+        };
         if let Some(to) = guess
             && !table.rows.iter().any(|row| row.is_part && !row.text(at).is_empty())
         {

@@ -47,7 +47,11 @@ impl Inventory {
                 && ![GROUPS, "id.index"].contains(&name)
         };
         // A table says nothing about the values of groups.
-        let groups = self.groups.iter().filter(|_| !self.is_flat && !self.new_only).cloned().map(Owner::Group);
+        let groups = if self.is_flat || self.new_only {
+            Vec::new()
+        } else {
+            self.groups.iter().cloned().map(Owner::Group).collect()
+        };
         let mut cleared = Vec::new();
         for owner in self.nodes.keys().cloned().map(Owner::Node).chain(groups).filter(|owner| owner.exists(source)) {
             let own = owner.all_own(source).map(|(name, _)| name);

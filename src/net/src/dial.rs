@@ -103,7 +103,7 @@ async fn agree(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connection) -> 
         return Err(Failure::Superseded);
     }
     // The deciding member offers a connection only while it has no link, and only one at a time.
-    let turn = if inner.own < peer { Some(slot.turn.lock().await) } else { None };
+    let guard = if inner.own < peer { Some(slot.handshake.lock().await) } else { None };
     if slot.live_link().is_some() {
         connection.close(CloseCode::Duplicate.into(), &[]);
         return Err(Failure::Superseded);
@@ -118,9 +118,9 @@ async fn agree(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connection) -> 
             return Err(Failure::Unreachable(DialError { address: Some(address), reason }));
         }
     };
-    let _turn = match turn {
-        Some(turn) => turn,
-        None => slot.turn.lock().await,
+    let _guard = match guard {
+        Some(guard) => guard,
+        None => slot.handshake.lock().await,
     };
     if connection.close_reason().is_some() {
         return Err(Failure::Superseded);

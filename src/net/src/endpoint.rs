@@ -327,7 +327,7 @@ pub(crate) struct Agreed {
 impl Inner {
     /// Makes a connection the link of its peer, after the end of the previous link was reported.
     ///
-    /// The caller holds the slot's turn. An acceptor answers the hello here, which admits the dialler.
+    /// The caller holds the slot's handshake lock. An acceptor answers the hello here, which admits the dialler.
     pub(crate) async fn establish(self: &Arc<Self>, slot: &Arc<Slot>, agreed: Agreed) {
         let Agreed { connection, peer, dialled, hello, mut control } = agreed;
         let previous = slot.lock().link.clone();
@@ -500,7 +500,7 @@ async fn accept_member(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connect
     let deadline = Instant::now() + HOLD_TIMEOUT;
     let mut changed = slot.watch();
     loop {
-        let turn = slot.turn.lock().await;
+        let guard = slot.handshake.lock().await;
         changed.borrow_and_update();
         if connection.close_reason().is_some() {
             return;
@@ -513,7 +513,7 @@ async fn accept_member(inner: &Arc<Inner>, slot: &Arc<Slot>, connection: Connect
                 return inner.establish(slot, agreed).await;
             }
             Verdict::Duplicate => return connection.close(CloseCode::Duplicate.into(), &[]),
-            Verdict::Hold => drop(turn),
+            Verdict::Hold => drop(guard),
         }
         tokio::select! {
             biased;

@@ -35,7 +35,7 @@ pub(crate) const LOOK_MAX: Duration = Duration::from_secs(5);
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// An address has this part of a lease to answer before the next one has its turn: 80 ms with the profile `lan`.
-pub(crate) const TURNS_A_LEASE: u32 = 25;
+pub(crate) const ATTEMPTS_PER_LEASE: u32 = 25;
 /// How often the addresses of a peer that are not in use get a sign of life.
 pub(crate) const SIGN_INTERVAL: Duration = Duration::from_secs(5);
 /// How many peers get signs of life in that time. With more, it grows, so that idle traffic does not.

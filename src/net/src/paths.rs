@@ -30,7 +30,7 @@ use quinn::{AsyncUdpSocket, Runtime, UdpPoller};
 
 use super::endpoint::canonical;
 use super::ids::{ID_BYTES, Id, SeededIds};
-use super::limits::{CALL_LASTS, SIGN_INTERVAL, SIGNED_PEERS, TURNS_A_LEASE};
+use super::limits::{ATTEMPTS_PER_LEASE, CALL_LASTS, SIGN_INTERVAL, SIGNED_PEERS};
 use super::route::{Pace, Route};
 use super::source::SourceAddresses;
 
@@ -60,7 +60,7 @@ impl Paths {
 
     /// Derives how long an address may take to answer from the length of a lease.
     pub(crate) fn set_lease(&self, lease: Duration) {
-        self.lock().pace.turn = lease / TURNS_A_LEASE;
+        self.lock().pace.attempt = lease / ATTEMPTS_PER_LEASE;
     }
 
     /// Sets the peers, each with the addresses that it publishes. R8: any other loses its route.
@@ -132,7 +132,7 @@ impl Table {
     fn new(own_ids: SeededIds) -> Self {
         Self {
             own_ids,
-            pace: Pace { turn: Timing::LAN.lease() / TURNS_A_LEASE, sign: SIGN_INTERVAL },
+            pace: Pace { attempt: Timing::LAN.lease() / ATTEMPTS_PER_LEASE, sign: SIGN_INTERVAL },
             published: BTreeMap::new(),
             links: BTreeMap::new(),
             slots: BTreeMap::new(),

@@ -97,7 +97,7 @@ pub(crate) struct Slot {
     /// Notified after every change.
     changed: watch::Sender<()>,
     /// Held while a connection becomes the link, so that only one does at a time.
-    pub(crate) turn: tokio::sync::Mutex<()>,
+    pub(crate) handshake: tokio::sync::Mutex<()>,
 }
 
 pub(crate) struct SlotState {
@@ -146,7 +146,7 @@ impl Slot {
             learned: None,
             backoff,
         };
-        Self { id, state: Mutex::new(state), changed: watch::Sender::new(()), turn: tokio::sync::Mutex::new(()) }
+        Self { id, state: Mutex::new(state), changed: watch::Sender::new(()), handshake: tokio::sync::Mutex::new(()) }
     }
 
     /// Returns the locked state. Callers must not wait for anything while they hold it.

@@ -35,7 +35,7 @@ const LEAVINGS_MAX: u8 = 3;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Pace {
     /// How long an address may take to answer before the next one has its turn.
-    pub(crate) turn: Duration,
+    pub(crate) attempt: Duration,
     /// The time between two signs of life.
     pub(crate) sign: Duration,
 }
@@ -151,7 +151,7 @@ impl Route {
         if self.note_heard(from, pace, now).is_none() {
             return;
         }
-        let has_just_changed = self.changed.is_some_and(|changed| now.saturating_sub(changed) < pace.turn);
+        let has_just_changed = self.changed.is_some_and(|changed| now.saturating_sub(changed) < pace.attempt);
         if from == self.in_use {
             (self.unanswered, self.is_leaving) = (Unanswered::Nothing, false);
         } else if !(self.is_leaving || self.chooses && has_just_changed) {
@@ -177,7 +177,9 @@ impl Route {
         self.unanswered = match self.unanswered {
             Unanswered::Nothing => Unanswered::One,
             Unanswered::One => Unanswered::More(self.in_use, now),
-            Unanswered::More(tried, since) if ADDRESSES_TAKE_TURNS.forbids(now.saturating_sub(since) >= pace.turn) => {
+            Unanswered::More(tried, since)
+                if ADDRESSES_TAKE_TURNS.forbids(now.saturating_sub(since) >= pace.attempt) =>
+            {
                 // Another network may have come back a moment ago. Neither side would know until the next regular sign.
                 self.signs_due = now;
                 self.is_leaving = false;

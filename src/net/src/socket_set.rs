@@ -34,7 +34,7 @@ impl NetConfig {
         }
         let local = sockets.iter().find(|(address, _)| address.is_ipv6()).unwrap_or(&sockets[0]).0;
         let routes = Mutex::new(Routes { sources: BTreeMap::new(), since: Instant::now() });
-        self.socket = Arc::new(SocketSet { sockets, local, routes, turn: AtomicUsize::new(0) });
+        self.socket = Arc::new(SocketSet { sockets, local, routes, next_socket: AtomicUsize::new(0) });
         Ok(())
     }
 }
@@ -46,7 +46,7 @@ struct SocketSet {
     local: SocketAddr,
     routes: Mutex<Routes>,
     /// The socket that is read first. It rotates, so that a busy one cannot starve the others.
-    turn: AtomicUsize,
+    next_socket: AtomicUsize,
 }
 
 /// The source address that the kernel's routing table gives for each recent destination.
@@ -111,7 +111,7 @@ impl AsyncUdpSocket for SocketSet {
         bufs: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
+        let first = self.next_socket.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
         for (address, socket) in self.sockets[first..].iter().chain(&self.sockets[..first]) {
             let Poll::Ready(received) = socket.poll_recv(cx, bufs, meta)? else { continue };
             if self.local.is_ipv6() && address.is_ipv4() {

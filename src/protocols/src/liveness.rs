@@ -216,7 +216,7 @@ impl LivenessView {
         added
     }
 
-    /// Returns the belief about one member, to record measurements. Only [`Self::turn`] changes its state.
+    /// Returns the belief about one member, to record measurements. Only [`Self::set_state`] changes its state.
     pub(crate) fn get_mut(&mut self, id: MemberId) -> Option<&mut Belief> {
         self.beliefs.get_mut(&id)
     }

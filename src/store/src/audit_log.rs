@@ -40,7 +40,7 @@ impl Default for AuditRetention {
     }
 }
 
-/// The receipts that this member has kept.
+/// The audit records that this member has kept.
 #[derive(Debug)]
 pub struct AuditLog {
     values: Series,
@@ -49,7 +49,7 @@ pub struct AuditLog {
 }
 
 impl AuditLog {
-    /// Names the directories of a member's receipts. Each is created with its first line.
+    /// Names the directories of a member's audit records. Each is created with its first line.
     pub fn in_state_dir(state_dir: &Path, limits: AuditRetention) -> Self {
         let series = |name| Series { dir: state_dir.join(name), limits, file: None };
         Self { values: series(VALUES_DIRECTORY), others: series(DIRECTORY), copied: series(COPIED_DIRECTORY.0) }
@@ -82,7 +82,7 @@ impl AuditLog {
         mark.set_len(0).and_then(|()| mark.write_all(collective.as_bytes()))
     }
 
-    /// Returns the same receipts, to read them while others append.
+    /// Returns the same audit records, to read them while others append.
     pub fn reader(&self) -> Self {
         let closed = |series: &Series| Series { dir: series.dir.clone(), limits: series.limits, file: None };
         Self { values: closed(&self.values), others: closed(&self.others), copied: closed(&self.copied) }

@@ -25,7 +25,7 @@ pub enum Outcome {
 pub struct ChangeLine {
     /// The change.
     pub id: String,
-    /// The collective in which it was made. A member keeps its receipts when it joins another one.
+    /// The collective in which it was made. A member keeps its audit records when it joins another one.
     pub collective: String,
     /// When it began, in milliseconds since 1970.
     pub at_ms: u64,

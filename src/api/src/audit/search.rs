@@ -66,7 +66,7 @@ impl LogFilter {
     }
 }
 
-/// Which receipts to read.
+/// Which audit records to read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct AuditQuery {
@@ -153,7 +153,7 @@ pub struct AuditSearch<'a> {
     query: &'a AuditQuery,
     /// The latest first.
     found: Vec<AuditRecord>,
-    /// Ends whose beginning is still to come, by receipt. They are taken or left together with it.
+    /// Ends whose beginning is still to come, by audit record. They are taken or left together with it.
     ends: BTreeMap<String, Vec<AuditRecord>>,
     /// The changes whose outcome was found. Their beginning says nothing more.
     ended: BTreeSet<String>,

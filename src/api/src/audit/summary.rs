@@ -110,7 +110,7 @@ impl LogLine {
     }
 }
 
-/// Returns what the receipts tell, the oldest first. `silent` are the members that did not answer.
+/// Returns what the audit records tell, the oldest first. `silent` are the members that did not answer.
 pub(super) fn tell(receipts: &[AuditRecord], filter: &LogFilter, silent: &[MemberName]) -> Vec<LogLine> {
     let mut lines = changes::lines(receipts, filter.details);
     lines.extend(outages::lines(receipts));

@@ -25,7 +25,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: VotersArgs) -> Result<u8, Fail
     let VotersArgs { ideal, replace_after } = args;
     let replace_after_ms = replace_after.map(|after| u64::try_from(after.as_millis()).unwrap_or(u64::MAX));
     let code = cx.change(&Request::Voters { ideal, replace_after_ms }, EPOCH_TIMEOUT)?;
-    // The answer itself warns of an even wish.
+    // The answer itself warns of an even number.
     if ideal.is_none_or(|ideal| ideal == 0 || !ideal.is_multiple_of(2)) {
         note_even_votes(cx)?;
     }

@@ -23,7 +23,7 @@ const READ_LOG: &str = "--log";
 const STOP: &str = "--stop";
 /// The argument of [`HAND_OVER`], after the next manager, that waits for the actions under way.
 const WHEN_IDLE: &str = "when-idle";
-/// How many bytes of names a question about receipts may have. Frames are bounded, and the asker can pick them itself.
+/// How many bytes of names a question about audit records may have. Frames are bounded, and the asker can pick them itself.
 const NAMES_BYTES_MAX: usize = 512 << 10;
 
 /// What the managers of some nodes are asked to do.
@@ -53,7 +53,7 @@ pub(crate) struct ActionRequest {
 /// Who wants an action, and what it may pass.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RequestedBy {
-    /// The user, for the receipt and for reservations.
+    /// The user, for the audit record and for reservations.
     pub(crate) user: Option<String>,
     /// Whether it runs on reserved nodes, too.
     pub(crate) anyway: bool,
@@ -68,7 +68,7 @@ pub(crate) enum MemberQuery {
     Echo,
     /// What an administrator could ask on its server.
     Request(Box<Request>),
-    /// The receipts that it has kept.
+    /// The audit records that it has kept.
     Receipts(AuditQuery),
     /// The actions under way there.
     Running,
@@ -80,7 +80,7 @@ pub(crate) enum RemoteCall {
     Begin(ActionRequest),
     /// Answer within this time.
     Ask(MemberQuery, Duration),
-    /// Write down these lines of receipts within this time.
+    /// Write down these lines of audit records within this time.
     Keep(Vec<String>, Duration),
     /// Say whether somebody still waits for this member's call with this number: it is about to begin on these nodes.
     MayBegin(u64, Vec<NodeName>),
@@ -149,7 +149,7 @@ impl MemberQuery {
     }
 }
 
-/// Returns the command to write down lines of receipts.
+/// Returns the command to write down lines of audit records.
 pub(crate) fn keep(to: &MemberName, lines: Vec<String>, within: Duration) -> RemoteCommand {
     command(KEEP, lines, Some(to.as_node()), within)
 }

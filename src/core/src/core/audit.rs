@@ -64,7 +64,7 @@ enum Stage {
 }
 
 impl ChangeLog {
-    /// Prepares the line of a request, if that may change something. Actions have receipts of their own.
+    /// Prepares the line of a request, if that may change something. Actions have audit records of their own.
     pub(super) fn on_request(&mut self, cx: &Context, id: RequestId, request: &Request, by: &Requester) {
         let is_order =
             matches!(request, Request::HandOver { .. } | Request::RevokeInvite { .. } | Request::SetAddresses { .. });

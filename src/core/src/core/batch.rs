@@ -6,10 +6,10 @@ use crate::core::Core;
 use crate::core::planted_bugs::inject_event_bugs;
 use crate::event::{Effect, Event};
 
-/// What the events of the present turn require.
+/// What the events of the present batch require.
 #[derive(Debug, Default)]
 pub(super) struct EventBatch {
-    stirred: Dirty,
+    dirty: Dirty,
     is_woken: bool,
 }
 
@@ -26,63 +26,69 @@ pub(super) enum Dirty {
 impl EventBatch {
     /// Notes that everything must be derived anew, whatever the event itself is about.
     pub(super) const fn mark_all_dirty(&mut self) {
-        self.stirred = Dirty::All;
+        self.dirty = Dirty::All;
     }
 }
 
 impl Core {
-    /// Handles one event in a turn of its own, and returns the effects to perform, in order.
+    /// Handles one event in a batch of its own, and returns the effects to perform, in order.
     ///
     /// `now` is read from both clocks just before the call. It never goes back on the boot clock.
     pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
         self.take_in(event, now);
-        self.end_turn(now)
+        self.end_batch(now)
     }
 
-    /// Changes the state by an event. Call [`Self::end_turn`] before and after it, unless it [may share a
-    /// turn](crate::view::CoreView::may_share_turn).
+    /// Changes the state by an event. Call [`Self::end_batch`] before and after it, unless it [may share a
+    /// batch](crate::view::CoreView::may_share_batch).
     pub fn take_in(&mut self, event: Event, now: Now) {
         self.cx.now = now;
         let event = inject_event_bugs(self.parts(), event);
         // A wake-up may come slightly early; due work is checked anyway.
-        self.turn.is_woken |= matches!(event, Event::Wake);
-        let reach = if self.parts().may_share_turn(&event) { Dirty::Values } else { Dirty::All };
+        self.batch.is_woken |= matches!(event, Event::Wake);
+        let reach = if self.parts().may_share_batch(&event) { Dirty::Values } else { Dirty::All };
         if self.halted || self.receive(event) {
-            self.turn.stirred = self.turn.stirred.max(reach);
+            self.batch.dirty = self.batch.dirty.max(reach);
         }
     }
 
     /// Derives what follows from the events that were taken in, and returns the effects to perform, in order.
-    pub fn end_turn(&mut self, now: Now) -> Vec<Effect> {
+    pub fn end_batch(&mut self, now: Now) -> Vec<Effect> {
         // I5: no write is confirmed by the quorum of an earlier moment.
         self.cx.now = now;
-        let EventBatch { stirred, is_woken } = std::mem::take(&mut self.turn);
+        let EventBatch { dirty, is_woken } = std::mem::take(&mut self.batch);
         let is_due = || {
             self.wake.is_none_or(|wake| wake <= now.boot) || self.leases.holder.next_due(&self.cx.roster) <= now.boot
         };
-        if stirred != Dirty::Nothing || is_woken || is_due() { self.finish(stirred) } else { self.take_effects() }
+        if dirty != Dirty::Nothing || is_woken || is_due() { self.finish(dirty) } else { self.take_effects() }
+    }
+
+    #[doc(hidden)]
+    #[deprecated(since = "0.4.0", note = "renamed to `end_batch`")]
+    pub fn end_turn(&mut self, now: Now) -> Vec<Effect> {
+        self.end_batch(now)
     }
 
     /// Handles this member's messages to itself and updates the state until none are left. Returns the effects.
-    pub(super) fn finish(&mut self, mut stirred: Dirty) -> Vec<Effect> {
+    pub(super) fn finish(&mut self, mut dirty: Dirty) -> Vec<Effect> {
         loop {
             while let Some(message) = self.cx.out.to_self.pop_front() {
                 if self.on_message(self.cx.me, message) {
-                    stirred = Dirty::All;
+                    dirty = Dirty::All;
                 }
             }
             if self.halted {
                 break;
             }
-            match std::mem::take(&mut stirred) {
+            match std::mem::take(&mut dirty) {
                 Dirty::All => self.update(),
                 _ if !self.derived.is_settled(self.parts()) => self.update(),
                 Dirty::Nothing if !self.data.writes.are_waiting() && self.pipeline.is_empty() => self.renew_leases(),
                 _ => self.update_values(),
             }
             self.spoil_effects();
-            // While nodes wait for their review, each turn makes new claims, which go to this member's own voter, too. The
-            // core wakes at once for the next turn, and nothing else waits for all of them.
+            // While nodes wait for their review, each batch makes new claims, which go to this member's own voter, too. The
+            // core wakes at once for the next batch, and nothing else waits for all of them.
             if self.cx.out.to_self.is_empty() || (self.parts().may_manage() && self.ownership.is_behind()) {
                 break;
             }
@@ -90,7 +96,7 @@ impl Core {
         self.take_effects()
     }
 
-    /// Returns the effects of the turn, and then the receipts of the changes that they answer.
+    /// Returns the effects of the batch, and then the audit records of the changes that they answer.
     fn take_effects(&mut self) -> Vec<Effect> {
         let mut effects = self.cx.out.take();
         self.log.on_replies(&mut self.cx, &effects);

@@ -28,7 +28,7 @@ use collective_types::roster::{Change, Member, Role, Roster, Timing};
 use collective_types::time::{Instant, Now, WallTime};
 
 use crate::core::Core;
-use crate::data::writes::{OnConfirmed, TURNS_AHEAD};
+use crate::data::writes::{CHUNKS_AHEAD, OnConfirmed};
 use crate::election;
 use crate::event::{Effect, Event, InitialState, JobId, RequestId, Ticket, Work};
 use crate::queries::lookups::Answer;
@@ -51,7 +51,7 @@ struct Lone {
     /// What it did for itself.
     duties: Vec<Work>,
     /// Whether its actions change machines.
-    needs_receipts: bool,
+    needs_audit_records: bool,
     /// Keys that the member asked to switch to.
     switched_to: Vec<Fingerprint>,
     join_answers: Vec<JoinAnswer>,
@@ -122,7 +122,7 @@ impl Lone {
             jobs: Vec::new(),
             ended: Vec::new(),
             duties: Vec::new(),
-            needs_receipts: false,
+            needs_audit_records: false,
             switched_to: Vec::new(),
             join_answers: Vec::new(),
         };
@@ -142,7 +142,7 @@ impl Lone {
             match effect {
                 Effect::Save { ticket, records } => self.saves.push_back((ticket, records)),
                 Effect::Run { id, job, .. } if !job.work.is_for_node() => {
-                    let status = Some(i32::from(self.needs_receipts && matches!(job.work, Work::Classify { .. })));
+                    let status = Some(i32::from(self.needs_audit_records && matches!(job.work, Work::Classify { .. })));
                     self.duties.push(job.work);
                     let (output, stderr) = (Vec::new(), Vec::new());
                     let result = ActionResult {
@@ -221,13 +221,13 @@ fn a_large_write_is_made_in_turns_and_never_far_ahead_of_the_disk() {
     for _ in 0..20 {
         lone.wake_after(Duration::from_millis(1));
     }
-    assert_eq!(lone.saves.len(), TURNS_AHEAD, "the disk has not answered");
+    assert_eq!(lone.saves.len(), CHUNKS_AHEAD, "the disk has not answered");
     assert!(lone.saves.iter().all(|(_, records)| bytes_of(records) < 64 * 1024));
     assert!(lone.replies.is_empty());
     let mut turns = 0;
     while lone.finish_save() {
         turns += 1;
-        assert!(lone.saves.len() <= TURNS_AHEAD);
+        assert!(lone.saves.len() <= CHUNKS_AHEAD);
         assert_eq!(lone.replies.is_empty(), !lone.saves.is_empty(), "answered once all of it is durable");
     }
     assert!(turns >= 10, "{turns}");

@@ -34,8 +34,8 @@ use crate::data::Data;
 use crate::data::writes::OnConfirmed;
 use crate::peers::Peers;
 
-/// The number of nodes whose values are sealed again in one turn.
-const TURN_NODES: usize = 250;
+/// The number of nodes whose values are sealed again in one chunk.
+const CHUNK_NODES: usize = 250;
 
 /// This member's own key, and its progress with the shared ones.
 #[derive(Debug)]
@@ -217,7 +217,7 @@ impl Data {
         }
     }
 
-    /// Seals the secrets of this member's site again if the key has changed, and if it is the site's turn on this member.
+    /// Seals the secrets of this member's site again if the key has changed, and if it is the site's chunk on this member.
     pub(crate) fn renew_site_secrets(&mut self, cx: &mut Context, is_responsible: bool) {
         let pass = self.keys.site_renewal.take();
         let Some(site) = cx.site().map(|site| site.name.clone()) else { return };
@@ -271,11 +271,11 @@ impl Data {
         let now = cx.now.boot;
         let first = || Renewal { from: now, nodes: 0, has_written: false, written: BTreeMap::new() };
         let mut pass = pass.unwrap_or_else(first);
-        // Turns wait for each other, so that they do not outrun the disks.
+        // Chunks wait for each other, so that they do not outrun the disks.
         let key = if self.writes.are_waiting() || pass.from > now { None } else { self.sealer(cx.me).key_in_use() };
         let Some(key) = key else { return Some(pass) };
         let ring = self.keyring(cx.me);
-        let nodes: Vec<_> = self.documents.nodes().skip(pass.nodes).take(TURN_NODES).cloned().collect();
+        let nodes: Vec<_> = self.documents.nodes().skip(pass.nodes).take(CHUNK_NODES).cloned().collect();
         let done = nodes.len();
         let owner = |node: &NodeName| Some(&cx.roster.sites().of_id(self.documents.values().node_id(node))?.name);
         let mut entities: Vec<_> = nodes.into_iter().filter(|node| owner(node) == site).map(Entity::Node).collect();
@@ -305,7 +305,7 @@ impl Data {
         }
         pass.has_written |= !puts.is_empty();
         pass.nodes += done;
-        let is_over = done < TURN_NODES;
+        let is_over = done < CHUNK_NODES;
         let is_last = is_over && !pass.has_written;
         if is_last && site.is_none() {
             puts.push(Put::setting(DATA_KEY_RENEWAL, None));

@@ -189,8 +189,10 @@ impl Data {
             while progress.missing.front().is_some_and(|(_, id)| self.documents.is_durable(id)) {
                 progress.missing.pop_front();
             }
-            let comparison = self.comparisons.with.get(voter).filter(|_| progress.compared_before > 0);
-            if comparison.is_some_and(|comparison| comparison.last_done > progress.compared_before) {
+            if progress.compared_before > 0
+                && let Some(comparison) = self.comparisons.with.get(voter)
+                && comparison.last_done > progress.compared_before
+            {
                 progress.answered = progress.asked;
             }
         }

@@ -37,12 +37,12 @@ use crate::event::RequestId;
 use crate::leases::Leases;
 use crate::leases::write_lock::HeldLocks;
 
-/// The approximate number of values that a write sets in one turn.
-pub(crate) const TURN_PUTS: usize = 1_000;
-/// The maximum size of one turn. A thousand large values would delay leases and overflow the queues of the links.
-pub(crate) const TURN_BYTES: usize = 512 << 10;
-/// The maximum number of unconfirmed turns of one write, so that it never outruns the disks and the links.
-pub(crate) const TURNS_AHEAD: usize = 4;
+/// The approximate number of values that a write sets in one chunk.
+pub(crate) const CHUNK_PUTS: usize = 1_000;
+/// The maximum size of one chunk. A thousand large values would delay leases and overflow the queues of the links.
+pub(crate) const CHUNK_BYTES: usize = 512 << 10;
+/// The maximum number of unconfirmed chunks of one write, so that it never outruns the disks and the links.
+pub(crate) const CHUNKS_AHEAD: usize = 4;
 
 /// The writes that are not confirmed yet.
 #[derive(Debug, Default)]
@@ -66,8 +66,8 @@ impl Writes {
     /// Returns when the next write continues or times out.
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let due = |write: &PendingWrite| {
-            // The next turn is due at once unless the write waits for copies. Those wake the core when they arrive.
-            let may_go_on = !write.rest.is_empty() && write.ahead.len() < TURNS_AHEAD && !write.is_aborted;
+            // The next chunk is due at once unless the write waits for copies. Those wake the core when they arrive.
+            let may_go_on = !write.rest.is_empty() && write.ahead.len() < CHUNKS_AHEAD && !write.is_aborted;
             if may_go_on { now } else { write.until.min(write.ask_at) }
         };
         self.waiting.values().map(|write| due(write)).min()
@@ -105,7 +105,7 @@ struct PendingWrite {
     awaits: Latest,
     /// Those that a majority holds.
     held: Latest,
-    /// The last change of each turn that is not known to be held yet.
+    /// The last change of each chunk that is not known to be held yet.
     ahead: VecDeque<ChangeId>,
     wait: Wait,
     scope: Scope,
@@ -278,9 +278,9 @@ impl Data {
             ask_at: cx.now.boot + cx.roster.timing.lease(),
             then,
         };
-        // Under a lock, the first turn is left to `continue_writes`, which checks that the lock is still held.
+        // Under a lock, the first chunk is left to `continue_writes`, which checks that the lock is still held.
         if write.locks.is_none()
-            && let Err(error) = self.take_turn(cx, &mut write)
+            && let Err(error) = self.write_chunk(cx, &mut write)
         {
             return Err(Box::new((refuse_write(&error), write.then)));
         }
@@ -292,13 +292,13 @@ impl Data {
         Ok(())
     }
 
-    /// Writes the next turn of a write.
-    fn take_turn(&mut self, cx: &mut Context, write: &mut PendingWrite) -> Result<(), DocumentError> {
+    /// Writes the next chunk of a write.
+    fn write_chunk(&mut self, cx: &mut Context, write: &mut PendingWrite) -> Result<(), DocumentError> {
         let (mut puts, mut bytes) = (0, 0);
         let (mut changes, mut awaits, mut unchanged) = (Vec::new(), Vec::new(), Vec::new());
         let mut outcome = Ok(());
         while let Some(batch) = write.rest.front()
-            && (puts == 0 || (puts + batch.puts() <= TURN_PUTS && bytes + batch.bytes() <= TURN_BYTES))
+            && (puts == 0 || (puts + batch.puts() <= CHUNK_PUTS && bytes + batch.bytes() <= CHUNK_BYTES))
         {
             puts += batch.puts();
             bytes += batch.bytes();
@@ -357,7 +357,7 @@ impl Data {
         self.ask_voters(cx, &self.writes.scope(), &awaited);
     }
 
-    /// Continues the writes that are made in turns, by one turn each.
+    /// Continues the writes that are made in chunks, by one chunk each.
     pub(crate) fn continue_writes(&mut self, cx: &mut Context, leases: &Leases) {
         let is_due = |write: &PendingWrite| !write.rest.is_empty() && write.may_proceed(cx, leases);
         let due: Vec<_> = self.writes.waiting.iter().filter(|(_, write)| is_due(write)).map(|(key, _)| *key).collect();
@@ -366,8 +366,8 @@ impl Data {
             while write.ahead.front().is_some_and(|id| self.is_held(cx, id, &write)) {
                 write.ahead.pop_front();
             }
-            if write.ahead.len() < TURNS_AHEAD
-                && let Err(error) = self.take_turn(cx, &mut write)
+            if write.ahead.len() < CHUNKS_AHEAD
+                && let Err(error) = self.write_chunk(cx, &mut write)
             {
                 cx.trouble.insert(cx.me, error.to_string());
                 write.abort(cx);

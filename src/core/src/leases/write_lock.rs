@@ -176,7 +176,9 @@ impl WriteLock {
 
     fn next_due(&self, cx: &Context) -> Option<Instant> {
         let own = self.own.map(|(_, at)| at + cx.roster.timing.lease() / 2);
-        let waiters = self.waiters.values().map(|(_, expiry)| *expiry).filter(|_| self.own.is_some());
+        let is_ahead = |due: &Instant| *due > cx.now.boot;
+        let expiries = self.waiters.values().map(|(_, expiry)| *expiry);
+        let waiter = if self.own.is_some() { expiries.filter(is_ahead).min() } else { None };
         let of_state = match self.state {
             State::Free { claim_at } => [self.own.map(|_| claim_at), None],
             State::Claimed { until } => [Some(until), None],
@@ -184,7 +186,7 @@ impl WriteLock {
                 [self.own.is_none().then_some(used_at + LINGER), Some(paused_until)]
             }
         };
-        of_state.into_iter().flatten().chain(own).chain(waiters).filter(|due| *due > cx.now.boot).min()
+        of_state.into_iter().flatten().chain(own).chain(waiter).filter(is_ahead).min()
     }
 }
 

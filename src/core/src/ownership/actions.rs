@@ -49,20 +49,20 @@ pub(crate) struct Actions {
     jobs: BTreeMap<JobId, Running>,
     /// The jobs that run here, but not on a node.
     duties: BTreeMap<JobId, InternalJob>,
-    /// The receipts of the jobs that run here, until their processes are gone.
+    /// The audit records of the jobs that run here, until their processes are gone.
     begun: BTreeMap<JobId, Begun>,
     /// What is still to be written down about actions that have ended.
     ends: Vec<String>,
     /// The nodes for which other members were asked.
     elsewhere: Calls<RemoteBatch>,
-    /// The lines of receipts that other members write down.
+    /// The lines of audit records that other members write down.
     keeping: Calls<Keeping>,
     /// The questions whether batches may begin on more nodes, each with its batch.
     permissions: Calls<u64>,
     unsent: Unsent,
     /// When the ends are written down at the latest.
     ends_due: Option<Instant>,
-    /// Whether more actions could have started than one turn allows.
+    /// Whether more actions could have started than one event allows.
     has_more: bool,
 }
 
@@ -86,7 +86,7 @@ struct Batch {
     weight: Weight,
     /// Nodes whose action waits to run here, the next one last.
     queue: Vec<NodeName>,
-    /// Nodes that came here after the receipt for the queue was begun. They need another one.
+    /// Nodes that came here after the audit record for the queue was begun. They need another one.
     unlisted: Vec<NodeName>,
     permission: Permission,
     /// Nodes whose managers are still to be looked up.

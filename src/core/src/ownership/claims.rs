@@ -29,7 +29,7 @@ use crate::data::writes::OnConfirmed;
 use crate::election::By;
 use crate::event::Effect;
 use crate::leases::Leases;
-use crate::ownership::{Ownership, TURN_NODES, is_overtaken};
+use crate::ownership::{CHUNK_NODES, Ownership, is_overtaken};
 use crate::peers::Peers;
 
 /// The maximum number of manager records in one write.
@@ -118,12 +118,12 @@ impl Claims {
         }
     }
 
-    /// Returns the claims of one turn that are due, in the order of their nodes. Of those that wait, only so many that no more
+    /// Returns the claims of one chunk that are due, in the order of their nodes. Of those that wait, only so many that no more
     /// than `at_once` are under way afterwards.
     fn due_by(&self, now: Instant, at_once: usize) -> BTreeMap<NodeName, ClaimState> {
         let is_due = |(due, _): &&(Instant, NodeName)| *due <= now;
         let waiting = self.waiting.iter().take_while(is_due).take(at_once.saturating_sub(self.asked.len()));
-        let due = self.asked.iter().take_while(is_due).chain(waiting).take(TURN_NODES);
+        let due = self.asked.iter().take_while(is_due).chain(waiting).take(CHUNK_NODES);
         due.filter_map(|(_, node)| Some((node.clone(), self.get(node)?))).collect()
     }
 

@@ -40,10 +40,10 @@ use crate::ownership::quorum_regained::{Due, QuorumRecovery};
 use crate::ownership::services::Services;
 use crate::peers::Peers;
 
-/// The number of nodes that are reviewed in one turn, so that nothing waits long when there are tens of thousands.
-const TURN_NODES: usize = 500;
-/// How long events that wait may put off the next turn, from the end of the last one.
-const BETWEEN_TURNS: Duration = Duration::from_millis(100);
+/// The number of nodes that are reviewed in one chunk, so that nothing waits long when there are tens of thousands.
+const CHUNK_NODES: usize = 500;
+/// How long events that wait may put off the next chunk, from the end of the last one.
+const BETWEEN_CHUNKS: Duration = Duration::from_millis(100);
 
 /// The nodes that this member acts for or wants to act for.
 #[derive(Debug)]
@@ -80,9 +80,9 @@ pub(crate) struct Ownership {
     /// The random source for back-off times.
     rng: ChaCha8Rng,
     /// When nodes were last looked at.
-    last_turn: Instant,
-    /// When the first event after that came. On a busy machine a turn takes longer than the pause after it.
-    turn_ended: Option<Instant>,
+    last_chunk: Instant,
+    /// When the first event after that came. On a busy machine a chunk takes longer than the pause after it.
+    chunk_ended: Option<Instant>,
     /// The elections so far, and the candidates that were ranked in them.
     elections: u64,
 }
@@ -111,8 +111,8 @@ impl Ownership {
             services: Services::default(),
             expressions: Expressions::default(),
             rng,
-            last_turn: Instant::ZERO,
-            turn_ended: None,
+            last_chunk: Instant::ZERO,
+            chunk_ended: None,
             elections: 0,
         }
     }
@@ -212,7 +212,7 @@ impl Ownership {
         let lease = cx.roster.timing.lease();
         self.returning.on_return(lease, cx.now.boot);
         self.is_resting = self.returning.rests_until(cx.now.boot).is_some();
-        if self.is_resting || !self.begin_turn(cx) {
+        if self.is_resting || !self.begin_chunk(cx) {
             return;
         }
         if std::mem::take(&mut self.all_dirty) || self.returning.next_due().is_some_and(|due| due <= cx.now.boot) {
@@ -252,12 +252,12 @@ impl Ownership {
     }
 
     /// Returns whether nodes are looked at now. Events that wait come first, for a while.
-    fn begin_turn(&mut self, cx: &Context) -> bool {
+    fn begin_chunk(&mut self, cx: &Context) -> bool {
         let now = cx.now.boot;
-        let ended = if now > self.last_turn { *self.turn_ended.get_or_insert(now) } else { now };
-        let may_begin = !cx.others_wait || now >= ended + BETWEEN_TURNS;
+        let ended = if now > self.last_chunk { *self.chunk_ended.get_or_insert(now) } else { now };
+        let may_begin = !cx.others_wait || now >= ended + BETWEEN_CHUNKS;
         if may_begin {
-            (self.last_turn, self.turn_ended) = (now, None);
+            (self.last_chunk, self.chunk_ended) = (now, None);
         }
         may_begin
     }
@@ -323,7 +323,7 @@ impl Ownership {
         }
         let changed = [&self.dirty, &self.new_records, &cx.changed.nodes, &cx.changed.records];
         if self.all_dirty || !cx.changed.released.is_empty() || changed.iter().any(|nodes| !nodes.is_empty()) {
-            // The next turn.
+            // The next chunk.
             return Some(cx.now.boot);
         }
         let claims = [self.claims.next_due(claims_at_once(cx)), self.records_due(cx)];
@@ -333,9 +333,9 @@ impl Ownership {
     }
 }
 
-/// Takes the nodes of one turn. Usually only a few have changed, and these are all.
+/// Takes the nodes of one chunk. Usually only a few have changed, and these are all.
 fn first_of(nodes: &mut BTreeSet<NodeName>) -> BTreeSet<NodeName> {
-    let later = nodes.iter().nth(TURN_NODES).cloned().map(|later| nodes.split_off(&later));
+    let later = nodes.iter().nth(CHUNK_NODES).cloned().map(|later| nodes.split_off(&later));
     std::mem::replace(nodes, later.unwrap_or_default())
 }
 

@@ -16,7 +16,7 @@ use collective_nodes::{noderange, schema};
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 
-use crate::data::writes::{TURN_BYTES, TURN_PUTS};
+use crate::data::writes::{CHUNK_BYTES, CHUNK_PUTS};
 use crate::queries::rights::needs::edits_unconditionally;
 use crate::queries::rights::review::needs_full_review;
 use crate::view::CoreView;
@@ -78,7 +78,7 @@ impl CoreView<'_> {
         }
         let nodes = self.named_nodes(nodes).filter(|nodes| nodes.len() <= NODES_MAX)?;
         let (count, bytes) = (assignments.len() + clear.len(), assignments.iter().chain(clear).map(String::len));
-        if count * nodes.len() > TURN_PUTS || bytes.sum::<usize>() * nodes.len() > TURN_BYTES {
+        if count * nodes.len() > CHUNK_PUTS || bytes.sum::<usize>() * nodes.len() > CHUNK_BYTES {
             return None;
         }
         let parsed = assignments.iter().map(|text| attributes::parse_assignment(text));

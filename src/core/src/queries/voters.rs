@@ -85,32 +85,33 @@ impl Planner {
         puts.extend(ideal.map(|ideal| Put::setting(IDEAL_VOTERS, (ideal > 0).then(|| ideal.to_string()))));
         let seconds = replace_after_ms.map(|after| after.div_ceil(1_000));
         puts.extend(seconds.map(|after| Put::setting(REPLACE_VOTER_AFTER, (after > 0).then(|| after.to_string()))));
-        let wish = VoterSettings(&self.values).policy();
-        let wish = VoterPolicy {
-            ideal: ideal.unwrap_or(wish.ideal),
-            replace_after: seconds.map_or(wish.replace_after, |after| (after > 0).then(|| Duration::from_secs(after))),
+        let policy = VoterSettings(&self.values).policy();
+        let policy = VoterPolicy {
+            ideal: ideal.unwrap_or(policy.ideal),
+            replace_after: seconds
+                .map_or(policy.replace_after, |after| (after > 0).then(|| Duration::from_secs(after))),
         };
-        let notes = if wish.ideal > 1 && wish.ideal.is_multiple_of(2) {
-            let (fewer, half, more) = (wish.ideal - 1, wish.ideal / 2, wish.ideal + 1);
+        let notes = if policy.ideal > 1 && policy.ideal.is_multiple_of(2) {
+            let (fewer, half, more) = (policy.ideal - 1, policy.ideal / 2, policy.ideal + 1);
             vec![format!(
                 "{} voters tolerate no more failures than {fewer}, and a {half}/{half} network partition leaves \
                  neither side with quorum. Use an odd number: collective voters --ideal {more}",
-                wish.ideal
+                policy.ideal
             )]
         } else {
             Vec::new()
         };
-        PlannedWrite { puts, message: in_words(wish), notes, ..PlannedWrite::default() }
+        PlannedWrite { puts, message: in_words(policy), notes, ..PlannedWrite::default() }
     }
 }
 
-fn in_words(wish: VoterPolicy) -> String {
-    let ideal = match wish.ideal {
+fn in_words(policy: VoterPolicy) -> String {
+    let ideal = match policy.ideal {
         0 => "the number of voters is not limited".to_owned(),
         1 => "the target is 1 voter".to_owned(),
         ideal => format!("the target is {ideal} voters"),
     };
-    match wish.replace_after {
+    match policy.replace_after {
         Some(after) => format!("{ideal}; a failed voter is replaced after {} s", after.as_secs()),
         None => format!("{ideal}; failed voters are not replaced"),
     }

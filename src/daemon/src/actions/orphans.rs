@@ -26,7 +26,7 @@ static WAITING: Mutex<Vec<(String, oneshot::Sender<usize>)>> = Mutex::new(Vec::n
 /// is the process ID and the inode number in /proc, which changes when the ID is reused.
 static MARKS: Mutex<BTreeMap<(i32, u64), String>> = Mutex::new(BTreeMap::new());
 /// Lets one search run at a time. Holds when the last one ended.
-static TURN: tokio::sync::Mutex<Option<Instant>> = tokio::sync::Mutex::const_new(None);
+static LAST_SEARCH: tokio::sync::Mutex<Option<Instant>> = tokio::sync::Mutex::const_new(None);
 
 /// Kills every process that carries the mark of job `id`, and returns how many there were. One search serves all jobs
 /// that wait for it.
@@ -37,7 +37,7 @@ static TURN: tokio::sync::Mutex<Option<Instant>> = tokio::sync::Mutex::const_new
 pub(super) async fn sweep(id: &str) -> usize {
     let (tell, mut told) = oneshot::channel();
     WAITING.lock().unwrap_or_else(PoisonError::into_inner).push((id.to_owned(), tell));
-    let mut last = TURN.lock().await;
+    let mut last = LAST_SEARCH.lock().await;
     if let Ok(count) = told.try_recv() {
         return count;
     }

@@ -45,12 +45,12 @@ const SWEEP_PAUSE: Duration = Duration::from_millis(5);
 /// Runs a job to its end. None of its processes is left when this returns, unless the outcome says so.
 ///
 /// The job ends with its first process. Background processes would outlive the deadline, so they are killed. Dropping
-/// the future kills the group. `turn` keeps the next job from starting, and is returned when the machine bears that.
+/// the future kills the group. `permit` keeps the next job from starting, and is returned when the machine bears that.
 pub(super) async fn supervise(
     job: Job,
     control: &mut watch::Receiver<Control>,
     guard: Option<&Guard>,
-    turn: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
     on_line: impl FnMut(Stream, &str),
 ) -> Outcome {
     let current = *control.borrow();
@@ -66,7 +66,7 @@ pub(super) async fn supervise(
     }
     let began = clock::now();
     let started = Running::start(&job, &id, control).await;
-    return_later(turn, clock::now().since(began));
+    return_later(permit, clock::now().since(began));
     match started {
         Ok(running) => running.follow(&job, &watch, control, on_line).await,
         Err(Start::Stopped(stop)) => too_late(stop),
@@ -82,15 +82,15 @@ pub(super) async fn supervise(
     }
 }
 
-/// Returns the turn to start after a pause. A start takes long on a machine whose processors are busy, and the next one then
+/// Returns the permit to start after a pause. A start takes long on a machine whose processors are busy, and the next one then
 /// waits even longer: more processes would only keep the daemon from renewing its leases.
-fn return_later(turn: Option<OwnedSemaphorePermit>, start_took: Duration) {
-    if let Some(turn) = turn
+fn return_later(permit: Option<OwnedSemaphorePermit>, start_took: Duration) {
+    if let Some(permit) = permit
         && start_took > QUICK_START
     {
         tokio::spawn(async move {
             tokio::time::sleep((start_took * 2).min(PAUSE_MAX)).await;
-            drop(turn);
+            drop(permit);
         });
     }
 }

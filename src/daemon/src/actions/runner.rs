@@ -42,7 +42,7 @@ struct Inner {
     urgent: Lane,
     /// Consoles stay open for hours and take no places. They only take turns to start.
     consoles: Lane,
-    /// The turns of the devices that have jobs.
+    /// The queues of the devices that have jobs.
     devices: Mutex<BTreeMap<Device, Arc<Semaphore>>>,
     jobs_max: usize,
     next: AtomicU64,
@@ -66,7 +66,7 @@ impl Lane {
         Self { permits: Semaphore::new(permits), start: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Waits until a job has its places, and the turn to start.
+    /// Waits until a job has its places, and the permit to start.
     async fn enter(&self, share: u32) -> (Option<SemaphorePermit<'_>>, Option<OwnedSemaphorePermit>) {
         let places = self.permits.acquire_many(share).await.ok();
         (places, Arc::clone(&self.start).acquire_owned().await.ok())
@@ -143,14 +143,14 @@ impl Runner {
     ) -> Result<Outcome, Busy> {
         let (ticket, mut control) = self.enter(&job)?;
         let mut work = pin!(async {
-            let device = job.device.as_ref().map(|device| self.0.turns_of(device));
-            let ((_places, turn), _device) = tokio::select! {
+            let device = job.device.as_ref().map(|device| self.0.queue_of(device));
+            let ((_places, permit), _device) = tokio::select! {
                 biased;
                 stop = ended(&mut control) => return too_late(stop),
                 () = withdrawn => return too_late(Stop::Cancelled),
-                turn = async {
+                permit = async {
                     // Whoever waits for a device keeps no others from running.
-                    let turn = match &device {
+                    let permit = match &device {
                         Some(device) => device.acquire().await.ok(),
                         None => None,
                     };
@@ -161,10 +161,10 @@ impl Runner {
                         (Some(_), None) => (lane, 1),
                         (None, None) => (lane, CALLS_A_JOB),
                     };
-                    (lane.enter(share).await, turn)
-                } => turn,
+                    (lane.enter(share).await, permit)
+                } => permit,
             };
-            supervise(job, &mut control, self.0.guard.as_deref(), turn, on_line).await
+            supervise(job, &mut control, self.0.guard.as_deref(), permit, on_line).await
         });
         tokio::select! {
             biased;
@@ -229,11 +229,11 @@ impl Runner {
 }
 
 impl Inner {
-    /// Returns the turns of a device, which takes one job at a time.
-    fn turns_of(&self, device: &Device) -> Arc<Semaphore> {
+    /// Returns the queue of a device, which takes one job at a time.
+    fn queue_of(&self, device: &Device) -> Arc<Semaphore> {
         let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);
         // Devices for which nobody waits are forgotten.
-        devices.retain(|_, turns| Arc::strong_count(turns) > 1);
+        devices.retain(|_, queue| Arc::strong_count(queue) > 1);
         Arc::clone(devices.entry(device.clone()).or_insert_with(|| Arc::new(Semaphore::new(1))))
     }
 

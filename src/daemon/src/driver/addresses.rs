@@ -228,7 +228,7 @@ fn listed(addresses: &[SocketAddr]) -> String {
 fn own(listen: &[SocketAddr], interfaces: &[Interface]) -> Vec<SocketAddr> {
     match listen {
         [all] if all.ip().is_unspecified() => {
-            in_turn(interfaces.iter().map(|interface| (interface.ip, interface.is_inner)).collect(), *all)
+            by_preference(interfaces.iter().map(|interface| (interface.ip, interface.is_inner)).collect(), *all)
         }
         _ => listen.to_vec(),
     }
@@ -237,7 +237,7 @@ fn own(listen: &[SocketAddr], interfaces: &[Interface]) -> Vec<SocketAddr> {
 /// Orders the addresses of interfaces: IPv4 and IPv6 alternate, so that a truncated list has both.
 ///
 /// Addresses of inner interfaces count only if there are no others.
-fn in_turn(mut found: Vec<(IpAddr, bool)>, listen: SocketAddr) -> Vec<SocketAddr> {
+fn by_preference(mut found: Vec<(IpAddr, bool)>, listen: SocketAddr) -> Vec<SocketAddr> {
     found.retain(|(ip, _)| ip.is_ipv4() || listen.is_ipv6());
     let is_outer = |(ip, is_inner): &(IpAddr, bool)| !is_inner && facts::unusable(*ip).is_none();
     if found.iter().any(is_outer) {
@@ -386,10 +386,10 @@ mod tests {
             ("2001:db8::1", false),
         ]);
         let [all, four] = ["[::]:1", "0.0.0.0:1"].map(|listen| listen.parse().expect("an address"));
-        assert_eq!(in_turn(machine.clone(), all), addresses(&["10.0.0.1:1", "[2001:db8::1]:1", "10.1.0.1:1"]));
-        assert_eq!(in_turn(machine, four), addresses(&["10.0.0.1:1", "10.1.0.1:1"]));
-        assert_eq!(in_turn(found(&[("127.0.0.1", false), ("10.9.0.1", true)]), four).len(), 2);
-        let alone = in_turn(found(&[("127.0.0.1", false), ("::1", false)]), all);
+        assert_eq!(by_preference(machine.clone(), all), addresses(&["10.0.0.1:1", "[2001:db8::1]:1", "10.1.0.1:1"]));
+        assert_eq!(by_preference(machine, four), addresses(&["10.0.0.1:1", "10.1.0.1:1"]));
+        assert_eq!(by_preference(found(&[("127.0.0.1", false), ("10.9.0.1", true)]), four).len(), 2);
+        let alone = by_preference(found(&[("127.0.0.1", false), ("::1", false)]), all);
         assert_eq!(choose(Vec::new(), &alone, alone[0], false).addresses, addresses(&["127.0.0.1:1", "[::1]:1"]));
     }
 }

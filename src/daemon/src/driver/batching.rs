@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::Driver;
 use crate::handler::PendingRequest;
 
-/// How long one turn may take before the log mentions it. The fastest profile renews leases every 167 ms.
+/// How long one batch may take before the log mentions it. The fastest profile renews leases every 167 ms.
 const BUSY: Duration = Duration::from_millis(100);
-/// For how long, and how often, the loop takes in more before the turn ends. Leases may wait meanwhile.
+/// For how long, and how often, the loop takes in more before the batch ends. Leases may wait meanwhile.
 const TAKING_FOR: Duration = Duration::from_millis(5);
 const TAKINGS_MAX: usize = 256;
 /// How many groups of writes may be on their way to the disk. Further writes could not be saved earlier, so they wait and
@@ -25,10 +25,10 @@ const GROUPS_AHEAD: usize = 2;
 /// How long they wait at most. A disk may hang, and a write must not begin long after its client has given up.
 const HELD_FOR: Duration = Duration::from_millis(20);
 
-/// The turn that is open, and the writes that wait for a later one.
+/// The batch that is open, and the writes that wait for a later one.
 #[derive(Debug, Default)]
 pub(super) struct Batching {
-    /// The first event of the open turn, and its time.
+    /// The first event of the open batch, and its time.
     open: Option<(&'static str, Now)>,
     writes: VecDeque<PendingRequest>,
     /// When they begin, whatever the disk does; none if no write waits.
@@ -46,37 +46,37 @@ impl Batching {
 }
 
 impl Driver {
-    /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_turn`] if it may share a turn.
+    /// Passes an event to the core. Its effects follow at once, or with [`Self::complete_batch`] if it may share a batch.
     pub(super) fn handle(&mut self, event: Event) {
-        let is_alone = !self.core.parts().may_share_turn(&event);
+        let is_alone = !self.core.parts().may_share_batch(&event);
         if is_alone {
-            self.end_turn();
+            self.end_batch();
         }
         let now = self.machine.now();
-        self.turns.open.get_or_insert((event.what(), now));
+        self.batching.open.get_or_insert((event.what(), now));
         self.machine.before(&event);
         self.core.take_in(event, now);
         if is_alone {
-            self.end_turn();
+            self.end_batch();
         }
     }
 
     /// Returns whether writes wait that may begin now.
     pub(super) fn may_write(&self) -> bool {
-        let ahead = || self.turns.groups.iter().filter(|ticket| self.unsaved.contains_key(ticket)).count();
-        self.turns.writes_due.is_some_and(|due| ahead() < GROUPS_AHEAD || due <= Instant::now())
+        let ahead = || self.batching.groups.iter().filter(|ticket| self.unsaved.contains_key(ticket)).count();
+        self.batching.writes_due.is_some_and(|due| ahead() < GROUPS_AHEAD || due <= Instant::now())
     }
 
-    /// Adds what waits already to the open turn, and ends it. No turn stays open while other tasks run.
+    /// Adds what waits already to the open batch, and ends it. No batch stays open while other tasks run.
     ///
     /// Documents that wait follow each request. A client that always has the next one ready would keep them waiting for good.
     pub(super) fn complete_batch(&mut self, requests: &mut mpsc::Receiver<PendingRequest>, was_asked: bool) {
         let may_write = self.may_write();
-        if self.turns.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {
+        if self.batching.open.is_none() && !may_write && (!was_asked || self.bulk.is_empty()) {
             return;
         }
-        let began = self.turns.open.map_or_else(|| self.machine.now(), |(_, began)| began).boot;
-        let is_late = self.turns.writes_due.is_some_and(|due| due <= Instant::now());
+        let began = self.batching.open.map_or_else(|| self.machine.now(), |(_, began)| began).boot;
+        let is_late = self.batching.writes_due.is_some_and(|due| due <= Instant::now());
         let mut has_written = false;
         for _ in 0..TAKINGS_MAX {
             let (event, asked) = (self.net_events.try_recv().ok(), requests.try_recv().ok());
@@ -84,7 +84,7 @@ impl Driver {
             let has_time = event.is_none() && asked.is_none();
             event.into_iter().for_each(|event| self.on_net(event));
             asked.into_iter().for_each(|asked| self.on_asked(asked));
-            let write = (may_write && (has_time || is_late)).then(|| self.turns.writes.pop_front()).flatten();
+            let write = (may_write && (has_time || is_late)).then(|| self.batching.writes.pop_front()).flatten();
             let is_done = has_time && write.is_none() && self.bulk.is_empty();
             has_written |= write.is_some();
             write.into_iter().for_each(|write| self.on_request(write));
@@ -95,11 +95,11 @@ impl Driver {
                 break;
             }
         }
-        self.end_turn();
-        self.turns.writes_due.take_if(|_| self.turns.writes.is_empty());
+        self.end_batch();
+        self.batching.writes_due.take_if(|_| self.batching.writes.is_empty());
         if has_written {
-            self.turns.groups.retain(|ticket| self.unsaved.contains_key(ticket));
-            self.turns.groups.extend(self.unsaved.keys().next_back());
+            self.batching.groups.retain(|ticket| self.unsaved.contains_key(ticket));
+            self.batching.groups.extend(self.unsaved.keys().next_back());
         }
     }
 
@@ -107,12 +107,12 @@ impl Driver {
         self.halted || self.fatal.is_some() || self.restart_reason.is_some()
     }
 
-    /// Lets the core derive what follows from the events of the open turn, and performs it.
-    fn end_turn(&mut self) {
-        let Some((what, began)) = self.turns.open.take() else { return };
+    /// Lets the core derive what follows from the events of the open batch, and performs it.
+    fn end_batch(&mut self) {
+        let Some((what, began)) = self.batching.open.take() else { return };
         self.core.others_wait(!self.net_events.is_empty() || !self.loop_events.is_empty());
         let now = self.machine.now();
-        let effects = self.core.end_turn(now);
+        let effects = self.core.end_batch(now);
         self.machine.after(&self.core, &effects, now);
         self.perform(effects);
         let took = self.machine.now().boot.since(began.boot);

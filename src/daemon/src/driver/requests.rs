@@ -27,7 +27,7 @@ const PIECE_CHARS: usize = 16 << 10;
 /// How long to wait before retrying a query that arrived during a roster change.
 const ASK_AGAIN: Duration = Duration::from_millis(20);
 /// Lets one large query run at a time, because each takes much memory and a processor.
-static TURN: Semaphore = Semaphore::const_new(1);
+static LARGE_QUERY: Semaphore = Semaphore::const_new(1);
 /// Limits how many noderanges are resolved at a time. Any user can send one that takes long.
 static RESOLVERS: Semaphore = Semaphore::const_new(4);
 
@@ -279,7 +279,7 @@ impl Driver {
             return None;
         }
         tokio::spawn(async move {
-            let _turn = TURN.acquire().await;
+            let _permit = LARGE_QUERY.acquire().await;
             if !answer.is_closed() {
                 let answered = tokio::task::spawn_blocking(move || moment.answer_in_parts(&request)).await;
                 let _ = answer

@@ -68,7 +68,7 @@ impl Driver {
         }
         match asked.request {
             Request::Gencert { rotate: false } => drop(asked.answer.send(self.keeps_its_key().into())),
-            Request::SetAttributes { .. } => self.turns.hold(asked),
+            Request::SetAttributes { .. } => self.batching.hold(asked),
             _ => self.on_request(asked),
         }
     }

@@ -26,7 +26,7 @@ struct OnNode<'a> {
     end: End<'a>,
 }
 
-/// The receipts of one command.
+/// The audit records of one command.
 struct Command<'a> {
     line: LogLine,
     until_ms: u64,
@@ -52,7 +52,7 @@ pub(super) fn lines(receipts: &[AuditRecord], silent: &[MemberName], details: bo
     }
     begun.sort_by_key(|(at_ms, id, _)| (*at_ms, *id));
     let (mut commands, mut latest) = (Vec::<Command<'_>>::new(), BTreeMap::new());
-    // The lines of one receipt stay together.
+    // The lines of one audit record stay together.
     let mut places: BTreeMap<&str, usize> = BTreeMap::new();
     let mut last_of: BTreeMap<&NodeName, usize> = BTreeMap::new();
     for (_, _, line) in begun {

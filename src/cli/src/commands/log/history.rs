@@ -10,7 +10,7 @@ use crate::context::{ANSWER_TIMEOUT, Context};
 
 /// For how many nodes the history is read. Each is a question of its own.
 const NODES_MAX: usize = 20;
-/// How far the time of a value may be from that of its receipt, in milliseconds. It has whole seconds only.
+/// How far the time of a value may be from that of its audit record, in milliseconds. It has whole seconds only.
 const NEAR_MS: u64 = 2_000;
 
 /// Adds a line for each command in the history of these nodes that the log does not have.

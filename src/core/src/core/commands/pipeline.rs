@@ -213,8 +213,10 @@ impl Core {
     ) -> Result<(PreparedWrite, Vec<ChangeId>), Refusal> {
         let time = self.cx.clock.tick(self.cx.now.boot);
         let prepared = self.parts().plain_planner(write, id, time).run_plain(request.clone())?;
-        let unchanged = write.ids().filter(|_| prepared.batches.is_empty());
-        let read = unchanged.flat_map(|id| self.data.documents.tips(id.shard())).collect();
+        if !prepared.batches.is_empty() {
+            return Ok((prepared, Vec::new()));
+        }
+        let read = write.ids().flat_map(|id| self.data.documents.tips(id.shard())).collect();
         Ok((prepared, read))
     }
 
@@ -259,7 +261,9 @@ impl Core {
                 self.data.writes.abort_locked(&self.cx, lock);
             }
             let first = self.pipeline.first_for(lock).filter(|first| matches!(first.stage, Stage::Queued(_)));
-            if let Some(id) = first.map(|first| first.id).filter(|_| self.leases.may_use_lock(&self.cx, lock)) {
+            if let Some(id) = first.map(|first| first.id)
+                && self.leases.may_use_lock(&self.cx, lock)
+            {
                 self.change_stage(id, |_, _, stage| match stage {
                     Stage::Queued(subject) => Ok(Some(Stage::Sharing(subject))),
                     stage => Ok(Some(stage)),
@@ -394,8 +398,10 @@ impl Core {
             PlanJob::new(holds_lock, move || plan)
         };
         self.cx.out.push(Effect::Plan { id, job });
-        let shards = ShardId::all().filter(|_| holds_lock);
-        Stage::Planning(shards.flat_map(|shard| self.data.documents.durable_tips(shard)).collect())
+        if !holds_lock {
+            return Stage::Planning(Vec::new());
+        }
+        Stage::Planning(ShardId::all().flat_map(|shard| self.data.documents.durable_tips(shard)).collect())
     }
 
     /// Continues a command with the result of its planning.

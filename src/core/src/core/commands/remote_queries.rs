@@ -11,7 +11,7 @@ use crate::core::Core;
 use crate::event::RequestId;
 use crate::planning::Resolved;
 
-/// How many lines of receipts each member reads unless told otherwise.
+/// How many lines of audit records each member reads unless told otherwise.
 const LOG_LINES: usize = 10_000;
 
 /// The answer to a request, unless that comes later.
@@ -63,7 +63,7 @@ impl Core {
         Ok(None)
     }
 
-    /// Asks all members that answer for their receipts since a time, at most the last ones.
+    /// Asks all members that answer for their audit records since a time, at most the last ones.
     pub(super) fn ask_log(
         &mut self,
         id: RequestId,

@@ -18,7 +18,7 @@ impl Lone {
 #[test]
 fn an_action_that_changes_machines_has_a_receipt_before_it_begins() {
     let mut lone = Lone::start();
-    lone.needs_receipts = true;
+    lone.needs_audit_records = true;
     lone.run_on_its_node(60_000);
     assert_eq!(lone.ran.len(), 1);
     let begun = lone.receipts();

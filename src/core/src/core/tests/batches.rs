@@ -31,10 +31,10 @@ fn after_turn(assignments: &[String]) -> (Lone, Vec<Effect>) {
     let now = Now { boot: lone.now, wall: WallTime(1_000_000) };
     for (number, assignment) in (0..).zip(assignments) {
         let event = set(number, assignment);
-        assert!(lone.core.parts().may_share_turn(&event));
+        assert!(lone.core.parts().may_share_batch(&event));
         lone.core.take_in(event, now);
     }
-    let effects = lone.core.end_turn(now);
+    let effects = lone.core.end_batch(now);
     (lone, effects)
 }
 

@@ -21,7 +21,7 @@ use crate::context::{Context, Scope};
 use crate::data::read_barrier::Round;
 use crate::event::{JobId, Work};
 
-/// How long a majority may take to write a receipt down.
+/// How long a majority may take to write an audit record down.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 /// How many nodes one line names. Lines travel in frames, which are bounded.
 const NODES_A_LINE: usize = 2_000;
@@ -32,7 +32,7 @@ const ENDS_WAIT: Duration = Duration::from_millis(100);
 /// How many characters of an error are kept.
 const ERROR_CHARS_MAX: usize = 200;
 
-/// How far the receipt of a batch is.
+/// How far the audit record of a batch is.
 #[derive(Debug, Default)]
 pub(super) enum Receipt {
     /// Not begun: it is not known whether the action changes machines.
@@ -40,7 +40,7 @@ pub(super) enum Receipt {
     Open,
     /// The daemon looks the action up.
     Asked,
-    /// The action may change machines, so a receipt must be written.
+    /// The action may change machines, so an audit record must be written.
     Needed,
     /// The members write it down.
     Writing {
@@ -63,7 +63,7 @@ pub(super) enum Receipt {
 pub(super) enum InternalJob {
     /// Finds out whether the action of a batch changes machines, and whether it is urgent.
     Classify(u64),
-    /// Writes this member's copy of a batch's receipt.
+    /// Writes this member's copy of a batch's audit record.
     Keep(u64),
     /// Writes down how actions ended. Nobody waits for it.
     KeepEnds,
@@ -71,14 +71,14 @@ pub(super) enum InternalJob {
     Call(MemberId, u64),
 }
 
-/// A line of a batch's receipt that another member writes down.
+/// A line of a batch's audit record that another member writes down.
 #[derive(Debug)]
 pub(super) struct Keeping {
     batch: u64,
     pub(super) until: Instant,
 }
 
-/// A receipt that has no end yet.
+/// An audit record that has no end yet.
 #[derive(Debug)]
 pub(super) struct Begun {
     id: String,
@@ -95,7 +95,7 @@ impl Actions {
         self.duties.insert(calls::begin_own_job(cx, work, until), duty);
     }
 
-    /// Writes down lines of receipts for another member.
+    /// Writes down lines of audit records for another member.
     pub(crate) fn on_keep_call(
         &mut self,
         cx: &mut Context,
@@ -143,8 +143,8 @@ impl Actions {
         }
     }
 
-    /// Returns whether the actions of a batch may begin, as far as receipts are concerned. Does the next step towards that.
-    pub(super) fn has_receipt(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) -> bool {
+    /// Returns whether the actions of a batch may begin, as far as audit records are concerned. Does the next step towards that.
+    pub(super) fn has_audit_record(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) -> bool {
         let Some(batch) = self.batches.get_mut(&key) else { return false };
         if batch.queue.is_empty() && !batch.unlisted.is_empty() {
             (batch.queue, batch.receipt) = (std::mem::take(&mut batch.unlisted), Receipt::Needed);
@@ -162,7 +162,7 @@ impl Actions {
                 false
             }
             Receipt::Needed => {
-                self.write_receipt(cx, inputs, key);
+                self.write_audit_record(cx, inputs, key);
                 false
             }
             Receipt::Writing { id, missing, barrier, scope, .. }
@@ -205,7 +205,7 @@ impl Actions {
     }
 
     /// Writes down what is about to happen to the queued nodes of a batch, here and on all voters that answer.
-    fn write_receipt(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
+    fn write_audit_record(&mut self, cx: &mut Context, inputs: ActionInputs<'_>, key: u64) {
         let number = cx.next_number();
         let id = format!("{}-{}-{number}", cx.me, cx.stamp.incarnation);
         let Some(batch) = self.batches.get_mut(&key) else { return };
@@ -246,7 +246,7 @@ impl Actions {
         }
     }
 
-    /// Counts a line of a batch's receipt that a member has written. A member of an older release keeps no receipts; its
+    /// Counts a line of a batch's audit record that a member has written. A member of an older release keeps no audit records; its
     /// answer counts nevertheless, because it shows that this member still has its majority.
     fn on_line_kept(&mut self, key: u64, member: MemberId) {
         if let Some(Batch { receipt: Receipt::Writing { missing, .. }, .. }) = self.batches.get_mut(&key) {
@@ -272,7 +272,7 @@ impl Actions {
         self.begun.insert(id, Begun { id: receipt.clone(), name: node.clone(), node, reservation });
     }
 
-    /// Notes that nothing happens to a node which the receipt of its batch names.
+    /// Notes that nothing happens to a node which the audit record of its batch names.
     pub(super) fn note_not_begun(&mut self, cx: &Context, key: u64, node: &NodeName, why: &Refusal) {
         if let Some(Batch { receipt: Receipt::Kept(id) | Receipt::Writing { id, .. }, .. }) = self.batches.get(&key) {
             let error = Some(why.message.chars().take(ERROR_CHARS_MAX).collect());

@@ -20,8 +20,8 @@ use crate::calls::encoding::{ActionRequest, Task};
 use crate::calls::{self, Arrived, Asker, Call, chunks};
 use crate::context::Context;
 
-/// For how many nodes of a batch the manager is looked up in one turn.
-const DISPATCHED_A_TURN: usize = 5_000;
+/// For how many nodes of a batch the manager is looked up in one event.
+const DISPATCHED_PER_EVENT: usize = 5_000;
 /// For how many leases a node waits for its next manager. A takeover takes one.
 const PATIENCE: u32 = 4;
 /// How often the manager of such a node is looked up.
@@ -71,7 +71,7 @@ impl Actions {
     /// Sends the next nodes of a new batch to their acting managers.
     pub(super) fn dispatch_next(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64) {
         let Some(Batch { undispatched, .. }) = self.batches.get_mut(&key) else { return };
-        let nodes = undispatched.take(DISPATCHED_A_TURN).collect();
+        let nodes = undispatched.take(DISPATCHED_PER_EVENT).collect();
         self.has_more |= undispatched.len() > 0;
         self.dispatch(cx, parts, key, nodes);
     }
@@ -193,7 +193,7 @@ impl Actions {
         self.unsent.answer(cx, from, id, results);
     }
 
-    /// Takes in a response, if it is about actions or their receipts.
+    /// Takes in a response, if it is about actions or their audit records.
     pub(crate) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         match self.elsewhere.on_response(cx, from, response) {
             Some(Arrived::Part(RemoteBatch { batch, nodes, .. }, results)) => {

@@ -21,8 +21,8 @@ use crate::event::{Effect, Job, JobId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 
-/// How many actions of a batch start in one turn. Leases wait for that.
-const STARTS_A_TURN: usize = 16;
+/// How many actions of a batch start in one event. Leases wait for that.
+const STARTS_PER_EVENT: usize = 16;
 
 /// The actions that share places, so that they never wait behind others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl Actions {
     /// queue, so that a request right after a takeover need not be repeated.
     pub(super) fn start_queued(&mut self, cx: &mut Context, parts: ActionInputs<'_>, key: u64) {
         let Some(work) = self.batches.get(&key).and_then(Batch::work) else { return };
-        if !self.has_receipt(cx, parts, key) {
+        if !self.has_audit_record(cx, parts, key) {
             return;
         }
         let is_answered = |batch: &&Batch| !matches!(batch.permission, Permission::Asked(_)) || cx.stopping.is_some();
@@ -137,7 +137,7 @@ impl Actions {
             }
             room -= 1;
             match until.filter(|until| !is_early && ASK_EACH_TIME.requires(Ownership::is_renewed(cx, *until))) {
-                Some(until) if is_permitted && started < STARTS_A_TURN => {
+                Some(until) if is_permitted && started < STARTS_PER_EVENT => {
                     started += 1;
                     self.start(cx, parts, (key, node), work.clone(), until);
                     continue;

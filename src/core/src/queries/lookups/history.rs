@@ -163,7 +163,7 @@ impl EntityHistory {
     fn with_names(mut self, asked: Entity, now: &Values) -> Self {
         let current = now.name(&self.entity);
         let gave_up = |entry: &Entry| entry.writing.rename().is_some_and(|(from, _)| from == asked.name());
-        let end = self.entries.iter().rposition(gave_up).filter(|_| current != asked);
+        let end = if current == asked { None } else { self.entries.iter().rposition(gave_up) };
         self.entries.truncate(end.map_or(usize::MAX, |end| end + 1));
         let mut entries = Vec::new();
         for (place, Entry { writing, edit }) in self.entries.into_iter().enumerate() {
