@@ -200,7 +200,7 @@ const TABLE: &[Find] = &[
     Find::new(Bug::JointPhaseSkipped, "site-cancelled", 0..10, 0),
     Find::new(Bug::HalfOfSiteSuffices, "site-pair", 0..10, 0),
     Find::new(Bug::SiteNotAwaited, "site-partitioned", 0..10, 0),
-    Find::new(Bug::SiteNotLocked, "site-two-writers", 0..20, 3),
+    Find::new(Bug::SiteNotLocked, "site-two-writers", 0..10, 3),
     Find::new(Bug::OutsidersManageSite, "site-partitioned", 0..10, 0),
     Find::new(Bug::NoTurns, "two-networks", 0..15, 0),
 ];

@@ -149,6 +149,7 @@ fn a_lost_site_is_taken_back_only_after_a_confirmation() {
     prints(branch, "site list", "partitioned");
     ok(branch, "attrib fra1 custom.late=yes");
     prints(office, "site list", "unreachable");
+    wait_until("the site is down", PATIENCE, || office.member("mgt3")["state"] == "down");
     assert!(refuses(office, "site end north --is-gone", 107).contains("will be lost"));
     ok(office, "site end north --is-gone --yes");
     wait_until("the office manages the node", PATIENCE, || manager(office, "fra1").is_some_and(|it| it != "mgt3"));
@@ -160,6 +161,28 @@ fn a_lost_site_is_taken_back_only_after_a_confirmation() {
     assert_ne!(branch.run(&words("run fra1 who")).code, 0);
     assert!(ok(branch, "node export --stale").contains("custom.late"));
     assert_eq!(office.attribute("fra1", "custom.late"), None);
+}
+
+#[test]
+fn a_site_that_only_others_reach_runs_actions_and_is_not_taken_by_force() {
+    let Some(lab) = Lab::build(3) else { return };
+    let members = lab.three();
+    members.iter().for_each(|member| replace_bmc(member, BMC));
+    let [office, linked, _] = &members;
+    ok(office, "node define fra1 bmc=10.0.1.1");
+    ok(office, "site add north --members mgt3 --nodes fra1");
+    assert!(refuses(office, "role mgt3 witness", 65).contains("site north needs a member"));
+
+    lab.cut(1, 3);
+    prints(office, "site list", "unreachable");
+    prints(office, "power fra1 on --timeout 5s", "fra1: on");
+    assert!(refuses(office, "site end north --is-gone --yes", 106).contains("is alive"));
+    assert!(refuses(office, "attrib fra1 custom.a=1", 106).contains("a member that has a link"));
+    ok(linked, "attrib fra1 custom.a=1");
+
+    lab.heal();
+    prints(office, "site list", "connected");
+    assert!(linked.run(&words("delete mgt3 --force")).stderr.contains("site north has ended"));
 }
 
 /// The sites of [`no_bmc_has_two_managers_whatever_happens_to_its_site`] and their members.

@@ -23,8 +23,14 @@ pub(crate) struct DeleteArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Failure> {
     let DeleteArgs { member: names, force, dry_run } = args;
     let code = for_each_member(cx, &names, |cx, name| {
-        let code = cx.change(&Request::Delete { member: member(name)?, force, dry_run }, EPOCH_TIMEOUT)?;
+        let member = member(name)?;
+        let sites = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.sites).unwrap_or_default();
+        let site = sites.into_iter().find(|site| site.members.contains(&member));
+        let code = cx.change(&Request::Delete { member, force, dry_run }, EPOCH_TIMEOUT)?;
         if !dry_run {
+            if let Some(site) = site {
+                cx.note(&format!("! site {} has ended; to add it again: collective site add", site.name))?;
+            }
             await_roster(cx, name, |_| true)?;
         }
         Ok(code)

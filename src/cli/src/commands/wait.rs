@@ -155,10 +155,12 @@ fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
     if args.voters.is_some_and(|wanted| status.quorum.expected < wanted) {
         return Some(format!("the collective has only {}", count(status.quorum.expected, "vote")));
     }
-    if (args.converged || args.managed.is_some()) && status.standing != Standing::Seated {
-        return Some("the data has not converged".to_owned());
+    match status.standing {
+        _ if !args.converged && args.managed.is_none() => None,
+        Standing::Seated => None,
+        Standing::Isolated => Some(format!("no quorum, {}", votes(status.quorum, None))),
+        Standing::Rejoining => Some("the data has not converged".to_owned()),
     }
-    None
 }
 
 /// Returns which nodes have not settled with their manager, if any. Nodes that no member can manage now do not count.

@@ -5,7 +5,8 @@
 //!          <── Return ───   no link to the callee: the caller tries the next voter
 //!          <── Lost ─────   the link has failed: both ends treat that like the loss of their own link
 //! ```
-//! Only voters are tried. Two members with quorum each reach a majority of them, so some voter is linked to both.
+//! Only voters and the members of the caller's site are tried. Two members with the same quorum each reach a majority of
+//! those, so one is linked to both.
 
 use collective_protocols::liveness::Liveness;
 use collective_protocols::message::{CallFrame, Message, Relay};
@@ -92,9 +93,9 @@ fn lose(cx: &mut Context, member: MemberId, relay: MemberId) -> Option<Relayed> 
     Some(Relayed::Lost(member))
 }
 
-/// Returns the first linked voter after the one that was tried last.
+/// Returns the first linked voter or member of this site after the one that was tried last.
 fn next_relay(cx: &Context, tried: Option<MemberId>) -> Option<MemberId> {
-    cx.roster.voters().iter().copied().find(|voter| Some(*voter) > tried && can_relay(cx, *voter))
+    cx.roster.grantors(cx.me).into_iter().find(|member| Some(*member) > tried && can_relay(cx, *member))
 }
 
 /// Returns whether a member is linked and understands [`Relay`].

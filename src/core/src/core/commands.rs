@@ -287,6 +287,9 @@ impl Core {
         within: Duration,
     ) -> Result<Option<Response>, Refusal> {
         let member = self.parts().member_named(name)?;
+        if role == Role::Witness {
+            self.parts().refuse_last_site_manager(member)?;
+        }
         let change = Change::SetRole { id: member, role };
         // The elastic voter set must not override an administrator's decision about a vote.
         let puts = self.membership.by_order(&self.data, member, role);

@@ -57,6 +57,8 @@ pub(crate) struct UnreachableSite {
     pub(crate) name: SiteName,
     /// For how long; none if a missing member has not been heard since this one started.
     pub(crate) silent_for: Option<Duration>,
+    /// Whether other members still reach a quorum of it.
+    pub(crate) is_alive: bool,
 }
 
 impl UnreachableSite {
@@ -66,7 +68,11 @@ impl UnreachableSite {
         let subject =
             node.map_or_else(|| format!("site {name}"), |node| format!("{node} belongs to site {name}, which"));
         let since = self.silent_for.map(|silent| format!(" for {}", age(millis(silent)))).unwrap_or_default();
-        let hint = format!("wait until {name} reconnects, or control and edit its nodes on one of its members");
+        let hint = if self.is_alive {
+            format!("run the command on a member that has a link to {name}; to see the links: collective view")
+        } else {
+            format!("wait until {name} reconnects, or control and edit its nodes on one of its members")
+        };
         Refusal::new(ErrorCode::NoQuorum, format!("{subject} is unreachable{since}"), hint)
     }
 }
@@ -119,7 +125,8 @@ impl Leases {
         }
         let missing = site.members.iter().filter(|id| !is_reached(**id));
         let silent_for = missing.filter_map(|id| peers.silent_for(cx, *id)).min();
-        Some(UnreachableSite { name: site.name.clone(), silent_for })
+        let is_alive = cx.roster.is_quorum_of(site, |id| self.is_live(cx, peers, id));
+        Some(UnreachableSite { name: site.name.clone(), silent_for, is_alive })
     }
 
     /// Returns the refusal for a node whose quorum this member does not reach; none if it does, or if there are no sites.
@@ -192,5 +199,9 @@ impl Leases {
 /// Returns the refusal of a partitioned site for a node that it does not own.
 pub(crate) fn outside_site(node: &NodeName, site: &SiteName) -> Refusal {
     let message = format!("{node} does not belong to site {site}, which is partitioned from the collective");
-    Refusal::new(ErrorCode::NoQuorum, message, "run the command on a member outside the site; reads work with --stale")
+    Refusal::new(
+        ErrorCode::NoQuorum,
+        message,
+        "run the command on a member outside the site; attributes can be read with --stale",
+    )
 }

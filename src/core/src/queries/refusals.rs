@@ -33,6 +33,14 @@ impl CoreView<'_> {
         if needs == Needs::Nothing {
             return Ok(());
         }
+        if self.is_autonomous(self.cx.now.boot) && self.cx.stores_nothing() {
+            let message = "this member's disk is full, so it cannot serve its site";
+            return Err(Refusal::new(
+                ErrorCode::TryAgain,
+                message,
+                "free space on the disk that holds the state directory",
+            ));
+        }
         // R5: quorum is checked at this moment. The result of the last update may be older than the lease.
         if !self.is_quorate(self.cx.now.boot) {
             let refusal = self.no_quorum();

@@ -85,8 +85,9 @@ fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {
             (true, Some(more)) => format!("Writes continue: {votes}. {} more may fail{weak}.", count(more, "member")),
         });
         if !then.quorate {
-            for site in forecast.sites.iter().filter(|site| site.quorate) {
-                text.line(format!("Site {} keeps managing its nodes.", site.name));
+            for site in &forecast.sites {
+                let verb = if site.quorate { "keeps" } else { "stops" };
+                text.line(format!("Site {} {verb} managing its nodes.", site.name));
             }
             return text.finish();
         }

@@ -6,8 +6,9 @@ use collective_api::{Done, ErrorCode, Refusal};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
 use collective_nodes::noderange;
+use collective_types::identity::MemberId;
 use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
-use collective_types::roster::{Change, Roster, Site, SitePhase};
+use collective_types::roster::{Change, Role, Roster, Site, SitePhase};
 use collective_types::time::{WallTime, millis, time_text};
 
 use crate::membership::changes::refuse_change;
@@ -130,6 +131,10 @@ impl CoreView<'_> {
                 let message = format!("site {name} is reachable, so it can hand its nodes back without loss");
                 return Err(Refusal::new(ErrorCode::Usage, message, format!("collective site end {name}")));
             }
+            (Some(unreachable), true) if unreachable.is_alive => {
+                let message = format!("site {name} is alive, but this member has no direct link to it");
+                return Err(Refusal { message, ..unreachable.refusal(None) });
+            }
             (Some(_), true) if site.members.contains(&cx.me) => {
                 let message = format!("this member belongs to site {name}, and would be deleted");
                 return Err(Refusal::new(ErrorCode::Usage, message, "run the command on a member outside the site"));
@@ -147,15 +152,31 @@ impl CoreView<'_> {
             // Until the site has taken its nodes over, the collective has all their data.
             (Some(unreachable), false) if site.phase != SitePhase::Adding => {
                 let message = format!("{}, so it cannot hand its nodes back", unreachable.refusal(None).message);
-                let hint = format!(
-                    "reconnect it; if it is permanently lost and powered off: collective site end {name} --is-gone"
-                );
+                let hint = if unreachable.is_alive {
+                    unreachable.refusal(None).hint
+                } else {
+                    format!(
+                        "reconnect it; if it is permanently lost and powered off: collective site end {name} --is-gone"
+                    )
+                };
                 return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
             }
             _ if dry_run => format!("site {name} will hand {nodes} back to the collective"),
             _ => format!("site {name} has ended; the collective owns {nodes} again"),
         };
         Ok(Done { message, dry_run, changed: Some(true), ..Done::default() })
+    }
+
+    /// Refuses to make a member a witness if its site has no other member that can manage nodes.
+    pub(crate) fn refuse_last_site_manager(&self, member: MemberId) -> Result<(), Refusal> {
+        let roster = &self.cx.roster;
+        let Some(site) = roster.sites().of_member(member) else { return Ok(()) };
+        let mut others = site.members.iter().filter(|id| **id != member).filter_map(|id| roster.member(*id));
+        if others.any(|other| other.role != Role::Witness) {
+            return Ok(());
+        }
+        let message = format!("site {} needs a member that can manage nodes, which a witness cannot", site.name);
+        Err(Refusal::new(ErrorCode::BadData, message, format!("end the site first: collective site end {}", site.name)))
     }
 
     /// Refuses to replace a member of a site, whose quorum never changes.

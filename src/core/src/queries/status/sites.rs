@@ -45,6 +45,7 @@ impl CoreView<'_> {
     /// Returns the findings for sites that are partitioned, unreachable or in a joint phase.
     pub(super) fn health_of_sites(&self, sites: &[SiteStatus]) -> Vec<Health> {
         let is_quorate = self.is_quorate(self.cx.now.boot);
+        let unreachable = self.unreachable_sites();
         let mut health = Vec::new();
         for site in sites {
             let (name, is_own) = (&site.name, site.waiting.is_some());
@@ -61,6 +62,12 @@ impl CoreView<'_> {
                 (SiteState::Unreachable, SitePhase::Active) if is_own => {
                     let message = format!("site {name} has no quorum; its nodes have no manager");
                     finding("site-no-quorum", CRITICAL, message, "Start its other members: collective site list")
+                }
+                (SiteState::Unreachable, SitePhase::Active)
+                    if unreachable.get(name).is_some_and(|site| site.is_alive) =>
+                {
+                    let message = format!("{state} from this member; its nodes can be changed on others");
+                    finding("site-unreachable", WARNING, message, "Check the links: collective view")
                 }
                 (SiteState::Unreachable, SitePhase::Active) => {
                     let hint = format!("Reconnect it; if it is permanently lost: collective site end {name} --is-gone");
