@@ -459,5 +459,11 @@ pub(crate) fn requester_of(request: &Request) -> Option<Requester> {
         }
         _ => return None,
     };
-    Some(Requester { user: user.to_owned(), command: request.kind().to_owned(), request: None, limited })
+    Some(Requester {
+        user: user.to_owned(),
+        command: request.kind().to_owned(),
+        request: None,
+        limited,
+        precondition: None,
+    })
 }

@@ -2,7 +2,7 @@
 
 use crate::actions::{action, manager};
 use crate::names::at_once;
-use crate::site::{PATIENCE, Site, three, wait_for, wait_until};
+use crate::site::{PATIENCE, Plan, Site, three, wait_for, wait_until};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -44,6 +44,48 @@ fn of_three_members_that_take_a_free_node_at_once_exactly_one_succeeds() {
             site.sees(&node, "custom.owner", &format!("user{winner}"));
         }
     }
+}
+
+#[test]
+fn an_undo_never_overwrites_a_concurrent_write() {
+    let sites = three();
+    sites[0].ok(&words("node define n[1-40] custom.x=0"));
+    for number in 1..=40 {
+        let node = format!("n{number}");
+        let done = sites[0].json(&["attrib", &node, "custom.x=1"]);
+        let change = done["change"].as_str().expect("a label");
+        let scope = if number % 2 == 0 { format!(" {node}") } else { String::new() };
+        let condition = if number % 4 < 2 { " --if custom.x=1" } else { "" };
+        let [undo, write, _] = at_once(
+            &sites,
+            [
+                format!("attrib undo{scope} --change {change}"),
+                format!("attrib {node}{condition} custom.x=9"),
+                format!("attrib {node} custom.unrelated=1"),
+            ],
+        );
+        match write {
+            // A conditional write passes the read barrier, so it sees the final value.
+            0 => drop(sites[0].ok(&words(&format!("attrib {node} --if custom.x=9 custom.checked=yes")))),
+            111 => assert_eq!(undo, 0),
+            code => assert_eq!(code, 109),
+        }
+    }
+}
+
+#[test]
+fn a_stalled_daemon_drops_the_changes_whose_clients_have_given_up() {
+    // Its lease outlasts the stall.
+    let site = Plan::new("mgt1").wan().start();
+    wait_until("it takes writes", PATIENCE, || site.run(&words("node define n1")).code == 0);
+    site.pause();
+    for line in ["attrib n1 custom.late=yes", "node define n2", "rights grant user:nobody switch"] {
+        site.refuses(&words(&format!("{line} --timeout 500ms")), 124);
+    }
+    site.resume();
+    site.ok(&words("attrib n1 --if custom.late= custom.checked=yes"));
+    site.ok(&words("node define n2"));
+    site.refuses(&words("rights revoke user:nobody switch"), 105);
 }
 
 #[test]

@@ -203,6 +203,30 @@ fn imports_actions_consoles_and_backups_work_remotely() {
 }
 
 #[test]
+fn a_console_ends_when_its_token_is_revoked() {
+    let cluster = Cluster::start(1, Plan::wan);
+    let site = &cluster.sites[0];
+    site.ok(&words("node define n1 bmc=10.0.0.1"));
+    site.ok(&words("wait --managed"));
+    let mut command = cluster.command(COLLECTIVE, &cluster.token("viewer look"));
+    command.args(words("console n1 --watch --timeout 60s")).stdin(Stdio::null()).stdout(Stdio::piped());
+    let mut console = command.stderr(Stdio::null()).spawn().expect("it starts");
+    let greeted = console.stdout.as_mut().expect("a pipe").read_exact(&mut [0]);
+    site.ok(&words("token revoke viewer"));
+    assert_eq!((greeted.ok(), console.wait().expect("it ends").code()), (Some(()), Some(77)));
+}
+
+#[test]
+fn renames_and_revocations_name_the_tokens_that_they_affect() {
+    let cluster = Cluster::start(1, Plan::wan);
+    let notes = |line| cluster.sites[0].run(&words(line)).stderr;
+    cluster.sites[0].ok(&words("group define rack1"));
+    cluster.run(0, &cluster.token("parent all"), "token create child edit --nodes rack1").good();
+    assert!(notes("group rename rack1 row1").contains("token/child still refers to rack1"));
+    assert!(notes("token revoke parent").contains("token revoke child"));
+}
+
+#[test]
 fn ssh_reaches_the_socket_of_the_first_member_that_responds() {
     let site = Site::on_loopback("mgt1");
     let stand_in = r#"while [ "$1" != -- ]; do shift; done
@@ -215,7 +239,12 @@ exec sh -c "$3""#;
     let define =
         |hosts: &str| run(clean(COLLECTIVE).env("PATH", &path).args(["--host", hosts, "node", "define", "n1"]));
     assert!(define("ssh://down").stderr.contains("no route to down"));
-    define(&format!("ssh://down,ssh://mgt1{}", site.socket().display())).good();
+    let stalled = Site::on_loopback("stalled");
+    stalled.pause();
+    let [first, second] = [&stalled, &site].map(|member| format!("ssh://mgt1{}", member.socket().display()));
+    let defined = define(&format!("ssh://down,{first},{second}"));
+    stalled.resume();
+    defined.good();
     assert_eq!(site.ok(&["node", "list", "-o", "names"]), "n1\n");
 }
 

@@ -185,6 +185,9 @@ pub struct UndoPlan {
     pub notes: Vec<String>,
     /// The requests to send to a member, in this order.
     pub requests: Vec<Request>,
+    /// The header `collective-precondition` for the first request, which then fails if the node or group has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub precondition: Option<String>,
     /// How many nodes get values back, if a whole change is undone.
     #[serde(default)]
     pub nodes: usize,

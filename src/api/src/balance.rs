@@ -30,6 +30,9 @@ pub struct Balance {
     /// Whether nothing was moved because this is only a plan.
     #[serde(default)]
     pub dry_run: bool,
+    /// Whether any node has moved, or would move.
+    #[serde(default)]
+    pub changed: bool,
 }
 
 /// How many nodes a member manages.

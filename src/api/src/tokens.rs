@@ -65,6 +65,9 @@ pub struct CreatedToken {
     pub token: TokenText,
     /// When it expires, in milliseconds since 1970.
     pub expires_ms: u64,
+    /// Always true, because a token is never created twice.
+    #[serde(default)]
+    pub changed: bool,
 }
 
 /// The HTTPS API of one member.

@@ -248,6 +248,16 @@ impl<'a, 'io> Context<'a, 'io> {
     /// Sends a request to the daemon. A refusal is returned as an error. `usual` is the timeout, unless `--timeout`
     /// sets another one.
     pub(super) fn request(&mut self, request: &Request, usual: Duration) -> Result<Response, Failure> {
+        self.request_if(None, request, usual)
+    }
+
+    /// Sends a request as [`Self::request`] does, with the precondition of an undo plan.
+    pub(super) fn request_if(
+        &mut self,
+        precondition: Option<&str>,
+        request: &Request,
+        usual: Duration,
+    ) -> Result<Response, Failure> {
         let limit = self.timeout.unwrap_or(usual);
         let relayed = self.relayed_to.clone().map(|member| Request::At { member, question: Box::new(request.clone()) });
         let request = relayed.as_ref().unwrap_or(request);
@@ -259,6 +269,7 @@ impl<'a, 'io> Context<'a, 'io> {
         let Some(Session { runtime, client }) = &mut self.session else {
             return Err(refuse(ErrorCode::Internal, "the connection to the daemon was not initialized", ""));
         };
+        client.set_precondition(precondition);
         match runtime.block_on(client.request(request, limit)) {
             Ok(Response::Error(Refused { error })) => Err(Failure::Refused(error)),
             Ok(response) => Ok(response),

@@ -4,7 +4,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use collective_api::{ErrorCode, Refusal, TokenText};
+use collective_api::{ErrorCode, Refusal, TokenText, token_name};
 use collective_client::remote::{Host, Remote};
 use collective_client::tls::Trust;
 use collective_client::transport::ADMIN_SOCKET;
@@ -66,12 +66,12 @@ impl Destination {
         let token_file = variable("COLLECTIVE_API_TOKEN_FILE").map(PathBuf::from).or(config.token_file);
         let token = match (variable("COLLECTIVE_API_TOKEN"), token_file) {
             (Some(token), _) => Some(token.clone()),
-            (None, Some(path)) => Some(fs::read_to_string(&path).map_err(|error| misconfigured(&path, error))?),
+            (None, Some(path)) => Some(read_token(&path)?),
             (None, None) => None,
         };
         let parse = |text: &String| {
             let invalid = |why| Refusal::new(ErrorCode::Usage, format!("invalid host {text:?}: {why}"), "");
-            text.parse::<Host>().map_err(invalid)
+            text.trim().parse::<Host>().map_err(invalid)
         };
         let members = config.hosts.iter().map(parse).collect::<Result<_, _>>()?;
         let remote = Remote::new(members, token.map(|token| TokenText(token.trim().to_owned())), trust);
@@ -109,13 +109,29 @@ impl ClientConfig {
         };
         // The whole error would quote the line, which may hold a token.
         let config: Self = toml::from_str(&text).map_err(|error| misconfigured(&path, error.message()))?;
-        let resolve = |file: Option<PathBuf>| Some(path.parent()?.join(file?));
+        let resolve = |file: Option<PathBuf>| match (file.as_ref()?.strip_prefix("~"), environment.get("HOME")) {
+            (Ok(relative), Some(home)) => Some(Path::new(home).join(relative)),
+            _ => Some(path.parent()?.join(file?)),
+        };
         Ok(Self { ca_file: resolve(config.ca_file), token_file: resolve(config.token_file), ..config })
     }
 }
 
+/// Reads a file that holds one API token, and perhaps comments.
+fn read_token(path: &Path) -> Result<String, Refusal> {
+    if !path.exists() && path.file_name().and_then(|name| token_name(name.to_str()?)).is_some() {
+        return Err(misconfigured(Path::new("the token file"), "the setting must name a file, not the token itself"));
+    }
+    let text = fs::read_to_string(path).map_err(|error| misconfigured(path, error))?;
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    match lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect::<Vec<_>>()[..] {
+        [token] if token_name(token).is_some() => Ok(token.to_owned()),
+        _ => Err(misconfigured(path, "it must contain exactly one API token")),
+    }
+}
+
 fn split(list: &str) -> Vec<String> {
-    list.split(',').map(|item| item.trim().to_owned()).collect()
+    list.trim().trim_end_matches(',').split(',').map(|item| item.trim().to_owned()).collect()
 }
 
 fn misconfigured(path: &Path, cause: impl std::fmt::Display) -> Refusal {
@@ -125,6 +141,18 @@ fn misconfigured(path: &Path, cause: impl std::fmt::Display) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_token_file_may_be_untidy_and_errors_never_quote_a_token() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("token");
+        fs::write(&path, "\u{feff}# for CI\r\n clt.ci.secret \r\n\r\n").expect("written");
+        assert_eq!(read_token(&path).as_deref(), Ok("clt.ci.secret"));
+        fs::write(&path, "clt.ci.secret\nclt.other.secret").expect("written");
+        for path in [path, dir.path().join("clt.ci.secret")] {
+            assert!(!read_token(&path).expect_err("invalid").message.contains("secret"));
+        }
+    }
 
     #[test]
     fn flags_override_variables_and_variables_override_the_file() {

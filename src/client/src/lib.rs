@@ -32,8 +32,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::remote::Remote;
 use crate::transport::{
-    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, RESTORE_HEADER, SERVER_PREFIX,
-    SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER, USERS_SOCKET,
+    ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
+    SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER, USERS_SOCKET,
 };
 
 /// How long an idle connection is reused. The daemon closes it after 10 s, and a request must not cross that moment: its
@@ -142,7 +142,9 @@ impl From<ClientError> for Refusal {
                 (ErrorCode::VersionMismatch, "install the same version of both, then restart collectived")
             }
             ClientError::Broken(_) => (ErrorCode::Unreachable, "see the daemon's log: journalctl -u collectived -e"),
-            ClientError::Timeout(_) => (ErrorCode::TimedOut, "increase --timeout, or check: collective status"),
+            ClientError::Timeout(_) => {
+                (ErrorCode::TimedOut, "a change may still take effect; increase --timeout, or check: collective status")
+            }
             ClientError::Hosts(_) => {
                 (ErrorCode::Unreachable, "to list the hosts, run this on a member: collective token hosts")
             }
@@ -170,6 +172,7 @@ pub struct Client {
     command: Option<HeaderValue>,
     /// The person for whom root asks.
     user: Option<HeaderValue>,
+    precondition: Option<HeaderValue>,
     /// The connection between two requests; `None` after a request that failed or was cancelled.
     connection: Option<Connection>,
 }
@@ -223,6 +226,7 @@ impl Client {
             read_only,
             command: None,
             user: None,
+            precondition: None,
             connection: Some(connection),
         })
     }
@@ -235,6 +239,11 @@ impl Client {
     /// Names the person for whom root sends further requests. From any other user, the daemon ignores it.
     pub fn set_user(&mut self, user: &str) {
         self.user = HeaderValue::from_str(user).ok();
+    }
+
+    /// Sets or clears the precondition of further requests, as an undo plan names it.
+    pub fn set_precondition(&mut self, precondition: Option<&str>) {
+        self.precondition = precondition.and_then(|text| HeaderValue::from_str(text).ok());
     }
 
     /// Sends a request and waits for the answer. A refusal is an answer, too.
@@ -270,7 +279,9 @@ impl Client {
 
     /// Adds the headers that say who sends a request.
     fn identify(&self, headers: &mut HeaderMap) {
-        for (name, value) in [(COMMAND_HEADER, &self.command), (USER_HEADER, &self.user)] {
+        for (name, value) in
+            [(COMMAND_HEADER, &self.command), (USER_HEADER, &self.user), (PRECONDITION_HEADER, &self.precondition)]
+        {
             headers.extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
         }
         let authorization = self.remote.as_ref().and_then(Remote::authorization);
@@ -447,7 +458,15 @@ mod tests {
         let ClientError::Permission(path) = denied else { panic!("{denied:?}") };
 
         let (_stream, read_only) = socket_beside(&admin, path).await.expect("listening");
-        let mut client = Client { path: admin, read_only, command: None, user: None, connection: None, remote: None };
+        let mut client = Client {
+            path: admin,
+            read_only,
+            command: None,
+            user: None,
+            precondition: None,
+            connection: None,
+            remote: None,
+        };
         let refused = client.request(&Request::Leave, Duration::from_secs(1)).await;
 
         assert!(matches!(refused, Err(ClientError::ReadOnly { request: "leave", .. })), "{refused:?}");

@@ -153,7 +153,15 @@ impl Client {
     pub async fn connect_remote(remote: &Remote) -> Result<Self, ClientError> {
         let (connection, host) = remote.connect().await?;
         let (remote, connection) = (Some(remote.clone()), Some(connection));
-        Ok(Self { path: host.into(), remote, read_only: false, command: None, user: None, connection })
+        Ok(Self {
+            path: host.into(),
+            remote,
+            read_only: false,
+            command: None,
+            user: None,
+            precondition: None,
+            connection,
+        })
     }
 
     pub(crate) async fn request_with_failover(
@@ -194,7 +202,17 @@ impl Client {
 
 /// Returns whether a member refused a request because of its own state, so that another one may execute it.
 fn was_not_executed(request: &Request, response: &Response) -> bool {
-    let Response::Error(refused) = response else { return false };
+    let refused = match response {
+        Response::Error(refused) => refused,
+        // The nodes are on the other side of a partition. An action that was sent to a manager names it.
+        Response::Ran(ran) if !ran.results.is_empty() => {
+            return ran.results.iter().all(|result| {
+                result.manager.is_none() && result.error.as_ref().is_some_and(|error| error.code == ErrorCode::NoQuorum)
+            });
+        }
+        Response::Managers(found) => return found.stale && found.nodes.iter().all(|node| node.manager.is_none()),
+        _ => return false,
+    };
     match refused.error.code {
         ErrorCode::NoQuorum | ErrorCode::TryAgain => true,
         // A member that shuts down says this of its running actions, too.
@@ -205,7 +223,22 @@ fn was_not_executed(request: &Request, response: &Response) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use collective_api::{ActionResult, Ran};
+
     use super::*;
+
+    #[test]
+    fn an_action_goes_to_the_next_host_only_if_no_manager_got_it() {
+        let request = Request::run("n1".to_owned(), "power".to_owned(), Vec::new());
+        for (managers, expected) in [(&[None, None][..], true), (&[None, Some("mgt1")], false), (&[], false)] {
+            let result = |manager: &Option<&str>| {
+                let manager = manager.and_then(|name| name.parse().ok());
+                ActionResult::not_run("n1".parse().expect("a name"), manager, Refusal::new(ErrorCode::NoQuorum, "", ""))
+            };
+            let ran = Ran { schema: Default::default(), results: managers.iter().map(result).collect() };
+            assert_eq!(was_not_executed(&request, &Response::Ran(ran)), expected, "{managers:?}");
+        }
+    }
 
     #[test]
     fn hosts_are_parsed_and_none_can_become_an_option_of_ssh() {

@@ -5,19 +5,22 @@ use std::io::{self, Write};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::Stdio;
+use std::time::Duration;
 
-use collective_api::Refusal;
+use collective_api::{Refusal, Request};
 use nix::unistd::{Uid, User};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::process::Command;
 
-use crate::{ClientError, dial_permitted};
+use crate::{Client, ClientError, dial_permitted};
 
 /// The line with which the proxy says that it is connected. The name of its user follows.
 const GREETING: &str = "collective-proxy/1 ";
 /// How much a login shell may print before that line, and how much of an error message is read.
 const NOISE_BYTES_MAX: u64 = 64 << 10;
+/// How long the daemon may take to show that it responds.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Where SSH logs in. What is omitted comes from its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,8 +83,10 @@ async fn read_greeting(stream: &mut UnixStream) -> Option<String> {
 /// Relays the standard streams of this process to a socket until the daemon closes it.
 ///
 /// # Errors
-/// The socket cannot be used.
+/// The socket cannot be used, or the daemon does not respond.
 pub async fn proxy(path: &Path, stdout: &mut dyn Write) -> Result<(), Refusal> {
+    // The socket of a daemon that hangs still accepts connections. The client can fail over only before it sends a change.
+    Client::connect(path).await?.request(&Request::Show, PROBE_TIMEOUT).await?;
     let (stream, _) = dial_permitted(path).await?;
     let uid = Uid::effective();
     let user = User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);

@@ -12,6 +12,8 @@ pub const DEADLINE_HEADER: &str = "collective-deadline-ms";
 pub const COMMAND_HEADER: &str = "collective-command";
 /// The header with the person for whom root asks, as sudo names it.
 pub const USER_HEADER: &str = "collective-user";
+/// The header with the precondition of an undo plan.
+pub const PRECONDITION_HEADER: &str = "collective-precondition";
 /// The header that announces a restore, so that the request may be larger than other imports.
 pub const RESTORE_HEADER: &str = "collective-restore";
 /// The size limit of the database in transit: of a backup file, a restore request and a response. It is four times what the

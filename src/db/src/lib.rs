@@ -31,6 +31,7 @@ mod load;
 mod log;
 mod logical_time;
 mod migration;
+mod precondition;
 mod read_map;
 mod record;
 mod removal;
@@ -65,6 +66,7 @@ pub use key::{Actor, ChangeId, Entity, Generation, LOCK_PREFIX, SHARDS, ShardId,
 pub use load::DecodedSnapshot;
 pub use log::PastChange;
 pub use logical_time::{LogicalClock, LogicalTime};
+pub use precondition::Precondition;
 pub use read_map::{Near, Row, Values};
 pub use requester::Requester;
 pub use reservation::ReservationRecord;

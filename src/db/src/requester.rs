@@ -11,6 +11,7 @@ use collective_types::person::Person;
 
 use super::decode::{Op, Parsed};
 use super::internal_keys::REQUESTER;
+use super::precondition::Precondition;
 
 /// The user who requested a change, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +25,8 @@ pub struct Requester {
     pub request: Option<u64>,
     /// The user and their groups, if they may only do what their rights allow. It is not stored.
     pub limited: Option<Arc<Person>>,
+    /// What the user has read, if the request must fail once that has changed. It is not stored.
+    pub precondition: Option<Arc<Precondition>>,
 }
 
 impl Requester {
@@ -52,6 +55,7 @@ impl Requester {
             command: parts.next()?.to_owned(),
             request: Self::request_in(value),
             limited: None,
+            precondition: None,
         })
     }
 

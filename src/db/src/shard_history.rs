@@ -381,6 +381,7 @@ pub(super) mod tests {
                 command: "attrib".to_owned(),
                 request: Some(request),
                 limited: None,
+                precondition: None,
             };
             let put = |number| {
                 let value = (chance.below(4) > 0).then(|| format!("{request}-{number}"));

@@ -310,10 +310,14 @@ impl Work {
             member.then = (member.manages + come).saturating_sub(gone);
         }
         let moves = self.moved.into_iter();
-        let moves = moves.map(|((from, to), nodes)| NodeMoves { from, to, folded: fold(&nodes), nodes }).collect();
+        let moves: Vec<_> =
+            moves.map(|((from, to), nodes)| NodeMoves { from, to, folded: fold(&nodes), nodes }).collect();
         let stayed = self.stayed.into_iter();
         let stayed = stayed.map(|(reason, nodes)| StayingNodes { folded: fold(&nodes), nodes, reason }).collect();
-        (Balance { members, moves, stayed, dry_run: false, ..Balance::default() }, self.trouble)
+        (
+            Balance { changed: !moves.is_empty(), members, moves, stayed, dry_run: false, ..Balance::default() },
+            self.trouble,
+        )
     }
 }
 

@@ -182,7 +182,7 @@ hint: install the same version of both, then restart collectived
 collective: the daemon closed the connection without responding: connection closed before message completed
 hint: see the daemon's log: journalctl -u collectived -e
 collective: no response within 300ms
-hint: increase --timeout, or check: collective --socket PATH status
+hint: a change may still take effect; increase --timeout, or check: collective --socket PATH status
 
 "#]]
     );

@@ -123,6 +123,11 @@ impl Planner {
         if let Some(person) = self.person() {
             check_rights(&self.values, person, &request)?;
         }
+        let precondition = self.requester.as_ref().and_then(|by| by.precondition.as_ref());
+        if precondition.is_some_and(|precondition| !precondition.holds(&self.values)) {
+            let message = "another command has changed these values in the meantime; nothing was changed";
+            return Err(Refusal::new(ErrorCode::ConditionFailed, message, "check the history, then try again"));
+        }
         let is_write = matches!(request.served_by(), ServedBy::Command(ReadBarrier::Locked(_)));
         if !is_write && !request.is_dry_run() {
             return self.resolve(&request).map(|resolved| Plan::Execute(request, resolved));

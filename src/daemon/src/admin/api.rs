@@ -178,13 +178,18 @@ impl Api {
                 Err(refusal) => return refusal.into(),
             },
         };
-        let (by, deadline) = (caller.asker(&request, limited).await, caller.deadline);
+        let by = match caller.asker(&request, limited).await {
+            Ok(by) => by,
+            Err(refusal) => return refusal.into(),
+        };
+        let deadline = caller.deadline;
         let (is_write, began) = (request.is_write(), Instant::now());
         let is_revocation = matches!(request, Request::RevokeToken { .. });
         let is_change = is_write || request.changes_its_member() || matches!(request, Request::RevokeInvite { .. });
         let mut answer =
             timeout(deadline + GRACE, self.handler.request(request, by, deadline)).await.unwrap_or_else(|_| {
-                let message = format!("no response within {}", humantime::format_duration(deadline));
+                let outcome = if is_write { "; the change may still take effect" } else { "" };
+                let message = format!("no response within {}{outcome}", humantime::format_duration(deadline));
                 Refusal::new(ErrorCode::TimedOut, message, "increase --timeout, or check: collective status").into()
             });
         if let Answer::Whole(Response::Done(done)) = &mut answer {

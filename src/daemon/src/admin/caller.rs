@@ -9,13 +9,15 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use collective_api::{ErrorCode, Grantee, Needs, Person, Refusal, Request, TOKEN_USER_PREFIX};
 use collective_client::people::{Account, login_user};
-use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, USER_HEADER};
-use collective_db::Requester;
+use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, PRECONDITION_HEADER, USER_HEADER};
+use collective_db::{Precondition, Requester};
+use collective_types::time::Instant;
 use nix::unistd::{Uid, User};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
 use super::tokens::Bearer;
+use crate::clock;
 
 /// How long a request may take if its client does not specify it.
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(30);
@@ -48,6 +50,8 @@ pub struct RequestOrigin {
     pub peer: PeerCredentials,
     /// The user and the command that the history shows for a change; `None` for read-only requests.
     pub requester: Option<Requester>,
+    /// When the request arrived, if it is a client's. Its time limit counts from then.
+    pub arrived: Option<Instant>,
 }
 
 /// The process at the other end of a connection. Thousands of requests may follow on one.
@@ -122,6 +126,9 @@ impl Drop for Process {
 pub(super) struct Caller {
     process: Arc<Process>,
     pub(super) deadline: Duration,
+    /// Whether it has named that time. Such a client disconnects only when it gives up.
+    pub(super) waits: bool,
+    precondition: Option<String>,
     /// The command, as the client names it.
     command: Option<String>,
     /// The person for whom it asks, if it is root.
@@ -140,6 +147,8 @@ impl Caller {
             person: person.filter(|person| !person.is_empty()),
             process,
             bearer: None,
+            waits: deadline.is_some(),
+            precondition: header(PRECONDITION_HEADER).map(str::to_owned),
             deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
             command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
         }
@@ -202,16 +211,27 @@ impl Caller {
     }
 
     /// Returns the sender to record for a request: the user's ID if the system does not return the name in time.
-    pub(super) async fn asker(&self, request: &Request, limited: Option<Arc<Person>>) -> RequestOrigin {
+    pub(super) async fn asker(
+        &self,
+        request: &Request,
+        limited: Option<Arc<Person>>,
+    ) -> Result<RequestOrigin, Refusal> {
         let peer = self.process.peer;
+        let origin = RequestOrigin { peer, requester: None, arrived: Some(clock::now().boot) };
         let user = match (self.token_user().or_else(|| self.person.clone()), peer.uid) {
-            _ if request.is_read_only() && limited.is_none() => return RequestOrigin { peer, requester: None },
+            _ if request.is_read_only() && limited.is_none() => return Ok(origin),
             (Some(user), _) => user,
             (None, Some(uid)) => self.process.user.get_or_init(|| name_of(uid, peer.pid)).await.clone(),
-            (None, None) => return RequestOrigin { peer, requester: None },
+            (None, None) => return Ok(origin),
         };
         let command = self.command.clone().unwrap_or_else(|| request.kind().to_owned());
-        RequestOrigin { peer, requester: Some(Requester { user, command, request: None, limited }) }
+        let invalid = || Refusal::new(ErrorCode::Usage, format!("invalid header {PRECONDITION_HEADER}"), "");
+        let parse = |text| Precondition::parse(text).map(Arc::new).ok_or_else(invalid);
+        let precondition = self.precondition.as_deref().map(parse).transpose()?;
+        Ok(RequestOrigin {
+            requester: Some(Requester { user, command, request: None, limited, precondition }),
+            ..origin
+        })
     }
 }
 

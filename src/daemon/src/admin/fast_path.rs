@@ -12,6 +12,7 @@ use bytes::{Buf, BytesMut};
 use collective_api::{Request, Response, Target};
 use collective_core::core::Answer;
 use collective_types::name::NodeName;
+use rustix::net::{RecvFlags, recv};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::runtime::Handle;
@@ -103,6 +104,10 @@ impl Unanswered {
             match self.parse().unwrap_or(Next::Other) {
                 Next::Part if self.bytes.len() < REQUEST_BYTES_MAX => {}
                 Next::Part => return Some(Next::Other),
+                // R18: the client has given up while this process was stalled.
+                Next::Plain(request, caller, _) if caller.waits && request.is_write() && is_closed(stream) => {
+                    return None;
+                }
                 known => return Some(known),
             }
             let has_begun = !self.bytes.is_empty();
@@ -135,6 +140,11 @@ impl Unanswered {
         let request = serde_json::from_slice(body).ok().filter(is_plain)?;
         Some(Next::Plain(Box::new(request), Caller::new(Arc::clone(&self.process), header), end))
     }
+}
+
+/// Returns whether the client has closed its end. This asks the kernel, because the runtime may not have noticed yet.
+fn is_closed(stream: &UnixStream) -> bool {
+    matches!(recv(stream, &mut [0_u8], RecvFlags::PEEK | RecvFlags::DONTWAIT), Ok((0, _)))
 }
 
 /// Returns whether the answer to a request is small, and its client need not be watched meanwhile.

@@ -200,6 +200,11 @@ async fn requests(
     {
         return answer(refusal);
     }
+    if caller.waits && !request.is_repeatable() {
+        // R18: the client may have given up while this process was stalled. A task that yields continues once the runtime
+        // has polled the sockets, and the web server then drops the request of a closed connection.
+        let _ = tokio::spawn(tokio::task::yield_now()).await;
+    }
     answer(api.ask(request, &caller).await)
 }
 

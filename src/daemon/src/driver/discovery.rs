@@ -207,6 +207,7 @@ impl Gatherer {
                 command: "discover adopt".to_owned(),
                 request: None,
                 limited: None,
+                precondition: None,
             };
             let request = Request::Adopt { machines: vec![adoption], replace: false, dry_run: false };
             let response =

@@ -185,7 +185,17 @@ impl Driver {
 
     /// Passes a request to the core.
     fn pass_on(&mut self, asked: PendingRequest) {
-        let PendingRequest { request, by, within, answer } = asked;
+        let PendingRequest { request, by, mut within, answer } = asked;
+        // R18: a write must not begin after its client has given up, and perhaps retried it on another member.
+        if let Some(arrived) = by.arrived
+            && request.is_write()
+        {
+            within = within.saturating_sub(self.machine.now().boot.since(arrived));
+            if within.is_zero() {
+                let message = "timed out before the command began; nothing was done";
+                return drop(answer.send(Refusal::new(ErrorCode::TimedOut, message, "increase --timeout").into()));
+            }
+        }
         self.last_request = self.last_request.next();
         let id = self.last_request;
         let answer = match &request {
@@ -238,7 +248,7 @@ impl Driver {
     }
 
     /// Finds out what undoes a change, outside the loop because that takes all documents, and lets the core write it.
-    fn undo(&mut self, asked: PendingRequest) {
+    fn undo(&mut self, mut asked: PendingRequest) {
         let Request::Undo { change, nodes, dry_run } = asked.request.clone() else { return };
         // It is found in the same documents as its plan.
         let target = Target::Nodes(String::new());
@@ -251,6 +261,9 @@ impl Driver {
         let to_loop = self.to_loop.clone();
         tokio::task::spawn_blocking(move || match moment.takeback(&change, nodes.as_deref()) {
             Ok(inventory) => {
+                if let Some(requester) = &mut asked.by.requester {
+                    requester.precondition = Some(Arc::new(moment.precondition_for(&inventory)));
+                }
                 let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run };
                 drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, ..asked })));
             }

@@ -1,7 +1,7 @@
 //! `collective attrib undo`: reverts the last change of a node or group, or a change named in the history.
 
 use clap::Args;
-use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, Undone, call, owner_of};
+use collective_api::{ErrorCode, NODES_UNASKED_MAX, Request, Response, UndoPlan, Undone, call, owner_of};
 
 use super::history::subject;
 use crate::context::clock::Clock;
@@ -10,6 +10,9 @@ use crate::prompts::is_interactive;
 use crate::text::{Text, shown};
 use crate::timeouts::HISTORY_TIMEOUT;
 use crate::warnings::confirm_warnings;
+
+/// How often an undo is repeated after unrelated changes.
+const RETRIES_MAX: usize = 5;
 
 /// The arguments of `collective attrib undo`.
 #[derive(Debug, Args)]
@@ -37,9 +40,7 @@ pub(crate) struct UndoArgs {
 
 /// Restores the values that attributes had before a change.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failure> {
-    let (target, names) = subject(args.group.as_ref(), &args.words)?;
-    let request = call::PlanUndo { target, names, change: args.change.clone() };
-    let plan = cx.call(request, HISTORY_TIMEOUT)?;
+    let plan = fetch_plan(cx, args)?;
     for note in &plan.notes {
         cx.note(note)?;
     }
@@ -69,7 +70,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         reasons.push(format!("this change was made by another user: {undone}"));
     }
     if plan.nodes > NODES_UNASKED_MAX {
-        reasons.push(plan.message);
+        reasons.push(plan.message.clone());
     }
     let reasons = reasons.join("; ");
     if !args.yes && !reasons.is_empty() && !cx.confirm(&format!("{}. Continue?", shown(&reasons)))? {
@@ -83,12 +84,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     // The next undo reads in the history which changes were undone.
     cx.set_command(&format!("{} {}", cx.command, plan.undoes));
     let mut is_idle = true;
-    for request in plan.requests {
+    for (step, request) in plan.requests.iter().cloned().enumerate() {
         let request = match request {
             Request::RemoveNodes { nodes, dry_run, .. } => Request::RemoveNodes { nodes, dry_run, yes: true },
             request => request,
         };
-        let response = match (cx.request(&request, HISTORY_TIMEOUT), request) {
+        let answer = if step == 0 { begin(cx, args, &plan, &request) } else { cx.request(&request, HISTORY_TIMEOUT) };
+        let response = match (answer, request) {
             // A definition names secrets and addresses. If the daemon takes them from the history, that needs no right to them.
             (Err(Failure::Refused(refusal)), Request::DefineNodes { nodes, .. })
                 if refusal.code == ErrorCode::Permission =>
@@ -110,6 +112,27 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         cx.note(&format!("undone: {undone}{whose}"))?;
     }
     Ok(0)
+}
+
+fn fetch_plan(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<UndoPlan, Failure> {
+    let (target, names) = subject(args.group.as_ref(), &args.words)?;
+    cx.call(call::PlanUndo { target, names, change: args.change.clone() }, HISTORY_TIMEOUT)
+}
+
+/// Sends the first request of a plan. If other commands came in between, it is repeated only while the plan stays the same.
+fn begin(cx: &mut Context<'_, '_>, args: &UndoArgs, plan: &UndoPlan, request: &Request) -> Result<Response, Failure> {
+    let mut answer = cx.request_if(plan.precondition.as_deref(), request, HISTORY_TIMEOUT);
+    for _ in 0..RETRIES_MAX {
+        if !matches!(&answer, Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::ConditionFailed) {
+            break;
+        }
+        let current = fetch_plan(cx, args)?;
+        if current.undoes != plan.undoes || current.requests != plan.requests {
+            break;
+        }
+        answer = cx.request_if(current.precondition.as_deref(), request, HISTORY_TIMEOUT);
+    }
+    answer
 }
 
 /// Returns who made a change, as `user@member`.

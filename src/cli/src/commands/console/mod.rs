@@ -89,6 +89,7 @@ pub(crate) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8,
     let (viewer, name) = (unique_number(), user.map_or("somebody", String::as_str).to_owned());
     let visit = Visit {
         dialer: cx.dialer(),
+        is_remote: cx.hosts().is_some(),
         node,
         viewer,
         name,
@@ -142,6 +143,8 @@ struct Place {
 /// One visit to a console, which may move from member to member.
 struct Visit<'a> {
     dialer: Dialer,
+    /// Whether the daemon is on another host, which may fail without closing the connection.
+    is_remote: bool,
     node: NodeName,
     viewer: u64,
     name: String,
@@ -252,7 +255,7 @@ impl Visit<'_> {
         let mut pause = OPENING_PAUSE;
         loop {
             if has_answer && is_local.is_none() {
-                is_local = Some(self.is_session_local(&mut client).await);
+                is_local = Some(!self.is_remote && self.is_session_local(&mut client).await);
             }
             // Only a poll gets the keyboard once its holder has gone.
             let awaits_keyboard = !self.is_silent.get() && self.place.borrow().may_type != Some(true);
@@ -269,7 +272,7 @@ impl Visit<'_> {
                         continue;
                     }
                     Ok(Response::Error(Refused { error }))
-                        if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::Permission) =>
+                        if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::Permission | ErrorCode::Unauthenticated) =>
                     {
                         return Ok(Next::Fail(error));
                     }

@@ -146,7 +146,9 @@ impl Core {
     /// Begins a command that depends on stored data.
     pub(super) fn enqueue(&mut self, id: RequestId, subject: Subject, until: Instant, entropy: Box<[u8; 40]>) {
         let arrived = self.cx.clock.tick(self.cx.now.boot);
+        let is_conditional = self.cx.requesters.get(&id).is_some_and(|by| by.precondition.is_some());
         let (needs, plain) = match &subject {
+            Subject::Request(request) if is_conditional => (request.needs(), None),
             Subject::Request(request) => (request.needs(), self.parts().plain_write(self.cx.limited(id), request)),
             Subject::MemberRename { .. } => (Needs::Seat, None),
         };

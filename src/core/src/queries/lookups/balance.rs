@@ -30,8 +30,9 @@ impl ReadSnapshot {
         let members = loads.map(|(member, (manages, then))| (member.clone(), *manages, *then));
         let members = members.map(|(member, manages, then)| MemberLoad { member, manages, then }).collect();
         let moves = places.moves(plan, |_| true).into_iter();
-        let moves = moves.map(|((from, to), nodes)| NodeMoves { from, to, folded: fold(&nodes), nodes }).collect();
-        Ok(Balance { members, moves, dry_run: true, ..Balance::default() })
+        let moves: Vec<_> =
+            moves.map(|((from, to), nodes)| NodeMoves { from, to, folded: fold(&nodes), nodes }).collect();
+        Ok(Balance { changed: !moves.is_empty(), members, moves, dry_run: true, ..Balance::default() })
     }
 }
 

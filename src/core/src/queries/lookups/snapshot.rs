@@ -12,7 +12,7 @@ use collective_api::{
     ManagerStatus, Managers, Nodes, PastChanges, PastValue, Refusal, Request, Response, Rights, RuledOut,
     SavedDocuments, Standing, Target, UndoPlan, Votes,
 };
-use collective_db::{Actor, ChangeHistory, Entity, PRESENT, ReadHistory, Values};
+use collective_db::{Actor, ChangeHistory, Entity, PRESENT, Precondition, ReadHistory, Values};
 use collective_inventory::Inventory;
 use collective_nodes::attributes::{self, GROUPS, NODES, Origin, Owner, Source};
 use collective_nodes::secrets::{self, Keyring};
@@ -312,11 +312,24 @@ impl ReadSnapshot {
     ///
     /// # Errors
     /// A refusal if nothing of it is left to undo.
-    pub fn takeback(mut self, change: &str, nodes: Option<&str>) -> Result<Inventory, Refusal> {
-        let Some(past) = self.past.take() else { return Err(unserved()) };
+    pub fn takeback(&self, change: &str, nodes: Option<&str>) -> Result<Inventory, Refusal> {
+        let Some(past) = &self.past else { return Err(unserved()) };
         let only = self.named_nodes(nodes.unwrap_or_default())?;
         let undo = Undo { now: &self.values, returning: BTreeSet::new() };
-        Ok(undo.takeback(&past, change, only.as_ref())?.inventory)
+        Ok(undo.takeback(past, change, only.as_ref())?.inventory)
+    }
+
+    /// Returns the condition that the values which an inventory sets or clears are still as in this snapshot.
+    pub fn precondition_for(&self, inventory: &Inventory) -> Precondition {
+        let scope = inventory.assignments.iter().map(|(owner, values)| {
+            let entity = match owner {
+                Owner::Node(node) => Entity::Node(node.clone()),
+                Owner::Group(group) => Entity::Group(group.clone()),
+            };
+            let cleared = inventory.cleared.get(owner).into_iter().flatten();
+            (entity, values.iter().map(|(name, _)| name).chain(cleared).map(ToString::to_string).collect())
+        });
+        Precondition::new(&self.values, scope.collect())
     }
 
     /// Returns everything that was written to one node or group, as far as it is known.
@@ -475,6 +488,7 @@ fn past_changes(past: &ChangeHistory, after: u64, if_whole: bool) -> Response {
 }
 
 /// What was found for a request.
+#[allow(clippy::large_enum_variant, reason = "it is only returned, never stored")]
 enum Found {
     /// The whole answer.
     Whole(Response),

@@ -6,7 +6,9 @@ mod whole_command;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{ErrorCode, Refusal, Request, Target, UndoPlan, Wait};
-use collective_db::{ChangeHistory, ChangeId, Entity, PRESENT, RENAMED_FROM, RENAMED_TO, Values, Writing};
+use collective_db::{
+    ChangeHistory, ChangeId, Entity, PRESENT, Precondition, RENAMED_FROM, RENAMED_TO, Values, Writing,
+};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
 use collective_nodes::schema::{self, CANDIDATES, MANAGER};
 use collective_nodes::secrets::{self, sealed_with};
@@ -203,6 +205,7 @@ impl Undo<'_> {
             node: name.to_owned(),
             change: of_change().next().map_or_else(|| label(entity, wanted), label_of),
             undoes: of_change().next().map_or_else(|| full_label(wanted), label_of),
+            precondition: Some(Precondition::text_for(self.now, entity)),
             ..UndoPlan::default()
         };
         let mut told = UndoSummary::default();

@@ -163,16 +163,21 @@ impl Planner {
     pub(crate) fn notes_on_rights(&self, puts: &[Put]) -> Vec<String> {
         let is_end = |put: &&Put| &*put.attribute == PRESENT && put.value.is_none();
         let gone: BTreeSet<_> = puts.iter().filter(is_end).map(|put| put.entity.name()).collect();
-        let note = |grant: Grant<'_>| {
+        if gone.is_empty() {
+            return Vec::new();
+        }
+        let note = |grant: Grant<'_>, command: &str| {
             let words = noderange::parse(grant.noderange?).ok()?.words();
             let name = words.into_iter().find(|word| gone.contains(word.as_str()))?;
             Some(format!(
                 "a right of {} still refers to {name}, and will apply to any future node or group with \
-                 that name; see: collective rights",
+                 that name; see: collective {command}",
                 grant.to
             ))
         };
-        let notes: BTreeSet<_> = all_grants(&self.values).into_iter().filter_map(note).collect();
+        let mut notes: BTreeSet<_> =
+            all_grants(&self.values).into_iter().filter_map(|grant| note(grant, "rights")).collect();
+        notes.extend(super::tokens::all_grants(&self.values).filter_map(|grant| note(grant, "token list")));
         notes.into_iter().collect()
     }
 

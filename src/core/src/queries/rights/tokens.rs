@@ -78,6 +78,11 @@ pub(super) fn grants<'a>(values: &'a Values, name: &str) -> Vec<Grant<'a>> {
     read(values, name).map(|(_, grants)| grants).unwrap_or_default()
 }
 
+/// Returns the rights of all tokens.
+pub(super) fn all_grants(values: &Values) -> impl Iterator<Item = Grant<'_>> {
+    names(values).flat_map(|name| grants(values, name))
+}
+
 fn describe(name: &str, (record, grants): (Record, Vec<Grant<'_>>), now: WallTime) -> ApiToken {
     let right =
         |grant: &Grant<'_>| TokenRight { right: grant.right.clone(), noderange: grant.noderange.map(str::to_owned) };
@@ -141,7 +146,7 @@ impl Planner {
         let owner = self.requester.as_ref().map_or_else(|| self.name.to_string(), |by| by.user.clone());
         let record = Record { hash: hash(&token.0), owner, limited_by: self.person().cloned(), expires_ms };
         let record = serde_json::to_string(&record).expect("strings and numbers can be serialized");
-        let created = CreatedToken { schema: Default::default(), token, expires_ms };
+        let created = CreatedToken { schema: Default::default(), token, expires_ms, changed: true };
         Ok(PlannedWrite {
             puts: vec![Put::setting(setting(name), Some(record + &lines))],
             message: format!("token {name} created with {}", listed(rights)),
@@ -155,7 +160,11 @@ impl Planner {
             return Err(Refusal::new(ErrorCode::BadData, format!("invalid token name: {}", error.rule), ""));
         }
         if !(1..=TTL_MS_MAX).contains(&ttl_ms) {
-            return Err(Refusal::new(ErrorCode::Usage, "a token must expire within five years", "use --expires 1y"));
+            return Err(Refusal::new(
+                ErrorCode::Usage,
+                "the lifetime of a token must be above zero, and at most five years",
+                "use --expires 1y",
+            ));
         }
         if self.person().is_some_and(|person| person.user.starts_with(TOKEN_USER_PREFIX)) {
             let message = "only an administrator's token with the right `all` may create tokens";
@@ -196,6 +205,17 @@ impl Planner {
             Held::by(person, &self.values).check_everywhere(&Right::All, "revoke the tokens of other users")?;
         }
         let puts = vec![Put::setting(setting(name), None)];
-        Ok(PlannedWrite { puts, message: format!("token {name} revoked"), ..PlannedWrite::default() })
+        let user = format!("{TOKEN_USER_PREFIX}{name}");
+        let created =
+            list(&self.values, self.now).tokens.into_iter().filter(|token| token.owner == user && !token.expired);
+        let notes = created
+            .map(|token| {
+                format!(
+                    "! {name} created a token that stays valid; to revoke it: collective token revoke {}",
+                    token.name
+                )
+            })
+            .collect();
+        Ok(PlannedWrite { puts, notes, message: format!("token {name} revoked"), ..PlannedWrite::default() })
     }
 }

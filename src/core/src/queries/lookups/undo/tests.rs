@@ -37,6 +37,7 @@ impl Member {
             command: command.to_owned(),
             request: Some(self.request),
             limited: None,
+            precondition: None,
         });
         let put = |line: &&str| {
             let [name, attribute, value] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };

@@ -1,0 +1,106 @@
+//! Preconditions: a request that was derived from an earlier read runs only if nobody has written those values since.
+//!
+//! An undo is planned from the history before it has the write lock, and a user may take long to confirm it. Its
+//! precondition is checked under the lock.
+
+use collective_nodes::schema;
+use ring::digest::{Context, SHA256};
+
+use super::internal_keys::{MOVED, PRESENT};
+use super::key::{Entity, first_eight};
+use super::read_map::Values;
+
+/// Nodes and groups, each with some of its attributes; with all of them if none is named.
+type Scope = Vec<(Entity, Vec<String>)>;
+
+/// The versions that some values had when they were read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Precondition {
+    scope: Scope,
+    digest: u64,
+}
+
+impl Precondition {
+    /// Creates the condition that these attributes stay as they are. An empty list stands for all attributes.
+    pub fn new(values: &Values, scope: Scope) -> Self {
+        Self { digest: digest(values, &scope), scope }
+    }
+
+    /// Returns the condition that a whole node or group stays as it is, as a text for clients. It is valid on every member.
+    pub fn text_for(values: &Values, entity: &Entity) -> String {
+        let kind = if matches!(entity, Entity::Group(_)) { "group" } else { "node" };
+        format!("{kind}/{}/{:016x}", entity.name(), digest(values, &[(entity.clone(), Vec::new())]))
+    }
+
+    /// Parses the result of [`Self::text_for`].
+    pub fn parse(text: &str) -> Option<Self> {
+        let (subject, digest) = text.rsplit_once('/')?;
+        let entity = match subject.split_once('/')? {
+            ("node", name) => Entity::Node(name.parse().ok()?),
+            ("group", name) => Entity::Group(name.parse().ok()?),
+            _ => return None,
+        };
+        Some(Self { scope: vec![(entity, Vec::new())], digest: u64::from_str_radix(digest, 16).ok()? })
+    }
+
+    /// Returns whether the values still have the same versions.
+    pub fn holds(&self, values: &Values) -> bool {
+        digest(values, &self.scope) == self.digest
+    }
+}
+
+/// Hashes the IDs of the visible versions. It depends on no value, so it reveals no secret.
+fn digest(values: &Values, scope: &[(Entity, Vec<String>)]) -> u64 {
+    let mut context = Context::new(&SHA256);
+    for (entity, attributes) in scope {
+        let id = values.id(entity);
+        for (name, _) in values.entity(entity).into_iter().flatten() {
+            let is_covered = if attributes.is_empty() {
+                !schema::is_internal(name) || name == MOVED
+            } else {
+                attributes.iter().any(|attribute| attribute == name)
+            };
+            if (is_covered || name == PRESENT)
+                && let Some(version) = values.versions(&id, name).next_back()
+            {
+                context.update(id.key(name).as_bytes());
+                context.update(&version.op.actor.0);
+                context.update(&version.op.counter.to_be_bytes());
+            }
+        }
+    }
+    u64::from_be_bytes(first_eight(context.finish().as_ref()))
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_types::time::WallTime;
+
+    use super::*;
+    use crate::{Actor, Documents, Put};
+
+    #[test]
+    fn only_writes_within_its_scope_break_a_precondition() {
+        let node = Entity::Node("n1".parse().expect("a name"));
+        let mut documents = Documents::new();
+        let mut write = |attribute: &str, value: Option<&str>| {
+            let put = Put { entity: node.clone(), attribute: attribute.into(), value: value.map(str::to_owned) };
+            let written = documents.write(&[put], Actor([1; 16]), WallTime(0)).expect("valid");
+            documents.durable(&written.changes[0].id);
+            documents.values().clone()
+        };
+        let mut values = write(PRESENT, Some("1"));
+        for (attribute, value, expected) in [
+            ("!state/power", Some("on"), [true, true]),
+            ("custom.b", Some("1"), [false, true]),
+            ("custom.a", Some("1"), [false, false]),
+            ("custom.a", None, [false, false]),
+            (PRESENT, None, [false, false]),
+        ] {
+            let whole = Precondition::parse(&Precondition::text_for(&values, &node)).expect("valid");
+            let part = Precondition::new(&values, vec![(node.clone(), vec!["custom.a".to_owned()])]);
+            values = write(attribute, value);
+            assert_eq!([whole.holds(&values), part.holds(&values)], expected, "{attribute}={value:?}");
+        }
+    }
+}
