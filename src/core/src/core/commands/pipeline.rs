@@ -327,7 +327,10 @@ impl Core {
             return;
         }
         self.change_stage(id, |core, command, stage| match (stage, obstacle) {
-            (Stage::Checking(check, _), _) if is_due => core.conclude(id, check).map(|()| None),
+            // I5: without quorum, the voters that answered the barrier may no longer be a majority.
+            (Stage::Checking(check, _), _) if is_due && core.parts().is_quorate(core.cx.now.boot) => {
+                core.conclude(id, check).map(|()| None)
+            }
             (Stage::Checking(..), _) => {
                 let message = "stored by a majority, but concurrent changes could not be checked (indeterminate)";
                 Err(Refusal::new(ErrorCode::Indeterminate, message, "read the value again"))
