@@ -25,6 +25,9 @@ use super::logical_time::LogicalTime;
 /// The stored form of a value that a request has cleared.
 pub(super) const TOMBSTONE: &str = "\0";
 
+/// How many internal keys most nodes have at most.
+const INTERNAL_KEYS: usize = 4;
+
 /// Returns the rank of a version among concurrent ones. The highest is visible.
 pub(super) fn precedence(time: LogicalTime, op: OpId) -> impl Ord + use<> {
     // Counters differ between documents, so they must not decide between two commands that have the same time.
@@ -72,7 +75,12 @@ pub(super) struct Record {
 impl Record {
     /// Returns the position of the visible version of an attribute, or where it would be.
     pub(super) fn position(&self, attribute: &str) -> Result<usize, usize> {
-        self.visible.binary_search_by(|cell| (*cell.attribute).cmp(attribute))
+        // The few internal keys of a node come first. A search among those reads less memory.
+        let cells = match self.visible.get(..INTERNAL_KEYS) {
+            Some(first @ [.., last]) if attribute.starts_with('!') && &*last.attribute >= attribute => first,
+            _ => &self.visible[..],
+        };
+        cells.binary_search_by(|cell| (*cell.attribute).cmp(attribute))
     }
 
     /// Returns the visible version of an attribute.

@@ -391,7 +391,11 @@ impl InventoryBuilder {
     /// Puts a value among those of a node or group, which are sorted. Returns the one that it replaces.
     fn put(&mut self, owner: &Owner, attribute: AttributeName, value: &str) -> Option<String> {
         self.count_value(value);
-        let values = self.plan.assignments.entry(owner.clone()).or_default();
+        // Most files list the nodes in order, which saves a search for each value.
+        let values = match self.plan.assignments.last_entry() {
+            Some(last) if last.key() == owner => last.into_mut(),
+            _ => self.plan.assignments.entry(owner.clone()).or_default(),
+        };
         match values.binary_search_by(|(other, _)| other.cmp(&attribute)) {
             Ok(at) => return Some(std::mem::replace(&mut values[at].1, value.to_owned())),
             Err(at) => values.insert(at, (attribute, value.to_owned())),

@@ -52,8 +52,8 @@ impl Default for HistoryLimits {
 pub struct History {
     dir: PathBuf,
     limits: HistoryLimits,
-    /// The size of each document's last file after the last block of this run.
-    written: BTreeMap<u8, u64>,
+    /// The number of each document's last file, and its size after the last block of this run.
+    written: BTreeMap<u8, (u64, u64)>,
     /// How often each document has lost changes, as far as this run knows.
     losses: BTreeMap<u8, u64>,
     /// Kept, because its memory takes longer to get than a block to deflate.
@@ -93,34 +93,39 @@ impl History {
         frame[..4].copy_from_slice(&length.to_be_bytes());
         frame[4..HEAD_BYTES].copy_from_slice(&sum.to_be_bytes());
 
-        dir::make_dir(&self.dir, rustix::process::geteuid().as_raw())?;
-        let files = self.files()?;
-        let last = files.iter().rfind(|file| file.shard == shard);
-        let has_room = |file: &HistoryFile| {
-            let bytes = file.path.metadata()?.len();
-            // A crash may have cut the last block short. Then nothing behind it would be found.
-            Ok::<_, io::Error>(
-                bytes < FILE_BYTES && (self.written.get(&shard) == Some(&bytes) || is_whole(&file.path)?),
-            )
-        };
-        let number = match last {
-            Some(file) if has_room(file)? => file.number,
-            Some(file) => file.number + 1,
-            None => 1,
-        };
-        let is_new = last.is_none_or(|last| last.number != number);
-        let path = self.dir.join(format!("{shard:02}-{number:08}{ENDING}"));
-        let file = dir::open_private(&path, Make::IfMissing)?;
+        let (number, is_new) = self.next_file(shard)?;
+        let file = dir::open_private(&self.path_of(shard, number), Make::IfMissing)?;
         let mut file = file.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?;
         let end = file.seek(SeekFrom::End(0))?;
         file.write_all(&frame)?;
         file.sync_data()?;
-        self.written.insert(shard, end + frame.len() as u64);
+        self.written.insert(shard, (number, end + frame.len() as u64));
         if is_new {
             dir::sync_dir(&self.dir)?;
-            self.drop_old(files);
+            let mut others = self.files()?;
+            others.retain(|file| (file.shard, file.number) != (shard, number));
+            self.drop_old(others);
         }
         Ok(())
+    }
+
+    /// Returns the number of the file that gets the next block of a document, and whether that file is new.
+    fn next_file(&self, shard: u8) -> io::Result<(u64, bool)> {
+        if let Some(&(number, bytes)) = self.written.get(&shard)
+            && bytes < FILE_BYTES
+            && self.path_of(shard, number).metadata().is_ok_and(|found| found.len() == bytes)
+        {
+            return Ok((number, false));
+        }
+        dir::make_dir(&self.dir, rustix::process::geteuid().as_raw())?;
+        let Some(last) = self.files()?.into_iter().rfind(|file| file.shard == shard) else { return Ok((1, true)) };
+        // A crash may have cut the last block short. Then nothing behind it would be found.
+        let has_room = last.path.metadata()?.len() < FILE_BYTES && is_whole(&last.path)?;
+        Ok(if has_room { (last.number, false) } else { (last.number + 1, true) })
+    }
+
+    fn path_of(&self, shard: u8, number: u64) -> PathBuf {
+        self.dir.join(format!("{shard:02}-{number:08}{ENDING}"))
     }
 
     /// Returns the blocks in a document's next file after the one with a number, the oldest first, and that file's number if

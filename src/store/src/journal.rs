@@ -5,13 +5,13 @@
 //! full, when the store is idle, and at shutdown. After a crash, the journal is replayed when the database is opened.
 //! docs/storage.md describes the format.
 
-use std::io;
-use std::os::unix::fs::FileExt;
+use std::io::{self, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use redb::StorageBackend;
 use ring::rand::{SecureRandom, SystemRandom};
+use rustix::fs::{Advice, fadvise};
 
 use super::backend::{DiskFile, Fault, Watched};
 use super::dir::{self, DirError, Make};
@@ -80,7 +80,10 @@ pub(super) struct Directory(pub(super) PathBuf);
 impl Place for Directory {
     fn open(&self) -> io::Result<Option<Box<dyn StorageBackend>>> {
         let file = dir::open_private(&self.0.join(JOURNAL_FILE), Make::Never).map_err(io::Error::other)?;
-        Ok(file.map(|file| Box::new(DiskFile(file)) as _))
+        let Some(file) = file else { return Ok(None) };
+        // Readahead would cache it in large folios; see `create`.
+        let _ = fadvise(&file, 0, None, Advice::Random);
+        Ok(Some(Box::new(DiskFile(file))))
     }
 
     fn create(&self, content: &[u8]) -> io::Result<Box<dyn StorageBackend>> {
@@ -90,7 +93,9 @@ impl Place for Directory {
             dir::remove(&new)?;
             let file =
                 dir::open_private(&new, Make::New)?.ok_or_else(|| DirError::io(&new, io::ErrorKind::NotFound))?;
-            let written = file.write_all_at(content, 0).and_then(|()| dir::sync_all(&file));
+            // One large write would be cached in large folios, which makes each later sync of a page take longer.
+            let written = content.chunks(PAGE_BYTES).try_for_each(|page| (&file).write_all(page));
+            let written = written.and_then(|()| dir::sync_all(&file));
             written.and_then(|()| std::fs::rename(&new, &path)).map_err(|error| DirError::io(&path, error))?;
             dir::sync_dir(&self.0)?;
             Ok(file)

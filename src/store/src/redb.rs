@@ -1,5 +1,6 @@
 //! The on-disk store: one redb database, verified whenever it is opened, with a write-ahead journal in front of it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -658,14 +659,27 @@ fn transact<'a>(
     let transaction = database.begin_write()?;
     {
         let mut table = transaction.open_table(RECORDS)?;
+        // A snapshot often deletes changes of the same checkpoint. Those never reach the table.
+        let mut puts = BTreeMap::new();
         for operation in operations {
             match operation {
-                Operation::Put { key, value } => drop(table.insert(key.as_slice(), value.as_slice())?),
-                Operation::Delete { key } => drop(table.remove(key.as_slice())?),
+                Operation::Put { key, value } => drop(puts.insert(key.as_slice(), value.as_slice())),
+                Operation::Delete { key } => {
+                    puts.remove(key.as_slice());
+                    table.remove(key.as_slice())?;
+                }
                 Operation::DeleteRange { first, last } => {
-                    table.retain_in(first.as_slice()..=last.as_slice(), |_, _| false)?;
+                    let range = first.as_slice()..=last.as_slice();
+                    let deleted: Vec<_> = puts.range(range.clone()).map(|(key, _)| *key).collect();
+                    for key in deleted {
+                        puts.remove(key);
+                    }
+                    table.retain_in(range, |_, _| false)?;
                 }
             }
+        }
+        for (key, value) in puts {
+            table.insert(key, value)?;
         }
         if let Some(version) = version {
             table.insert(format::FILE_VERSION_KEY, format::file_version_of(version).as_slice())?;

@@ -21,7 +21,7 @@ use crate::data::Data;
 use crate::data::manager_records::{lease_id, record_of};
 use crate::election::{self, Candidate, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy};
 use crate::leases::Leases;
-use crate::ownership::Ownership;
+use crate::ownership::{Ownership, add_all};
 use crate::peers::Peers;
 
 /// The value of such a setting if the member ends its actions. Older releases do so with any value.
@@ -68,7 +68,7 @@ impl Ownership {
         let has_changed = if until.is_some() { self.available.insert(id) } else { self.available.remove(&id) };
         if has_changed {
             if let Some(member) = cx.roster.member(id) {
-                self.dirty.extend(self.fail_backs.affected_by(&member.name, until.is_some()));
+                add_all(&mut self.dirty, self.fail_backs.affected_by(&member.name, until.is_some()));
             }
             if let Some(electorate) = &mut self.electorate {
                 electorate.set_available(id, until.is_some());

@@ -33,7 +33,7 @@ use crate::ownership::{CHUNK_NODES, Ownership, is_overtaken};
 use crate::peers::Peers;
 
 /// The maximum number of manager records in one write.
-const RECORDS_MAX: usize = 2_000;
+const RECORDS_MAX: usize = 1_000;
 /// How many claims all members together have under way at most, and how many each one may have in any case.
 const CLAIMS_OF_ALL: usize = 3_000;
 const CLAIMS_OF_ONE: usize = 100;

@@ -197,10 +197,10 @@ impl Ownership {
 
     /// Updates this member's claims to match the election.
     pub(crate) fn update(&mut self, cx: &mut Context, peers: &Peers, leases: &mut Leases, data: &mut Data) {
-        self.dirty.append(&mut cx.changed.nodes);
+        add_all(&mut self.dirty, std::mem::take(&mut cx.changed.nodes));
         let released = std::mem::take(&mut cx.changed.released).into_iter();
         self.dirty.extend(released.filter_map(|id| leased_node(data.documents.values(), &id).cloned()));
-        self.new_records.append(&mut cx.changed.records);
+        add_all(&mut self.new_records, std::mem::take(&mut cx.changed.records));
         if std::mem::take(&mut cx.changed.all) {
             self.electorate = None;
             self.all_dirty = true;
@@ -331,6 +331,14 @@ impl Ownership {
         let due = [self.available_until, self.fail_backs.next_due(), self.returning.next_due(), services];
         claims.into_iter().chain(due).flatten().min()
     }
+}
+
+/// Adds nodes to a set, in time that grows with the smaller of the two. `BTreeSet::append` rebuilds both.
+fn add_all(nodes: &mut BTreeSet<NodeName>, mut more: BTreeSet<NodeName>) {
+    if more.len() > nodes.len() {
+        std::mem::swap(nodes, &mut more);
+    }
+    nodes.extend(more);
 }
 
 /// Takes the nodes of one chunk. Usually only a few have changed, and these are all.

@@ -69,17 +69,20 @@ impl<'a> Effect<'a> {
     pub(super) fn new(before: &'a Values, puts: &'a [Put]) -> Self {
         let mut written = BTreeMap::<_, BTreeSet<_>>::new();
         let mut old_names = BTreeMap::new();
-        for put in puts {
-            let Some(owner) = owner_of(&put.entity) else { continue };
-            let attribute = &*put.attribute;
-            if let Some((old, new)) = rename_of(before, put) {
-                written.entry(old.clone()).or_default().insert(PRESENT);
-                written.entry(new.clone()).or_default().insert(PRESENT);
-                old_names.insert(new, old);
-            } else if (attribute == PRESENT || !schema::is_internal(attribute))
-                && owner.own(before, attribute) != put.value.as_deref()
-            {
-                written.entry(owner).or_default().insert(attribute);
+        for (old, new) in puts.iter().filter_map(|put| rename_of(before, put)) {
+            written.entry(old.clone()).or_default().insert(PRESENT);
+            written.entry(new.clone()).or_default().insert(PRESENT);
+            old_names.insert(new, old);
+        }
+        for puts in puts.chunk_by(|one, next| one.entity == next.entity) {
+            let Some(owner) = owner_of(&puts[0].entity) else { continue };
+            let is_change = |put: &&Put| {
+                (&*put.attribute == PRESENT || !schema::is_internal(&put.attribute))
+                    && owner.own(before, &put.attribute) != put.value.as_deref()
+            };
+            let mut attributes: BTreeSet<_> = puts.iter().filter(is_change).map(|put| &*put.attribute).collect();
+            if !attributes.is_empty() {
+                written.entry(owner).or_default().append(&mut attributes);
             }
         }
         let mut effect = Self { before, after: apply(before, puts), written, old_names, nodes: Vec::new() };
