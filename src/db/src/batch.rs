@@ -145,7 +145,9 @@ impl Values {
             };
             match (&*attribute, &mut value) {
                 (PRESENT, Some(_)) if id != name => add(shard, &id, NAME, name.name()),
-                (PRESENT, None) | (NAME, _) if id != name => add(name.shard(), &name, LAST_HOLDER, id.name()),
+                (PRESENT, None) | (NAME, _) if id != name || self.has_last_holder(&name) => {
+                    add(name.shard(), &name, LAST_HOLDER, id.name());
+                }
                 (GROUPS, Some(list)) if self.has_ids() => *list = self.group_ids(list).into_owned(),
                 _ => {}
             }
@@ -156,6 +158,11 @@ impl Values {
             last = Some((name, id, shard));
         }
         Ok(by_shard)
+    }
+
+    /// Returns whether a last holder is stored for a name. Without one, it is the entity that has this name as its ID.
+    fn has_last_holder(&self, name: &Entity) -> bool {
+        self.by_id(name).is_some_and(|record| record.get(LAST_HOLDER).is_some())
     }
 
     /// Returns the operations for the puts of one entity, and the earliest logical time that they can have.

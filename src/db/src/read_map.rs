@@ -401,6 +401,11 @@ impl Values {
         self.map_name(entity, Table::id_for, Table::id_for)
     }
 
+    /// Returns when the last of these nodes got its name, by a definition or a rename.
+    pub fn named_at(&self, nodes: &[NodeName]) -> Option<LogicalTime> {
+        nodes.iter().filter_map(|node| self.nodes.named_at(node)).max()
+    }
+
     /// Returns the ID of the entity that has this name, or that had it last.
     pub fn last_holder(&self, entity: &Entity) -> Entity {
         self.map_name(entity, Table::last_holder, Table::last_holder)

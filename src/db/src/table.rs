@@ -105,7 +105,8 @@ impl<N: Name> Table<N> {
         if self.named.get(name).is_some() || self.is_free(&last, name) {
             return last;
         }
-        let mut candidates = (0_u32..).filter_map(|attempt| with_suffix(name, &attempt.to_string()));
+        let suffixed = (0_u32..).filter_map(|attempt| with_suffix(name, &attempt.to_string()));
+        let mut candidates = std::iter::once(name.clone()).chain(suffixed);
         candidates.find(|id| self.is_free(id, name)).expect("a name with a suffix is valid")
     }
 
@@ -113,6 +114,11 @@ impl<N: Name> Table<N> {
         let Some(record) = self.by_id(id) else { return true };
         let was_defined = record.versions(PRESENT).next().is_some() || record.get(NAME).is_some();
         record.defined_at().is_none() && (!was_defined || wanted_name(id, record) == *name)
+    }
+
+    /// Returns when the entity with this name was given it.
+    pub(super) fn named_at(&self, name: &N) -> Option<LogicalTime> {
+        claimed_at(self.named.get(name)?)
     }
 
     /// Returns the name by which the history refers to an entity: its present or last name. If that name now stands for

@@ -44,6 +44,31 @@ fn a_node_that_is_defined_again_gets_the_id_that_it_was_removed_with() {
 }
 
 #[test]
+fn a_removed_node_gets_its_id_back_after_another_had_its_name() {
+    let mut documents = Documents::new();
+    write_at(&mut documents, &[definition("n1", "A"), definition("n2", "B")].concat(), actor(1), 1);
+    write_at(&mut documents, &[delete(&node("n1"), PRESENT)], actor(1), 2);
+    write_at(&mut documents, &[put(&node("n2"), NAME, "n1")], actor(1), 3);
+    write_at(&mut documents, &[put(&node("n1"), NAME, "web")], actor(1), 4);
+    assert_eq!(documents.values().id(&node("n1")), node("n1"));
+}
+
+#[test]
+fn a_node_that_returns_to_its_first_name_is_its_last_holder_again() {
+    for leave in [put(&node("n1"), NAME, "web"), delete(&node("n1"), PRESENT)] {
+        let mut documents = Documents::new();
+        write_at(&mut documents, &definition("n1", "A"), actor(1), 1);
+        write_at(&mut documents, &[put(&node("n1"), NAME, "web")], actor(1), 2);
+        write_at(&mut documents, &definition("n1", "B"), actor(1), 3);
+        write_at(&mut documents, &[put(&node("n1"), NAME, "db")], actor(1), 4);
+        assert_eq!(documents.values().last_holder(&node("n1")), documents.values().id(&node("db")));
+        write_at(&mut documents, &[put(&node("web"), NAME, "n1")], actor(1), 5);
+        write_at(&mut documents, &[leave], actor(1), 6);
+        assert_eq!(documents.values().last_holder(&node("n1")), node("n1"));
+    }
+}
+
+#[test]
 fn a_group_is_renamed_without_a_write_to_its_nodes() {
     let (mut documents, n1) = (Documents::new(), node("n1"));
     write_at(
