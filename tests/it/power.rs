@@ -231,6 +231,27 @@ fn nothing_begins_after_the_member_of_the_user_has_died() {
 }
 
 #[test]
+fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
+    let sites = [Site::on_loopback("mgt1")];
+    let (site, begun, gate) = (&sites[0], sites[0].home().join("begun"), sites[0].home().join("gate"));
+    let script =
+        format!("echo $COLLECTIVE_NODE >>{}; until [ -e {} ]; do sleep 0.05; done", begun.display(), gate.display());
+    action(&sites, "power", &script, ", \"{0}\"");
+    managed(site, "n[1-3]", &["collective.managercandidates=mgt1"]);
+
+    std::thread::scope(|scope| {
+        let running = scope.spawn(|| site.run(&["power", "n[1-2]", "off", "--at-once", "1"]));
+        wait_until("the first batch runs", PATIENCE, || lines_of(&begun) == ["n1"]);
+        site.ok(&["node", "rename", "n2", "old"]);
+        site.ok(&["node", "rename", "n3", "n2"]);
+        std::fs::write(&gate, "").expect("our own directory");
+        let ran = running.join().expect("it ends");
+        assert!(ran.code == 111 && ran.stderr.contains("now belongs to another node"), "{ran:?}");
+    });
+    assert_eq!(lines_of(&begun), ["n1"]);
+}
+
+#[test]
 fn machines_are_switched_in_groups_and_a_cause_is_told_once() {
     let sites = [Site::on_loopback("mgt1")];
     let (site, times) = (&sites[0], sites[0].home().join("times"));

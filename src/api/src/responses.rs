@@ -447,6 +447,10 @@ pub struct Nodes {
     pub nodes: Vec<NodeName>,
     /// The same nodes, folded.
     pub folded: String,
+    /// For an expanded noderange, the logical time at which the last of these nodes got its name. If a later response for
+    /// these names has a higher one, a name has passed to another node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub named_at: Option<u64>,
 }
 
 /// Names of groups.

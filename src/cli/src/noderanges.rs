@@ -11,9 +11,14 @@ use crate::render::Form;
 /// The maximum length of a folded noderange in a note.
 const SHOWN_MAX: usize = 60;
 
+/// Returns the nodes of a noderange, and when they got their names.
+pub(crate) fn expand(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes, Failure> {
+    cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)
+}
+
 /// Returns the nodes of a noderange.
 pub(crate) fn nodes_of(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
-    Ok(cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)?.nodes)
+    Ok(expand(cx, noderange)?.nodes)
 }
 
 /// Returns what is known about the manager of a node, and whether that may be outdated.

@@ -1,9 +1,10 @@
 //! Confirmation prompts, and the check whether a user is there to answer them.
 
-use collective_api::{ErrorCode, call};
+use collective_api::ErrorCode;
 use collective_types::count::count;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::context::{Context, Failure, refuse};
+use crate::noderanges::expand;
 use crate::text::shown;
 
 /// A yes-or-no question.
@@ -48,10 +49,10 @@ impl Context<'_, '_> {
             return Ok(false);
         }
         let current = |cx: &mut Self| {
-            let found = cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)?;
+            let found = expand(cx, noderange)?;
             let nodes = count(found.nodes.len(), "node");
             let text = shown(&format!("{noderange} now selects {nodes}: {}. Continue?", found.folded)).to_string();
-            Ok::<_, Failure>(Question { text, subject: found.nodes })
+            Ok::<_, Failure>(Question { text, subject: (found.nodes, found.named_at) })
         };
         let subject = current(self)?.subject;
         self.confirm_current(Question { text, subject }, current)
@@ -67,8 +68,7 @@ pub(crate) const fn is_interactive(cx: &Context<'_, '_>) -> bool {
 /// `-m`, the daemon's own limit applies.
 pub(crate) fn confirm_node_limit(cx: &mut Context<'_, '_>, max: Option<usize>, nodes: &str) -> Result<bool, Failure> {
     let Some(max) = max else { return Ok(false) };
-    let request = call::Expand { expression: nodes.to_owned(), stale: false };
-    let found = cx.call(request, ANSWER_TIMEOUT)?;
+    let found = expand(cx, nodes)?;
     let message =
         format!("{nodes} selects {}, which exceeds the limit of {max} set by -m", count(found.nodes.len(), "node"));
     if found.nodes.len() <= max || cx.confirm_nodes(nodes, format!("{message}. Continue?"))? {

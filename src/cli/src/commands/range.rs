@@ -45,7 +45,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, F
             cx.print(&Response::Nodes(Nodes { nodes: names, folded, ..Nodes::default() }), form)?;
         }
         answer => {
-            let mut found = answer?;
+            let mut found = Nodes { named_at: None, ..answer? };
             if form == Form::Folded {
                 found.folded = noderange::fold_blocks(found.nodes.iter().map(NodeName::as_str));
             }

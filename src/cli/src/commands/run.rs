@@ -26,7 +26,7 @@ use self::preview::Preview;
 use self::progress::Progress;
 pub(crate) use self::trailing::may_be_sent;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
-use crate::noderanges::nodes_of;
+use crate::noderanges::expand;
 use crate::options::{Format, Global, duration};
 use crate::permissions::check_permission;
 use crate::render::{self, Form};
@@ -180,6 +180,8 @@ pub(crate) struct Run {
     order: Order,
     /// What the user saw before the yes. No other node is hit, whatever the noderange means by then.
     agreed: Option<Preview>,
+    /// When the last of the selected nodes got its name. A node that gets one of the names later was not selected.
+    named_at: Option<u64>,
     /// When `--timeout` ends a command that goes at the user's pace.
     deadline: Option<Instant>,
     /// The node whose action runs this command.
@@ -198,7 +200,7 @@ impl Run {
     ) -> Result<Option<Self>, Failure> {
         if run_options.dry_run {
             order.check_rights(cx)?;
-            let (nodes, known) = (nodes_of(cx, &order.nodes)?, known_actions(cx));
+            let (nodes, known) = (expand(cx, &order.nodes)?, known_actions(cx));
             let preview = Preview::of(cx, order, nodes, &known, run_options.anyway)?;
             cx.print_document(&preview, &preview.text(&run_options.words_for(order)))?;
             return Ok(None);
@@ -212,7 +214,8 @@ impl Run {
             _ => None,
         };
         let (so_far, order) = (Progress::new(cx, run_options.fold), order.clone());
-        Ok(Some(Self { run_options, order, agreed, deadline, part_of, so_far, meant: None }))
+        let named_at = agreed.as_ref().and_then(|agreed| agreed.named_at);
+        Ok(Some(Self { run_options, order, agreed, named_at, deadline, part_of, so_far, meant: None }))
     }
 
     /// Returns the nodes that the user has said yes to, if this is the noderange of the question.
@@ -224,8 +227,13 @@ impl Run {
     }
 
     /// Returns the nodes of a noderange that are to be hit.
-    pub(crate) fn nodes(&self, cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
-        self.agreed_nodes(noderange).map_or_else(|| nodes_of(cx, noderange), |nodes| Ok(nodes.to_vec()))
+    pub(crate) fn nodes(&mut self, cx: &mut Context<'_, '_>, noderange: &str) -> Result<Vec<NodeName>, Failure> {
+        if let Some(nodes) = self.agreed_nodes(noderange) {
+            return Ok(nodes.to_vec());
+        }
+        let found = expand(cx, noderange)?;
+        self.named_at = self.named_at.or(found.named_at);
+        Ok(found.nodes)
     }
 
     /// Adds the results of the nodes that the question has shown as left out.

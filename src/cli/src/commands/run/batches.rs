@@ -6,7 +6,7 @@ use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Response, RunSoFar};
+use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Request, Response, RunSoFar};
 use collective_types::name::NodeName;
 use futures_util::{StreamExt, stream};
 
@@ -107,16 +107,26 @@ impl Run {
         let (dialer, deadline, limit) = (cx.dialer(), self.deadline, cx.timeout.unwrap_or(RUN_TIMEOUT));
         let with_request = |(arguments, nodes): (&[String], Vec<_>)| {
             let folded = failover::fold(nodes.iter().copied());
-            (self.request(&Order::new(&folded, action, arguments), folded, None), nodes)
+            let expand = Request::Expand { expression: folded.clone(), stale: true };
+            (expand, self.request(&Order::new(&folded, action, arguments), folded, None), nodes)
         };
         let parts: Vec<_> = parts.into_iter().map(with_request).collect();
-        let ask = async |(request, nodes): (_, Vec<&NodeName>)| {
+        let named_at = self.named_at;
+        let ask = async |(expand, request, nodes): (_, _, Vec<&NodeName>)| {
             let limit = within(deadline, limit);
             let answer = async {
                 if limit.is_zero() {
                     return Ok(Refusal::new(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME, "").into());
                 }
-                dialer.connect().await?.request(&request, limit).await
+                let mut client = dialer.connect().await?;
+                if named_at.is_some()
+                    && let Response::Nodes(now) = client.request(&expand, limit).await?
+                    && now.named_at > named_at
+                {
+                    let message = "not started: a name of this batch now belongs to another node";
+                    return Ok(Refusal::new(ErrorCode::ConditionFailed, message, "collective log --since 1h").into());
+                }
+                client.request(&request, limit).await
             };
             let refusal = match answer.await {
                 Ok(Response::Ran(ran)) => return ran.results,

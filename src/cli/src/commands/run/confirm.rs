@@ -6,7 +6,7 @@ use collective_types::count::count;
 use super::preview::Preview;
 use super::{Order, RunOptions, known_actions};
 use crate::context::{Context, Failure, refuse};
-use crate::noderanges::{nodes_of, note_expansion};
+use crate::noderanges::{expand, nodes_of, note_expansion};
 use crate::prompts::{confirm_node_limit, is_interactive};
 
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
@@ -36,8 +36,8 @@ fn ask_at_terminal(
     if !is_interactive(cx) {
         return Ok(None);
     }
-    let nodes = match nodes_of(cx, &order.nodes) {
-        Ok(nodes) if nodes.len() > run_options.maxnodes.unwrap_or(1) => nodes,
+    let nodes = match expand(cx, &order.nodes) {
+        Ok(found) if found.nodes.len() > run_options.maxnodes.unwrap_or(1) => found,
         // What only reads runs without quorum, too, and needs no question.
         Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => return Ok(None),
         // A member that cannot tell the nodes now may run the action a moment later, without any question.

@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{ActionResult, ActionSummary, ErrorCode, ReservedNodes, STATE_UNKNOWN, Target, call, owner_of};
+use collective_api::{
+    ActionResult, ActionSummary, ErrorCode, Nodes, ReservedNodes, STATE_UNKNOWN, Target, call, owner_of,
+};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{NodeName, natural_cmp};
@@ -11,7 +13,7 @@ use serde::Serialize;
 
 use super::{Order, failover, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
-use crate::noderanges::nodes_of;
+use crate::noderanges::expand;
 use crate::render::{machines, shortened};
 use crate::reservations::running_changes;
 use crate::text::Text;
@@ -36,6 +38,9 @@ pub(super) struct Preview {
     arguments: Vec<String>,
     /// The nodes that it would hit.
     pub(super) nodes: Vec<NodeName>,
+    /// When the last of them got its name.
+    #[serde(skip)]
+    pub(super) named_at: Option<u64>,
     /// How many of the nodes are in each room, row, rack and group.
     places: BTreeMap<&'static str, BTreeMap<String, usize>>,
     /// How many are on, off, or in an unknown state.
@@ -58,7 +63,7 @@ impl Preview {
     pub(super) fn of(
         cx: &mut Context<'_, '_>,
         order: &Order,
-        mut nodes: Vec<NodeName>,
+        Nodes { mut nodes, named_at, .. }: Nodes,
         known: &[ActionSummary],
         anyway: bool,
     ) -> Result<Self, Failure> {
@@ -75,6 +80,7 @@ impl Preview {
             arguments: order.arguments.clone(),
             places: places(cx, &nodes),
             nodes,
+            named_at,
             power,
             last_known,
             reserved,
@@ -84,13 +90,13 @@ impl Preview {
         })
     }
 
-    /// Returns whether the names still mean the same machines, as far as their places tell. With `anyway`, no reservation may
-    /// have come since, either.
+    /// Returns whether the names still mean the same machines in the same places. With `anyway`, no reservation may have
+    /// come since, either.
     pub(super) fn still_holds(&self, cx: &mut Context<'_, '_>, anyway: bool) -> Result<bool, Failure> {
         let range = failover::fold(&self.nodes);
-        let now = nodes_of(cx, &range)?;
-        if now.iter().collect::<BTreeSet<_>>() != self.nodes.iter().collect() || places(cx, &self.nodes) != self.places
-        {
+        let now = expand(cx, &range)?;
+        let has_same_names = now.nodes.iter().collect::<BTreeSet<_>>() == self.nodes.iter().collect();
+        if !has_same_names || now.named_at > self.named_at || places(cx, &self.nodes) != self.places {
             return Ok(false);
         }
         let was_shown = |found: &ReservedNodes| self.reserved.iter().any(|old| old.reservation == found.reservation);

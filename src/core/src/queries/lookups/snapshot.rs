@@ -168,7 +168,10 @@ impl ReadSnapshot {
             Request::CheckToken(token) => Response::Tokens(rights::tokens::check(&self.values, token, self.time)?),
             Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
             Request::ListNodes { nodes, .. } => Response::Nodes(named(self.nodes_or_all(nodes.as_deref())?)),
-            Request::Expand { expression, .. } => Response::Nodes(named(nodes_of(&self.values, expression)?)),
+            Request::Expand { expression, .. } => {
+                let nodes = nodes_of(&self.values, expression)?;
+                Response::Nodes(Nodes { named_at: self.values.named_at(&nodes).map(|time| time.0), ..named(nodes) })
+            }
             Request::ListGroups { .. } => Response::Groups(self.groups()),
             Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
             Request::Renames => Response::Renames(renames::all(&self.values)),
@@ -582,5 +585,5 @@ impl Authors<'_> {
 }
 
 fn named(nodes: Vec<NodeName>) -> Nodes {
-    Nodes { schema: Default::default(), folded: fold(&nodes), nodes }
+    Nodes { folded: fold(&nodes), nodes, ..Nodes::default() }
 }
