@@ -124,6 +124,9 @@ impl Trio {
                 Effect::Plan { id, job } => {
                     self.queue.extend(job.run().map(|plan| (index, Event::Planned { id, plan })));
                 }
+                Effect::EncodeSnapshot(draft) => {
+                    self.queue.push_back((index, Event::SnapshotEncoded(Box::new(draft.encode()))));
+                }
                 Effect::Publish(facts) => drop(self.told.insert(index, facts)),
                 Effect::WakeAt(at) => self.wakes[index] = at,
                 _ => {}

@@ -27,6 +27,8 @@ use crate::trace::{Seen, seconds};
 const FAREWELL: u64 = 150 * MS;
 /// The longest time for which a turn stays open.
 const TURN: u64 = 2 * MS;
+/// The longest time that encoding a snapshot takes.
+const ENCODING: u64 = 50 * MS;
 /// How long it takes to replace a stopped process by another release.
 const EXCHANGE: u64 = 300 * MS;
 
@@ -300,6 +302,14 @@ impl World {
                         && world.sites[at].life == life
                     {
                         world.handle(at, Event::Planned { id, plan });
+                    }
+                });
+            }
+            Effect::EncodeSnapshot(draft) => {
+                let (life, takes) = (self.sites[at].life, self.run.mix.range(Purpose::Turn, self.queued, 0, ENCODING));
+                self.then(takes, move |world| {
+                    if world.sites[at].life == life {
+                        world.handle(at, Event::SnapshotEncoded(Box::new(draft.encode())));
                     }
                 });
             }

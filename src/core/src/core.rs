@@ -239,6 +239,7 @@ impl Core {
                 return self.on_request(id, request, Duration::from_millis(within_ms), entropy);
             }
             Event::Planned { id, plan } => self.on_planned(id, *plan.0),
+            Event::SnapshotEncoded(encoded) => self.data.on_snapshot_encoded(&mut self.cx, *encoded),
             Event::Abandoned { id } => {
                 self.deferred.retain(|deferred| deferred.id != id);
                 if self.pipeline.abandon(id) {

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
-use collective_db::{Actor, Documents, PastChange, Requester, ShardId};
+use collective_db::{Actor, Documents, EncodedSnapshot, PastChange, Requester, ShardId, SnapshotDraft};
 use collective_nodes::secrets::{self, MemberKey};
 use collective_protocols::epoch::AcceptorState;
 use collective_protocols::facts::{Facts, PeerRecord};
@@ -181,6 +181,8 @@ pub enum Event {
         /// The result of the job.
         plan: Planned,
     },
+    /// The draft of an [`Effect::EncodeSnapshot`] is encoded.
+    SnapshotEncoded(Box<EncodedSnapshot>),
     /// Nobody waits for the answer to a [`Request::Run`] any more.
     Abandoned {
         /// The id of the request.
@@ -277,6 +279,7 @@ impl Event {
             Self::JobDone { .. } => "job-done",
             Self::Service { .. } => "service",
             Self::Planned { .. } => "planned",
+            Self::SnapshotEncoded(_) => "snapshot",
             Self::Abandoned { .. } => "abandoned",
             Self::Machine { .. } => "machine",
             Self::Past { .. } | Self::PastLost { .. } => "past",
@@ -334,6 +337,8 @@ pub enum Effect {
         /// The job.
         job: PlanJob,
     },
+    /// Encode this draft outside the event loop, then report [`Event::SnapshotEncoded`].
+    EncodeSnapshot(Box<SnapshotDraft>),
     /// Stream these results to an administrator, instead of the [`Effect::Reply`] that follows, which lacks most output.
     StreamResults {
         /// The request.

@@ -216,6 +216,7 @@ impl<'a> CoreView<'a> {
                         | SyncMessage::Tips(_)
                 )
             }
+            Event::SnapshotEncoded(_) => true,
             Event::Saved { tickets } => tickets.iter().all(|ticket| self.cx.out.is_of_changes(*ticket)),
             _ => false,
         };

@@ -420,6 +420,7 @@ impl Driver {
                     }
                 }
                 Effect::Plan { id, job } => self.plan(id, job),
+                Effect::EncodeSnapshot(draft) => self.encode_snapshot(*draft),
                 Effect::StreamResults { id, results } => {
                     if let Some(answer) = self.replies.remove(&id) {
                         let _ = answer.send((*results).into());

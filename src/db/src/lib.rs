@@ -43,12 +43,13 @@ mod shard_history;
 mod shared_map;
 mod size;
 mod snapshot;
+mod snapshot_draft;
 mod table;
 #[cfg(test)]
 mod tests;
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use automerge::ChangeHash;
@@ -74,6 +75,7 @@ use shard::{Shard, Taken};
 pub use shard_history::{ShardHistory, Summary};
 pub use size::{DOCUMENT_BYTES_MAX, Size};
 use snapshot::{Snapshot, WrittenValue};
+pub use snapshot_draft::{EncodedSnapshot, SnapshotDraft};
 
 /// Maximum number of puts in one change.
 pub const PUTS_MAX: usize = 1_000;
@@ -567,11 +569,14 @@ impl Documents {
         self.shards[shard.index()].ahead(&self.read)
     }
 
-    /// Returns values in which these attributes of these IDs are as they will be once all changes are durable.
-    pub fn values_ahead_for(&self, ids: impl Iterator<Item = Entity>, attributes: &[String]) -> Values {
-        let is_saving = |id: &Entity| attributes.iter().any(|name| self.shards[id.shard().index()].is_saving(id, name));
-        let shards: BTreeSet<_> = ids.filter(is_saving).map(|id| id.shard()).collect();
-        shards.into_iter().fold(self.read.clone(), |values, shard| self.shards[shard.index()].ahead(&values))
+    /// Returns values in which these attributes of the entity with this ID are as they will be once all changes are durable.
+    pub fn values_ahead_for(&self, id: &Entity, attributes: &[String]) -> Values {
+        let shard = &self.shards[id.shard().index()];
+        if attributes.iter().any(|name| shard.is_saving(id, name)) {
+            shard.ahead(&self.read)
+        } else {
+            self.read.clone()
+        }
     }
 
     /// Like [`Self::all`], but includes the changes that are not durable yet.

@@ -23,6 +23,7 @@ use super::logical_time::{LogicalTime, Timestamp};
 use super::read_map::{Stored, Values};
 use super::requester::Requester;
 use super::snapshot::{COUNTER_MAX, Reach, Reached, Snapshot, Tip, Tips, WrittenValue, changes_of, deletion_of};
+use super::snapshot_draft::{Basis, EncodedSnapshot, SnapshotDraft};
 use super::{Batch, DocumentError, Lacking, Missing, NewChange, REQUESTER, Received, Rejected, Vector};
 
 /// One document of the database.
@@ -56,6 +57,8 @@ pub(super) struct Shard {
     /// Bytes of the changes since the last snapshot, and of that snapshot.
     new_bytes: usize,
     snapshot_bytes: usize,
+    /// The number of snapshots in this run.
+    snapshots: u64,
 }
 
 /// A change or a merged snapshot that is being saved.
@@ -131,6 +134,7 @@ impl Shard {
             last_loss: 0,
             new_bytes: 0,
             snapshot_bytes: 0,
+            snapshots: 0,
         }
     }
 
@@ -466,24 +470,41 @@ impl Shard {
     }
 
     /// Returns the document for the store, and drops the changes that the last snapshot covered.
-    ///
-    /// It includes what is being saved: the store works in order, so it has that before. Without it, this snapshot would
-    /// replace one that was just merged.
     pub(super) fn take_snapshot(&mut self, read: &Values) -> Taken {
-        let (ahead, reached, heads) = (self.ahead(read), self.applied.clone(), self.tips.clone());
-        let bytes = Snapshot::of(&ahead, self.id, reached, heads, self.lacks_past).encode();
-        let is_kept = |actor: &Actor, seq: u64| self.snapped.get(actor).is_some_and(|last| seq <= *last);
-        let is_new = |change: &&Logged| {
-            !is_kept(&change.actor, change.seq)
-                && self.durable.get(&change.actor).is_some_and(|last| change.seq <= *last)
-        };
-        let past = self.log.iter().filter(is_new).map(|change| change.past.clone());
-        let past: Vec<_> = self.unkept.iter().cloned().chain(past).collect();
-        self.unkept.clear();
+        self.finish_snapshot(self.begin_snapshot(read).encode())
+    }
+
+    /// Returns the draft of a snapshot. It includes what is being saved: the store works in order, so it has that before.
+    /// Without it, this snapshot would replace one that was just merged.
+    pub(super) fn begin_snapshot(&self, read: &Values) -> SnapshotDraft {
+        let durable = self.durable.clone();
+        SnapshotDraft {
+            basis: Basis { shard: self.id, snapshots: self.snapshots, durable, new_bytes: self.new_bytes },
+            values: self.ahead(read),
+            reached: self.applied.clone(),
+            heads: self.tips.clone(),
+            lacks_past: self.lacks_past,
+        }
+    }
+
+    /// Returns whether no snapshot was taken since a draft.
+    pub(super) const fn is_latest(&self, basis: &Basis) -> bool {
+        basis.snapshots == self.snapshots
+    }
+
+    /// Completes the snapshot of the latest draft. Later changes stay in the log and in the store.
+    pub(super) fn finish_snapshot(&mut self, EncodedSnapshot { basis, bytes }: EncodedSnapshot) -> Taken {
+        let covers =
+            |vector: &Vector, change: &Logged| vector.get(&change.actor).is_some_and(|last| change.seq <= *last);
+        let new = self.log.iter().filter(|change| covers(&basis.durable, change) && !covers(&self.snapped, change));
+        let mut past = std::mem::take(&mut self.unkept);
+        past.extend(new.map(|change| change.past.clone()));
         self.forget_stored();
-        self.snapped.clone_from(&self.durable);
-        (self.new_bytes, self.snapshot_bytes) = (0, bytes.len());
-        Taken { bytes, covers: self.durable.clone(), past }
+        self.snapped.clone_from(&basis.durable);
+        self.new_bytes -= basis.new_bytes;
+        self.snapshot_bytes = bytes.len();
+        self.snapshots += 1;
+        Taken { bytes, covers: basis.durable, past }
     }
 
     /// Drops the changes that the last snapshot covered.

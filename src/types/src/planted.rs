@@ -156,6 +156,8 @@ bugs! {
     BarrierFailsOpen = "R14-fails-open",
     /// R17: a command that reads before it writes takes no lock.
     NoWriteLock = "R17-lock",
+    /// R17: an undo overwrites values that were written after it was planned.
+    UndoUnchecked = "R17-undo",
     /// R18: members do not exchange their logical clocks.
     LateWriteWins = "R18-clock",
     /// R19: leases are for the names of nodes, not for their IDs.

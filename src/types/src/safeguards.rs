@@ -82,6 +82,8 @@ safeguards! {
     BARRIER_FAILS_CLOSED = BarrierFailsOpen,
     /// R17: a command that reads before it writes holds the write lock.
     WRITE_LOCK = NoWriteLock,
+    /// R17: an undo runs only if the values that it was derived from are unchanged.
+    UNDO_PRECONDITION = UndoUnchecked,
     /// R18: every member's logical clock follows those of the others.
     CLOCKS_IN_STEP = LateWriteWins,
     /// R19: a lease is for the ID of a node, which no rename changes.

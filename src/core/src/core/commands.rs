@@ -204,6 +204,14 @@ impl Core {
         }
     }
 
+    /// Fails the deferred requests whose requesters stop waiting.
+    pub(crate) fn expire_deferred(&mut self) {
+        let now = self.cx.now.boot;
+        for Deferred { id, .. } in self.deferred.extract_if(.., |deferred| deferred.until <= now) {
+            self.cx.reply(id, pipeline::try_again("timed out waiting for the voters after a change of the members"));
+        }
+    }
+
     fn ask_hand_over(
         &mut self,
         id: RequestId,

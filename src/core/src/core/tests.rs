@@ -162,6 +162,7 @@ impl Lone {
                 }
                 Effect::Extend { id, until } if until <= self.now => self.ended.push(id),
                 Effect::Plan { id, job } => done.extend(job.run().map(|plan| Event::Planned { id, plan })),
+                Effect::EncodeSnapshot(draft) => done.push(Event::SnapshotEncoded(Box::new(draft.encode()))),
                 Effect::SwitchIdentity { fingerprint } => self.switched_to.push(fingerprint),
                 Effect::AnswerJoin { answer, .. } => self.join_answers.push(*answer),
                 Effect::Reply { response, .. } => self.replies.push(response),

@@ -59,7 +59,7 @@ impl Core {
             self.update_site_orders();
         }
         self.update_data();
-        self.data.keep_snapshots(&mut self.cx, &self.peers);
+        self.data.compact(&mut self.cx, &self.peers);
         self.ownership.update_services(&mut self.cx, &mut self.leases, &mut self.data, &mut self.states);
         self.actions.hand_over(&mut self.cx, &self.leases, &mut self.data, &mut self.ownership);
         let parts =
@@ -81,7 +81,7 @@ impl Core {
         let own = self.parts().own();
         self.peers.publish(&mut self.cx, own);
         self.update_data();
-        self.data.keep_snapshots(&mut self.cx, &self.peers);
+        self.data.compact(&mut self.cx, &self.peers);
         self.schedule_wake();
     }
 
@@ -119,7 +119,8 @@ impl Core {
             }
         }
         self.update_site_standing(has_site_quorum);
-        if self.leases.changing_over.is_none() && !self.deferred.is_empty() {
+        self.expire_deferred();
+        if self.leases.changing_over.is_none() {
             self.answer_deferred();
         }
     }

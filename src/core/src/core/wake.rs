@@ -54,6 +54,7 @@ impl Core {
             self.membership.joins_due(),
             self.cx.stopping,
             self.leases.changing_over,
+            self.deferred.iter().map(|deferred| deferred.until).min(),
             if alive { self.peers.publish_due(&self.cx, self.parts().own()) } else { None },
         ]
         .into_iter()

@@ -2,6 +2,7 @@
 //! changes with other members.
 
 mod anti_entropy;
+mod compaction;
 pub(crate) mod data_keys;
 pub(crate) mod manager_records;
 pub(crate) mod node_states;
@@ -18,7 +19,7 @@ use collective_nodes::schema::CONTROLLER;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::EventKind;
-use collective_db::{Actor, ChangeId, Documents, Entity, NewChange, PRESENT, REQUESTER, ShardId, Touched};
+use collective_db::{Actor, ChangeId, Documents, Entity, NewChange, PRESENT, REQUESTER, Touched};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::{self, Acks, SyncMessage};
@@ -28,6 +29,7 @@ use collective_types::time::Instant;
 
 use crate::context::{About, AfterSave, Context};
 use crate::data::anti_entropy::Comparisons;
+use crate::data::compaction::Compaction;
 use crate::data::data_keys::Keys;
 use crate::data::read_barrier::ReadBarrier;
 use crate::data::refill::Refill;
@@ -35,13 +37,9 @@ use crate::data::site_merge::SiteMerge;
 use crate::data::sync_barrier::Exchange;
 use crate::data::voter_catch_up::VoterCatchUp;
 use crate::data::writes::Writes;
-use crate::peers::Peers;
 
 /// The maximum number of values that an event names; the others are only counted.
 const NAMED_MAX: usize = 5;
-
-/// For how many leases changes stay in the log at least. A member that lags for a moment then gets them, not a whole document.
-const LOGGED_FOR: u32 = 4;
 
 /// The documents, and how far they and their pending writes have spread to other members.
 #[derive(Debug)]
@@ -67,10 +65,7 @@ pub(crate) struct Data {
     is_format_stored: bool,
     /// The keys that seal secrets.
     keys: Keys,
-    /// The documents that may be due to be stored whole.
-    written: BTreeSet<ShardId>,
-    /// When each document was stored whole whose earlier changes are still in the log.
-    stored_whole: BTreeMap<ShardId, Instant>,
+    compaction: Compaction,
 }
 
 impl Data {
@@ -97,8 +92,7 @@ impl Data {
             refill: is_refilling.then(BTreeSet::new),
             site_merge: SiteMerge::new(site_changes),
             keys,
-            written: ShardId::all().collect(),
-            stored_whole: BTreeMap::new(),
+            compaction: Compaction::default(),
         }
     }
 
@@ -185,7 +179,7 @@ impl Data {
                 self.foreign_write_at = Some(cx.now.boot);
             }
             self.barrier.on_stored(id.shard);
-            self.written.insert(id.shard);
+            self.compaction.on_written(id.shard);
         }
         cx.clock.observe(self.documents.latest(), cx.now.boot);
         if attributes > 0 {
@@ -219,27 +213,6 @@ impl Data {
                 }
                 Entity::Settings => cx.changed.all = true,
             }
-        }
-    }
-
-    /// Stores a document without its history if much was written to it. Old changes then leave the memory.
-    ///
-    /// Members of earlier releases need those changes, so this waits until there are none. One document at a time, since
-    /// a large one takes a while.
-    pub(crate) fn keep_snapshots(&mut self, cx: &mut Context, peers: &Peers) {
-        self.written.retain(|shard| self.documents.is_snapshot_due(*shard));
-        let logged_for = cx.roster.timing.lease() * LOGGED_FOR;
-        let is_old = |stored: &Instant| cx.now.boot.since(*stored) >= logged_for;
-        while let Some(shard) = self.stored_whole.iter().find(|(_, stored)| is_old(stored)).map(|(shard, _)| *shard) {
-            self.stored_whole.remove(&shard);
-            self.documents.forget_stored(shard);
-        }
-        let is_due = |shard: &ShardId| !self.stored_whole.contains_key(shard) || self.documents.is_log_full(*shard);
-        let Some(shard) = self.written.iter().copied().find(is_due) else { return };
-        let merges = |id: MemberId| peers.known.get(&id).is_some_and(|record| record.merges_snapshots);
-        if cx.roster.ids().all(|id| id == cx.me || merges(id)) && cx.out.disk_trouble.is_none() {
-            self.stored_whole.insert(shard, cx.now.boot);
-            cx.save(vec![Record::Snapshot(self.documents.take_snapshot(shard))], Vec::new());
         }
     }
 

@@ -1,7 +1,8 @@
 //! Recognizes plain writes, which need no lock, and decides what their users are told.
 //!
-//! A write is *plain* if it sets or clears a few values of nodes that are named one by one, and no other value, check or
-//! right of its user depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18).
+//! A write is *plain* if it sets or clears a few values of one named node, and no other value, check or right of its user
+//! depends on those. Its effect does not depend on what is stored, so logical times alone order it (R18). A write to several
+//! nodes is not plain: it arrives one document at a time, so a command that holds the lock could read half of it.
 //!
 //! While no other member writes, a plain write is sent together with its read barrier, which saves a round trip. The
 //! barrier then shows whether the write has the same effect as if it had waited.
@@ -23,23 +24,21 @@ use crate::view::CoreView;
 
 /// The maximum length of a noderange that is resolved in the event loop.
 const NODERANGE_BYTES_MAX: usize = 4_096;
-/// The maximum number of nodes of a plain write.
-const NODES_MAX: usize = 100;
 /// For how many leases after a write of another member plain writes wait for the read barrier.
 const QUIET_FOR: u32 = 2;
 
 /// What a plain write changes.
 #[derive(Debug)]
 pub(crate) struct PlainWrite {
-    /// The name and the ID of each node.
-    nodes: Vec<(NodeName, NodeName)>,
+    node: NodeName,
+    id: NodeName,
     pub(super) attributes: Vec<String>,
 }
 
 impl PlainWrite {
-    /// Returns the IDs of the nodes.
-    pub(crate) fn ids(&self) -> impl Iterator<Item = Entity> {
-        self.nodes.iter().map(|(_, id)| Entity::Node(id.clone()))
+    /// Returns the ID of the node.
+    pub(crate) fn id(&self) -> Entity {
+        Entity::Node(self.id.clone())
     }
 }
 
@@ -76,25 +75,23 @@ impl CoreView<'_> {
         {
             return None;
         }
-        let nodes = self.named_nodes(nodes).filter(|nodes| nodes.len() <= NODES_MAX)?;
-        let (count, bytes) = (assignments.len() + clear.len(), assignments.iter().chain(clear).map(String::len));
-        if count * nodes.len() > CHUNK_PUTS || bytes.sum::<usize>() * nodes.len() > CHUNK_BYTES {
+        let [node] = <[NodeName; 1]>::try_from(self.named_nodes(nodes)?).ok()?;
+        let bytes: usize = assignments.iter().chain(clear).map(String::len).sum();
+        if assignments.len() + clear.len() > CHUNK_PUTS || bytes > CHUNK_BYTES {
             return None;
         }
         let parsed = assignments.iter().map(|text| attributes::parse_assignment(text));
         let parsed = parsed.chain(clear.iter().map(|name| attributes::parse_clear(name)));
         let attributes = parsed.map(|parsed| plain_attribute(&parsed.ok()?)).collect::<Option<Vec<_>>>()?;
-        let (resolver, names) = (Resolver::new(values), attributes.iter().map(String::as_str).collect::<BTreeSet<_>>());
-        let may_be_removed = |node: &NodeName| values.is_removal_announced(&Entity::Node(node.clone()));
-        let is_in_site = |node: &NodeName| self.cx.roster.sites().of_id(values.node_id(node)).is_some();
-        if nodes
-            .iter()
-            .any(|node| is_in_site(node) || may_be_removed(node) || needs_full_review(&resolver, node, &names))
+        let id = values.node_id(&node).clone();
+        let names: BTreeSet<_> = attributes.iter().map(String::as_str).collect();
+        if self.cx.roster.sites().of_id(&id).is_some()
+            || values.is_removal_announced(&Entity::Node(node.clone()))
+            || needs_full_review(&Resolver::new(values), &node, &names)
         {
             return None;
         }
-        let nodes = nodes.iter().map(|node| (node.clone(), values.node_id(node).clone())).collect();
-        Some(PlainWrite { nodes, attributes })
+        Some(PlainWrite { node, id, attributes })
     }
 
     /// Returns whether no other member is likely to have written anything that is not here.
@@ -131,35 +128,27 @@ impl CoreView<'_> {
                 "read the value again, and repeat the command if necessary",
             )
         };
-        for (node, id) in &write.nodes {
-            let entity = Entity::Node(id.clone());
-            if !values.is_migrated() && values.is_renamed_by_copy(&entity) {
-                return Err(unknown(format!("{node} was renamed on another member at the same time")));
-            }
-            match values.node_name(id) {
-                None if write.nodes.len() == 1 => {
-                    let message = format!("node {node} not found: it was removed on another member");
-                    return Err(Refusal::new(ErrorCode::NotFound, message, "collective node list"));
-                }
-                None => {
-                    return Err(unknown(format!(
-                        "{node} was removed on another member, but the other nodes were changed"
-                    )));
-                }
-                Some(name) if values.is_removal_announced(&Entity::Node(name.clone())) => {
-                    return Err(unknown(format!("another member began to remove {node} at the same time")));
-                }
-                Some(name) if name != node => done.notes.push(format!("{node} was renamed to {name} at the same time")),
-                Some(_) => {}
-            }
-            let is_doubtful = |time| time != LogicalTime::NONE && time <= doubtful_until;
-            let is_overruled =
-                |name: &&String| values.overruled_at(&entity, name, self.data.actor()).is_some_and(is_doubtful);
-            if let Some(attribute) = write.attributes.iter().find(is_overruled) {
-                return Err(unknown(format!(
-                    "another member wrote {attribute} of {node} at the same time, and its value is in effect"
-                )));
-            }
+        let (node, entity) = (&write.node, write.id());
+        if !values.is_migrated() && values.is_renamed_by_copy(&entity) {
+            return Err(unknown(format!("{node} was renamed on another member at the same time")));
+        }
+        let Some(name) = values.node_name(&write.id) else {
+            let message = format!("node {node} not found: it was removed on another member");
+            return Err(Refusal::new(ErrorCode::NotFound, message, "collective node list"));
+        };
+        if values.is_removal_announced(&Entity::Node(name.clone())) {
+            return Err(unknown(format!("another member began to remove {node} at the same time")));
+        }
+        if name != node {
+            done.notes.push(format!("{node} was renamed to {name} at the same time"));
+        }
+        let is_doubtful = |time| time != LogicalTime::NONE && time <= doubtful_until;
+        let is_overruled =
+            |name: &&String| values.overruled_at(&entity, name, self.data.actor()).is_some_and(is_doubtful);
+        if let Some(attribute) = write.attributes.iter().find(is_overruled) {
+            return Err(unknown(format!(
+                "another member wrote {attribute} of {node} at the same time, and its value is in effect"
+            )));
         }
         Ok(done)
     }

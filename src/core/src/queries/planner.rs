@@ -12,6 +12,7 @@ use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Roster;
+use collective_types::safeguards::UNDO_PRECONDITION;
 use collective_types::time::WallTime;
 
 use crate::data::data_keys::Sealer;
@@ -25,7 +26,7 @@ use crate::queries::lookups::history::command_label;
 use crate::queries::lookups::members_of;
 use crate::queries::lookups::undo::as_typed;
 use crate::queries::plain_writes::PlainWrite;
-use crate::queries::plans::site_access::SiteAccess;
+use crate::queries::plans::site_access::{SiteAccess, is_revocation, refuse_alone};
 use crate::queries::plans::{PlannedWrite, describe};
 use crate::queries::releases::Releases;
 use crate::queries::rights::needs::check_rights;
@@ -75,7 +76,7 @@ impl CoreView<'_> {
 
     /// Returns the planner for a plain write. It replaces this member's earlier writes even if they are not durable yet.
     pub(crate) fn plain_planner(&self, write: &PlainWrite, id: RequestId, time: LogicalTime) -> Planner {
-        self.planner_from(self.data.documents.values_ahead_for(write.ids(), &write.attributes), id, time)
+        self.planner_from(self.data.documents.values_ahead_for(&write.id(), &write.attributes), id, time)
     }
 
     fn planner_from(&self, values: Values, id: RequestId, time: LogicalTime) -> Planner {
@@ -124,7 +125,7 @@ impl Planner {
             check_rights(&self.values, person, &request)?;
         }
         let precondition = self.requester.as_ref().and_then(|by| by.precondition.as_ref());
-        if precondition.is_some_and(|precondition| !precondition.holds(&self.values)) {
+        if !UNDO_PRECONDITION.requires(precondition.is_none_or(|precondition| precondition.holds(&self.values))) {
             let message = "another command has changed these values in the meantime; nothing was changed";
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, "check the history, then try again"));
         }
@@ -147,7 +148,7 @@ impl Planner {
         if self.roster.sites().is_empty() {
             return self.plan_write(request, holds_nodes_lock, None);
         }
-        let sites = self.sites_to_lock(self.named_by(&request).into_iter())?;
+        let sites = self.sites_to_lock(self.named_by(&request)?.into_iter())?;
         if !sites.is_empty() {
             return Ok(Plan::LockSites(sites, Subject::Request(request)));
         }
@@ -158,13 +159,7 @@ impl Planner {
     fn plan_write(&self, request: Request, holds_nodes_lock: bool, copy: Option<Request>) -> Result<Plan, Refusal> {
         if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
             if let Some(site) = &self.sites.alone_at {
-                let message =
-                    format!("site {site} is partitioned from the collective, so it cannot set the first secret");
-                return Err(Refusal::new(
-                    ErrorCode::NoQuorum,
-                    message,
-                    "repeat the command once the site has reconnected",
-                ));
+                return Err(refuse_alone(site, "set the first secret"));
             }
             return Ok(Plan::CreateKey(Subject::Request(request)));
         }
@@ -174,12 +169,15 @@ impl Planner {
             matches!(&request, Request::ImportParsed { inventory, .. } if inventory.replace != Replace::Nothing);
         // An import removes nothing, and is too large to copy.
         let may_remove = (holds_nodes_lock && self.has_format_2 && !is_import).then(|| request.clone());
-        let mut plan = self.plan(request)?;
+        let awaits_sites = copy.as_ref().is_some_and(is_revocation);
+        let mut plan = match (self.plan(request), &copy) {
+            (Err(refusal), Some(request)) => return Err(self.qualify_refusal(request, refusal)),
+            (planned, _) => planned?,
+        };
         if !is_restore {
             check_capacity(&self.values, plan.stored_as.as_ref().unwrap_or(&plan.puts))?;
         }
         self.review(&mut plan)?;
-        let is_revocation = matches!(copy, Some(Request::Revoke { .. } | Request::RevokeToken { .. }));
         if let Some(request) = copy {
             let sites = self.sites_to_lock_for(&plan)?;
             if !sites.is_empty() {
@@ -209,7 +207,7 @@ impl Planner {
             plan.unchanged.clear();
         }
         let mut write = self.prepare(plan)?;
-        if is_revocation {
+        if awaits_sites {
             self.await_sites(&mut write);
         }
         Ok(Plan::Write(write))

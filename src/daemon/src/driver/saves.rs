@@ -1,9 +1,10 @@
 //! Submits the core's records to the store in order, and retries saves that failed because the disk was full.
 
 use collective_core::event::{Event, Ticket};
+use collective_db::SnapshotDraft;
 use collective_store::{Report, StoredRecord};
 
-use super::{Driver, SAVE_AGAIN};
+use super::{Driver, LoopEvent, SAVE_AGAIN};
 use crate::persist;
 
 impl Driver {
@@ -15,6 +16,17 @@ impl Driver {
         } else {
             // Saves become durable in order, so one that must wait delays the later ones.
             self.held_back.insert(ticket, records);
+        }
+    }
+
+    /// Encodes a snapshot outside the event loop.
+    pub(super) fn encode_snapshot(&self, draft: SnapshotDraft) {
+        let to_loop = self.to_loop.clone();
+        let work = move || drop(to_loop.send(LoopEvent::Happened(Event::SnapshotEncoded(Box::new(draft.encode())))));
+        if self.machine.has_threads() {
+            tokio::task::spawn_blocking(work);
+        } else {
+            work();
         }
     }
 

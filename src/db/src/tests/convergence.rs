@@ -8,6 +8,8 @@ enum Step {
     Write { site: usize, node: u8, attribute: u8, value: Option<u8> },
     Save { site: usize },
     Forget { site: usize },
+    BeginSnapshots { site: usize },
+    FinishSnapshots { site: usize },
     Crash { site: usize },
     Send { from: usize, to: usize, most: usize },
 }
@@ -18,6 +20,8 @@ fn step() -> impl Strategy<Value = Step> {
             .prop_map(|(site, node, attribute, value)| Step::Write { site, node, attribute, value }),
         1 => (0..3_usize).prop_map(|site| Step::Save { site }),
         2 => (0..3_usize).prop_map(|site| Step::Forget { site }),
+        2 => (0..3_usize).prop_map(|site| Step::BeginSnapshots { site }),
+        2 => (0..3_usize).prop_map(|site| Step::FinishSnapshots { site }),
         1 => (0..3_usize).prop_map(|site| Step::Crash { site }),
         2 => (0..3_usize, 0..3_usize, 1..4_usize).prop_map(|(from, to, most)| Step::Send { from, to, most }),
     ]
@@ -34,6 +38,7 @@ enum Saving {
 struct Site {
     documents: Documents,
     unsaved: Vec<Saving>,
+    drafts: Vec<SnapshotDraft>,
     snapshots: BTreeMap<ShardId, StoredSnapshot>,
     changes: BTreeMap<(ShardId, [u8; 16], u64), NewChange>,
     /// How often it has started. Each time its changes have another author.
@@ -67,9 +72,19 @@ impl Site {
         self.unsaved.extend(taken);
     }
 
+    fn begin_snapshots(&mut self) {
+        self.drafts = ShardId::all().map(|shard| self.documents.begin_snapshot(shard)).collect();
+    }
+
+    fn finish_snapshots(&mut self) {
+        let finished = self.drafts.drain(..).filter_map(|draft| self.documents.finish_snapshot(draft.encode()));
+        self.unsaved.extend(finished.map(|snapshot| Saving::Snapshot(snapshot, Vec::new())));
+    }
+
     /// Loses everything that is not stored.
     fn crash(&mut self) {
         self.unsaved.clear();
+        self.drafts.clear();
         self.lives += 1;
         let changes = self.changes.values().map(|change| (change.id, change.bytes.clone())).collect();
         let (documents, damages) = Documents::load(self.snapshots.values().cloned().collect(), changes);
@@ -102,7 +117,7 @@ fn send(sites: &mut [Site], from: usize, to: usize, most: usize) {
 }
 
 #[test]
-fn a_document_that_is_stored_right_after_a_merge_has_what_was_merged() {
+fn no_snapshot_from_before_or_right_after_a_merge_loses_what_was_merged() {
     let mut sites = [Site::default(), Site::default()];
     for value in ["1", "2", "3"] {
         let written = sites[0].documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
@@ -110,12 +125,30 @@ fn a_document_that_is_stored_right_after_a_merge_has_what_was_merged() {
         sites[0].forget();
         sites[0].save();
     }
+    sites[1].begin_snapshots();
     send(&mut sites, 0, 1, usize::MAX);
     assert!(matches!(sites[1].unsaved[..], [Saving::Snapshot(..)]));
     sites[1].forget();
+    sites[1].finish_snapshots();
     sites[1].save();
     sites[1].crash();
     assert_eq!(sites[1].documents.get(&Entity::Settings, "custom.a"), Some("3"));
+}
+
+#[test]
+fn a_change_that_is_written_while_a_snapshot_is_encoded_stays_in_the_store() {
+    let mut site = Site::default();
+    for value in ["1", "2"] {
+        site.begin_snapshots();
+        let written = site.documents.write(&[put(&Entity::Settings, "custom.a", value)], actor(1), NOON);
+        site.unsaved.extend(written.expect("valid").changes.into_iter().map(Saving::Change));
+        site.save();
+    }
+    site.finish_snapshots();
+    site.save();
+    assert_eq!(site.changes.values().map(|change| change.id.seq).collect::<Vec<_>>(), [2]);
+    site.crash();
+    assert_eq!(site.documents.get(&Entity::Settings, "custom.a"), Some("2"));
 }
 
 proptest! {
@@ -142,6 +175,8 @@ proptest! {
                 }
                 Step::Save { site } => sites[site].save(),
                 Step::Forget { site } => sites[site].forget(),
+                Step::BeginSnapshots { site } => sites[site].begin_snapshots(),
+                Step::FinishSnapshots { site } => sites[site].finish_snapshots(),
                 Step::Crash { site } => sites[site].crash(),
                 Step::Send { from, to, most } => send(&mut sites, from, to, most),
             }

@@ -53,7 +53,7 @@ struct Command {
 impl Command {
     /// Returns the sites whose locks it shares now.
     fn shared_sites(&self) -> impl Iterator<Item = &SiteName> {
-        let shares = self.lock != Some(Lock::Site) && !matches!(self.stage, Stage::Queued(_));
+        let shares = SITE_LOCK.forbids(self.lock != Some(Lock::Site)) && !matches!(self.stage, Stage::Queued(_));
         shares.then_some(&self.sites).into_iter().flatten()
     }
 
@@ -218,8 +218,7 @@ impl Core {
         if !prepared.batches.is_empty() {
             return Ok((prepared, Vec::new()));
         }
-        let read = write.ids().flat_map(|id| self.data.documents.tips(id.shard())).collect();
-        Ok((prepared, read))
+        Ok((prepared, self.data.documents.tips(write.id().shard())))
     }
 
     /// Advances the locks and all commands as far as they can go now.
@@ -588,6 +587,6 @@ const fn replying(done: Done) -> Stage {
     Stage::Writing(Then::Reply(Response::Done(done)))
 }
 
-fn try_again(why: &str) -> Refusal {
+pub(super) fn try_again(why: &str) -> Refusal {
     Refusal::new(ErrorCode::TryAgain, format!("{why}; nothing was done"), "check `collective status`, then try again")
 }

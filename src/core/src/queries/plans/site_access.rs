@@ -46,7 +46,10 @@ impl CoreView<'_> {
 
 impl Planner {
     /// Returns the nodes that a request names, whether they exist or not. Even its errors depend on their sites' data.
-    pub(crate) fn named_by(&self, request: &Request) -> Vec<NodeName> {
+    ///
+    /// # Errors
+    /// A refusal if a partitioned site finds no node for a noderange, which may select nodes outside by now.
+    pub(crate) fn named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
         let text = match request {
             Request::SetAttributes { target: Target::Nodes(nodes), .. }
             | Request::SetAttributesIf { target: Target::Nodes(nodes), .. }
@@ -57,18 +60,26 @@ impl Planner {
             | Request::Release { nodes, .. }
             | Request::Deploy { nodes, .. }
             | Request::CancelDeployment { nodes } => nodes,
-            Request::RenameNode { node, to } => return vec![node.clone(), to.clone()],
+            Request::RenameNode { node, to } => return Ok(vec![node.clone(), to.clone()]),
             Request::Claim { node, .. }
             | Request::StartInstallation { node, .. }
-            | Request::ReportInstallation { node, .. } => return vec![node.clone()],
-            Request::Adopt { machines, .. } => return machines.iter().map(|machine| machine.node.clone()).collect(),
-            _ => return Vec::new(),
+            | Request::ReportInstallation { node, .. } => return Ok(vec![node.clone()]),
+            Request::Adopt { machines, .. } => {
+                return Ok(machines.iter().map(|machine| machine.node.clone()).collect());
+            }
+            _ => return Ok(Vec::new()),
         };
-        let Ok(parsed) = noderange::parse(text) else { return Vec::new() };
-        let found = noderange::expand_lenient(&parsed, &attributes::Nodes::new(&self.values)).unwrap_or_default();
+        let Ok(parsed) = noderange::parse(text) else { return Ok(Vec::new()) };
+        let Ok(found) = noderange::expand_lenient(&parsed, &attributes::Nodes::new(&self.values)) else {
+            return Ok(Vec::new());
+        };
         let names = found.names.iter().filter_map(|name| NodeName::new(name).ok());
         // The other side of a partition may have defined an unknown name.
-        names.chain(found.unknown.iter().filter_map(|name| NodeName::new(name).ok())).collect()
+        let names: Vec<_> = names.chain(found.unknown.iter().filter_map(|name| NodeName::new(name).ok())).collect();
+        match &self.sites.alone_at {
+            Some(site) if names.is_empty() => Err(refuse_alone(site, "tell which nodes of the collective match")),
+            _ => Ok(names),
+        }
     }
 
     /// Returns the sites of these nodes whose locks the command still needs.
@@ -90,12 +101,16 @@ impl Planner {
                 }
                 continue;
             }
-            let Some(locked) = &self.sites.locked else { continue };
-            for site in owners.into_iter().flatten().filter(|site| !locked.contains(&site.name)) {
+            let locked = self.sites.locked.as_ref();
+            for site in
+                owners.into_iter().flatten().filter(|site| locked.is_none_or(|locked| !locked.contains(&site.name)))
+            {
                 if let Some(unreachable) = self.sites.unreachable.get(&site.name) {
                     return Err(unreachable.refusal(Some(node)));
                 }
-                missing.insert(site.name.clone());
+                if locked.is_some() {
+                    missing.insert(site.name.clone());
+                }
             }
         }
         Ok(missing)
@@ -109,12 +124,7 @@ impl Planner {
             if let Some(site) = &self.sites.alone_at
                 && let Some(what) = needs_collective(put)
             {
-                let message = format!("site {site} is partitioned from the collective, so it cannot {what}");
-                return Err(Refusal::new(
-                    ErrorCode::NoQuorum,
-                    message,
-                    "repeat the command once the site has reconnected",
-                ));
+                return Err(refuse_alone(site, what));
             }
         }
         // A rename is stored under the node's ID, which may be the name of another node.
@@ -166,7 +176,7 @@ impl Planner {
         } else if let Some(sites) = self.unreachable_names()
             && plan.puts.iter().any(is_shared)
         {
-            plan.notes.push(format!("! not in effect at {sites} until the partition ends"));
+            plan.notes.push(format!("! may not be in effect at {sites} until the partition ends"));
         }
     }
 
@@ -175,9 +185,35 @@ impl Planner {
         let sites = self.roster.sites().iter().map(|site| &site.name);
         write.awaited_sites = sites.filter(|name| !self.sites.unreachable.contains_key(*name)).cloned().collect();
         write.shortfall = self.unreachable_names().map(|sites| {
-            let message = format!("revoked in the collective, but still in effect at {sites} until the partition ends");
+            let message =
+                format!("revoked in the collective, but may still be in effect at {sites} until the partition ends");
             Refusal::new(ErrorCode::Indeterminate, message, "to see the sites: collective site list")
         });
+    }
+
+    /// Returns the error for a request that could not be planned, allowing for what the other side of a partition may have.
+    pub(crate) fn qualify_refusal(&self, request: &Request, refusal: Refusal) -> Refusal {
+        let Refusal { code, message, .. } = &refusal;
+        if let Some(site) = &self.sites.alone_at {
+            // A site has current data only for its own nodes.
+            let is_stale = matches!(code, ErrorCode::NotFound | ErrorCode::Exists)
+                && self.named_by(request).is_ok_and(|nodes| nodes.is_empty());
+            return if is_stale {
+                refuse_alone(site, &format!("confirm what it last knew: {message}"))
+            } else {
+                refusal
+            };
+        }
+        match self.unreachable_names() {
+            Some(sites) if *code == ErrorCode::NotFound && is_revocation(request) => {
+                let message = format!(
+                    "{message}; if it was revoked during the partition, it may still be in effect at {sites} \
+                     until the partition ends"
+                );
+                Refusal::new(ErrorCode::Indeterminate, message, "to see the sites: collective site list")
+            }
+            _ => refusal,
+        }
     }
 
     /// Returns the unreachable sites in words; none if there are none.
@@ -186,6 +222,16 @@ impl Planner {
         let word = if names.len() == 1 { "site" } else { "sites" };
         (!names.is_empty()).then(|| format!("{word} {}", names.join(", ")))
     }
+}
+
+/// Returns the refusal for something that a partitioned site cannot do, as in "it cannot ...".
+pub(crate) fn refuse_alone(site: &SiteName, what: &str) -> Refusal {
+    let message = format!("site {site} is partitioned from the collective, so it cannot {what}");
+    Refusal::new(ErrorCode::NoQuorum, message, "repeat the command once the site has reconnected")
+}
+
+pub(crate) const fn is_revocation(request: &Request) -> bool {
+    matches!(request, Request::Revoke { .. } | Request::RevokeToken { .. })
 }
 
 /// Returns what a put does that a site cannot do alone, as in "it cannot ...".

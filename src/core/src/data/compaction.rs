@@ -1,0 +1,78 @@
+//! Compaction: stores a document as a snapshot once much was written to it, and drops its old changes from memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use collective_db::{EncodedSnapshot, ShardId};
+use collective_protocols::record::Record;
+use collective_types::identity::MemberId;
+use collective_types::time::Instant;
+
+use crate::context::Context;
+use crate::data::Data;
+use crate::event::Effect;
+use crate::peers::Peers;
+
+/// For how many leases changes stay in the log at least. A member that lags for a moment then gets them, not a snapshot.
+const LOGGED_FOR: u32 = 4;
+
+/// The progress of compaction.
+#[derive(Debug)]
+pub(super) struct Compaction {
+    /// The documents that may be due for a snapshot.
+    written: BTreeSet<ShardId>,
+    /// The time of the last snapshot of each document whose earlier changes are still in the log.
+    stored_at: BTreeMap<ShardId, Instant>,
+    /// Whether the daemon is encoding a snapshot. It gets one at a time, which bounds the memory.
+    is_encoding: bool,
+}
+
+impl Default for Compaction {
+    fn default() -> Self {
+        Self { written: ShardId::all().collect(), stored_at: BTreeMap::new(), is_encoding: false }
+    }
+}
+
+impl Compaction {
+    pub(super) fn on_written(&mut self, shard: ShardId) {
+        self.written.insert(shard);
+    }
+}
+
+impl Data {
+    /// Drops old changes, and begins the next snapshot that is due. Members of earlier releases need those changes, so
+    /// there is no snapshot while one is on the roster.
+    pub(crate) fn compact(&mut self, cx: &mut Context, peers: &Peers) {
+        let Compaction { written, stored_at, is_encoding } = &mut self.compaction;
+        if *is_encoding {
+            return;
+        }
+        let logged_for = cx.roster.timing.lease() * LOGGED_FOR;
+        stored_at.retain(|shard, stored| {
+            let is_old = cx.now.boot.since(*stored) >= logged_for;
+            if is_old {
+                self.documents.forget_stored(*shard);
+            }
+            !is_old
+        });
+        written.retain(|shard| self.documents.is_snapshot_due(*shard));
+        let is_due = |shard: &ShardId| !stored_at.contains_key(shard) || self.documents.is_log_full(*shard);
+        let Some(shard) = written.iter().copied().find(is_due) else { return };
+        let merges = |id: MemberId| peers.known.get(&id).is_some_and(|record| record.merges_snapshots);
+        if cx.roster.ids().all(|id| id == cx.me || merges(id)) && cx.out.disk_trouble.is_none() {
+            *is_encoding = true;
+            cx.out.push(Effect::EncodeSnapshot(Box::new(self.documents.begin_snapshot(shard))));
+        }
+    }
+
+    /// Saves an encoded snapshot.
+    pub(crate) fn on_snapshot_encoded(&mut self, cx: &mut Context, encoded: EncodedSnapshot) {
+        self.compaction.is_encoding = false;
+        let shard = encoded.shard();
+        if cx.out.disk_trouble.is_none()
+            && let Some(snapshot) = self.documents.finish_snapshot(encoded)
+        {
+            self.compaction.stored_at.insert(shard, cx.now.boot);
+            cx.save(vec![Record::Snapshot(snapshot)], Vec::new());
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Takes the snapshot of a document in steps, so that its encoding can run on another thread while writes continue.
+//!
+//! ```text
+//!   Documents::begin_snapshot ─> SnapshotDraft::encode ─> Documents::finish_snapshot
+//! ```
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::key::ShardId;
+use super::read_map::Values;
+use super::snapshot::{Reached, Snapshot, Tips};
+use super::{Documents, NewSnapshot, Vector, new_snapshot};
+
+/// A document at one moment. It is cheap to take, and later writes do not affect it.
+#[derive(Clone)]
+pub struct SnapshotDraft {
+    pub(super) basis: Basis,
+    pub(super) values: Values,
+    pub(super) reached: Reached,
+    pub(super) heads: Tips,
+    pub(super) lacks_past: bool,
+}
+
+/// An encoded [`SnapshotDraft`].
+#[derive(Clone)]
+pub struct EncodedSnapshot {
+    pub(super) basis: Basis,
+    pub(super) bytes: Vec<u8>,
+}
+
+/// How far a document was when a draft was taken.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Basis {
+    pub(super) shard: ShardId,
+    /// The number of its snapshots so far.
+    pub(super) snapshots: u64,
+    pub(super) durable: Vector,
+    /// The size of its changes since the last snapshot.
+    pub(super) new_bytes: usize,
+}
+
+impl SnapshotDraft {
+    /// Encodes the document, which takes time that grows with the database.
+    pub fn encode(self) -> EncodedSnapshot {
+        let Self { basis, values, reached, heads, lacks_past } = self;
+        let snapshot = Snapshot::of(&values, basis.shard, reached, heads, lacks_past);
+        // Writes copy whatever they share with these values.
+        drop(values);
+        EncodedSnapshot { bytes: snapshot.encode(), basis }
+    }
+}
+
+impl EncodedSnapshot {
+    /// Returns the document.
+    pub const fn shard(&self) -> ShardId {
+        self.basis.shard
+    }
+}
+
+impl Documents {
+    /// Returns a document as it is now, including what is being saved.
+    pub fn begin_snapshot(&self, shard: ShardId) -> SnapshotDraft {
+        self.shards[shard.index()].begin_snapshot(&self.read)
+    }
+
+    /// Like [`Self::take_snapshot`], for the moment of a draft. Returns `None` if a later snapshot was taken meanwhile.
+    pub fn finish_snapshot(&mut self, encoded: EncodedSnapshot) -> Option<NewSnapshot> {
+        let shard = encoded.shard();
+        let document = Arc::make_mut(&mut self.shards[shard.index()]);
+        document.is_latest(&encoded.basis).then(|| new_snapshot(shard, document.finish_snapshot(encoded)))
+    }
+}
+
+impl PartialEq for SnapshotDraft {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.basis, &self.heads) == (&other.basis, &other.heads)
+    }
+}
+
+impl fmt::Debug for SnapshotDraft {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SnapshotDraft").field("basis", &self.basis).finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for EncodedSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("EncodedSnapshot").field("basis", &self.basis).finish_non_exhaustive()
+    }
+}
