@@ -49,20 +49,30 @@ fn a_partitioned_site_works_on_and_merges() {
     ok(office, "group define fra bmc=10.0.1.{n1} bmcpass=hush-fra");
     ok(office, "node define fra[1-3],hq1 groups=fra");
     ok(office, "rights grant 61002 switch --nodes fra[1-2]");
+    ok(office, "group define spare custom.pool=spare");
+    ok(office, "token create ci");
     assert!(ok(office, "site add north --members mgt3 --nodes fra[1-9]").contains("north owns fra[1-9] (3 defined)"));
     ok(office, "attrib fra1 custom.before=office");
     ok(office, "node rename fra3 fra4");
     assert!(refuses(office, "node rename fra4 hq4", 65).contains("belongs to site north"));
     refuses(office, "move fra1 --to mgt1", 65);
     ok(office, "wait --managed --converged");
-    ok(office, "drain mgt3");
+    let drain = office.run(&words("drain mgt3"));
+    assert!(
+        drain.code == 0 && drain.stderr.contains("site north has no other member to manage its 3 nodes"),
+        "{drain:?}"
+    );
+    assert!(!drain.stderr.contains("quorum"), "{drain:?}");
     let client = branch.open_up();
 
     lab.isolate(3);
     prints(branch, "site list", "partitioned");
     branch.kill();
     branch.start();
-    prints(branch, "power fra1 on", "fra1: on");
+    ok(branch, "wait --managed");
+    assert_eq!(ok(branch, "power fra1 on"), "fra1: on\n");
+    ok(branch, "wait --managed fra[1-2]");
+    assert!(refuses(branch, "wait --managed fra1,hq1 --timeout 1s", 124).contains("no quorum"));
     let visitor = Visitor::enter(branch, &["fra4"]);
     visitor.sees("mgt3 is connected");
     drop(visitor);
@@ -77,9 +87,15 @@ fn a_partitioned_site_works_on_and_merges() {
     ok(branch, "monitor fra5 power --every 5s");
     prints(branch, "node list fra5 --state power=on", "fra5");
     ok(branch, "reserve fra2 --for 1h repair");
-    for line in
-        ["attrib hq1 custom.a=1", "power hq1 off", "node remove fra5 -y", "node rename fra5 fra6", "group define g"]
-    {
+    for line in [
+        "attrib hq1 custom.a=1",
+        "attrib custom.during=office custom.a=1",
+        "power hq1 off",
+        "node remove fra5 -y",
+        "node rename fra5 fra6",
+        "group define g",
+        "attrib --group defined-outside custom.a=1",
+    ] {
         assert_eq!(branch.run(&words(line)).code, 106, "{line}");
     }
     let as_operator = |line: &str| {
@@ -93,14 +109,21 @@ fn a_partitioned_site_works_on_and_merges() {
     assert!(refuses(office, "attrib fra1 custom.during=office", 106).contains("fra1 belongs to site north"));
     assert_eq!(office.run(&words("power fra1 off")).code, 106);
     refuses(office, "node define fra7", 106);
+    refuses(office, "attrib fra1 custom.during=office --dry-run", 106);
     refuses(office, "group define fra8", 106);
     for line in ["attrib fra1", "attrib history fra1", "reserve"] {
         assert!(office.run(&words(line)).stderr.contains("STALE: site north is unreachable"), "{line}");
     }
     refuses(office, "site end north", 107);
     refuses(office, "delete mgt3", 107);
-    assert!(refuses(office, "rights revoke 61002", 109).contains("still in effect at site north"));
-    assert!(office.run(&words("attrib --group fra custom.owner=ops")).stderr.contains("not in effect at site north"));
+    for line in ["rights revoke 61002", "rights revoke 61002", "token revoke ci", "token revoke ci"] {
+        assert!(refuses(office, line, 109).contains("still be in effect at site north"), "{line}");
+    }
+    assert!(
+        office.run(&words("attrib --group fra custom.owner=ops")).stderr.contains("not be in effect at site north")
+    );
+    ok(branch, "attrib fra2 groups,=spare");
+    ok(office, "group remove spare");
     ok(office, "attrib hq1 custom.during=office");
     prints(office, "power hq1 on", "hq1: on");
 
@@ -108,7 +131,11 @@ fn a_partitioned_site_works_on_and_merges() {
     office.sees("fra1", "custom.checked", "yes");
     branch.sees("fra5", "custom.owner", "ops");
     prints(branch, "site list", "connected\n");
+    ok(office, "wait --converged");
+    ok(office, "attrib undo --group spare");
+    office.sees("fra2", "custom.pool", "spare");
     as_operator("power fra1 on").refused(77);
+    refuses(office, "token revoke ci", 105);
     assert!(ok(office, "attrib fra1 bmcpass --reveal").contains("hush-new"));
     assert!(ok(office, "log fra1").contains("61002@mgt3"));
 
@@ -183,6 +210,27 @@ fn a_site_that_only_others_reach_runs_actions_and_is_not_taken_by_force() {
     lab.heal();
     prints(office, "site list", "connected");
     assert!(linked.run(&words("delete mgt3 --force")).stderr.contains("site north has ended"));
+}
+
+#[test]
+fn a_partitioned_site_relays_actions_between_its_members() {
+    let Some(lab) = Lab::build(4) else { return };
+    let mut members: Vec<_> = (1..=4).map(|number| lab.plan(number).start()).collect();
+    members[1..].iter().for_each(|member| member.join_with(&members[0], "--nonvoting"));
+    action(&members, "who", "echo $COLLECTIVE_MEMBER", "");
+    ok(&members[0], "node define fra1 collective.managercandidates=mgt4");
+    ok(&members[0], "wait --members 4 --converged");
+    ok(&members[0], "site add north --members mgt[2-4] --nodes fra1");
+    ok(&members[0], "wait --managed --converged");
+
+    lab.isolate(1);
+    lab.cut(2, 4);
+    // The restart ends the dead link, which would take 15 s to time out.
+    members[1].kill();
+    members[1].start();
+    prints(&members[1], "site list", "partitioned");
+    prints(&members[1], "run fra1 who", "fra1: mgt4");
+    assert_ne!(members[1].run(&words("ping mgt4")).code, 0, "there is no direct link");
 }
 
 /// The sites of [`no_bmc_has_two_managers_whatever_happens_to_its_site`] and their members.

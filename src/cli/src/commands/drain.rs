@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use collective_api::{ErrorCode, Request, call};
 use collective_types::count::count;
+use collective_types::name::MemberName;
+use collective_types::roster::Role;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member, refuse};
 use crate::membership::for_each_member;
@@ -33,6 +35,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DrainArgs) -> Result<u8, Failu
 /// there end first.
 fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure> {
     note_stranded(cx, &member(name)?)?;
+    note_last_of_site(cx, &member(name)?)?;
     let (start, limit) = (Instant::now(), cx.timeout.unwrap_or(DRAIN_TIMEOUT));
     let drained = cx.request(&Request::Drain { member: member(name)?, drain: true, now }, EPOCH_TIMEOUT)?;
     let mut told = Vec::new();
@@ -54,6 +57,22 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
         told = running;
         std::thread::sleep(DRAIN_INTERVAL);
     }
+}
+
+/// Notes if no other member of its site can take over the site's nodes.
+fn note_last_of_site(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
+    let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
+    let Some(site) = status.sites.iter().find(|site| site.members.contains(name)) else { return Ok(()) };
+    let mut others = status.members.iter().filter(|other| other.name != *name && site.members.contains(&other.name));
+    if site.defined == 0 || others.any(|other| other.state == "alive" && !other.draining && other.role != Role::Witness)
+    {
+        return Ok(());
+    }
+    let nodes = count(site.defined, "node");
+    cx.note(&format!(
+        "site {} has no other member to manage its {nodes}; to stop draining: collective undrain {name}",
+        site.name
+    ))
 }
 
 /// Returns the running actions of a member. A member that is down or runs an older release reports none.

@@ -1,9 +1,11 @@
 //! `collective wait`: blocks until the collective reaches a state, such as quorum or converged data.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{ErrorCode, Managers, Refusal, Request, Response, Standing, Status, call};
+use collective_api::{ErrorCode, Managers, Refusal, Request, Response, SiteState, SiteStatus, Standing, Status, call};
+use collective_nodes::noderange;
 use collective_types::count::count;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
@@ -111,8 +113,13 @@ fn poll(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<(Box<Status>, Optio
         && missing.is_none()
     {
         let request = call::Managers { nodes: nodes.clone(), why: false };
-        let found = cx.call(request, ANSWER_TIMEOUT)?;
-        missing = unsettled(&found);
+        let mut found = cx.call(request, ANSWER_TIMEOUT)?;
+        if let Some(site) = partitioned_site(&status)
+            && nodes.is_none()
+        {
+            keep_nodes_of(site, &mut found);
+        }
+        missing = if found.stale { Some(no_quorum(&status)) } else { unsettled(&found) };
         // The others report how many nodes they act for. Their claims are known before that.
         let managed = found.nodes.iter().filter(|node| node.manager.is_some()).count();
         if missing.is_none() && nodes.is_none() && status.managed < managed {
@@ -120,6 +127,23 @@ fn poll(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<(Box<Status>, Optio
         }
     }
     Ok((status, missing))
+}
+
+/// Returns this member's site, if that works without the collective.
+fn partitioned_site(status: &Status) -> Option<&SiteStatus> {
+    status.sites.iter().find(|site| site.state == SiteState::Partitioned)
+}
+
+/// Keeps the nodes of a partitioned site, whose managers are the only ones that it knows.
+fn keep_nodes_of(site: &SiteStatus, managers: &mut Managers) {
+    let names = noderange::parse(&site.nodes).and_then(|parsed| noderange::expand_names(&parsed));
+    let names: BTreeSet<_> = names.into_iter().flatten().collect();
+    managers.nodes.retain(|node| names.contains(node.node.as_str()));
+    managers.stale = false;
+}
+
+fn no_quorum(status: &Status) -> String {
+    format!("no quorum, {}", votes(status.quorum, None))
 }
 
 /// Lets the daemon exchange all data with the other live members. Returns what is missing if that takes longer than
@@ -141,7 +165,7 @@ fn exchange(cx: &mut Context<'_, '_>, status: &Status) -> Result<Option<String>,
 /// Returns the first condition that does not hold yet according to the status, if any.
 fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
     if args.quorum && !status.quorum.quorate {
-        return Some(format!("no quorum, {}", votes(status.quorum, None)));
+        return Some(no_quorum(status));
     }
     if let Some(starting) = status.members.iter().find(|member| member.starting)
         && (args.quorum || args.managed.is_some())
@@ -158,7 +182,8 @@ fn missing(args: &WaitArgs, status: &Status) -> Option<String> {
     match status.standing {
         _ if !args.converged && args.managed.is_none() => None,
         Standing::Seated => None,
-        Standing::Isolated => Some(format!("no quorum, {}", votes(status.quorum, None))),
+        _ if !args.converged && partitioned_site(status).is_some() => None,
+        Standing::Isolated => Some(no_quorum(status)),
         Standing::Rejoining => Some("the data has not converged".to_owned()),
     }
 }
