@@ -177,10 +177,12 @@ impl Histories {
             let Some(history) = self.scopes.get_mut(&scope) else { continue };
             let entry = &mut history.entries[number];
             entry.ended = ended;
-            entry.reply = match (Reply::of(answer), scope) {
-                // The reason lies outside of the register.
-                (Reply::Rejected(reason), Scope::Register(_)) => Reply::Failed(reason.to_string()),
-                (reply, _) => reply,
+            // The reason may lie outside of the register, or in any value that the precondition of an undo covers.
+            let has_other_reasons =
+                matches!(scope, Scope::Register(_)) || matches!(entry.command, Command::Undo { .. });
+            entry.reply = match Reply::of(answer) {
+                Reply::Rejected(reason) if has_other_reasons => Reply::Failed(reason.to_string()),
+                reply => reply,
             };
         }
     }

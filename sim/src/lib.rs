@@ -14,6 +14,7 @@ mod branches;
 mod case;
 mod check;
 mod cli;
+mod client_request;
 mod clock;
 mod cpu_time;
 mod datagram;

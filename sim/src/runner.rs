@@ -33,6 +33,7 @@ use collective_types::roster::Role;
 use tokio::task::JoinHandle;
 
 use crate::check::Rule;
+use crate::client_request::ClientRequest;
 use crate::fault::{MS, SECOND, standstill};
 use crate::member::name;
 use crate::outcome::Outcome;
@@ -108,7 +109,7 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
     fn ask(
         &self,
         member: usize,
-        request: Request,
+        request: ClientRequest,
         within: Duration,
         longer: Duration,
     ) -> impl Future<Output = Option<Response>> + Send;
@@ -200,7 +201,7 @@ impl<P: Platform> Runner<P> {
 
     /// Sends a request to a member. Returns `None` if it does not answer in time.
     pub(crate) async fn request(&self, member: usize, request: Request, within: Duration) -> Option<Response> {
-        self.ask(member, request, within, GRACE).await
+        self.ask(member, request.into(), within, GRACE).await
     }
 
     /// Runs a scenario. Returns how long convergence took at the end, in nanoseconds.

@@ -1,11 +1,9 @@
 //! The types for the steps of a scenario: timed requests to members, their expected responses, and the expected state.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
-use collective_api::{ErrorCode, Import, ImportFormat, Person, Request, Response, Target, Wait};
+use collective_api::{ErrorCode, Import, ImportFormat, Request, Response, Target, Wait};
 use collective_config::Profile;
-use collective_db::Requester;
 use collective_nodes::noderange;
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Role;
@@ -446,24 +444,4 @@ pub(crate) fn import(nodes: &[impl AsRef<str>], columns: &[String], value: &str)
 /// Returns a request that runs an action on nodes.
 pub(crate) fn run_action(nodes: &str) -> Request {
     Request::run(nodes, ACTION, Vec::new())
-}
-
-/// Returns who sends a request, if that matters: reservations belong to one user, and an action is an administrator's
-/// unless its last argument is `user:NAME`.
-pub(crate) fn requester_of(request: &Request) -> Option<Requester> {
-    let (user, limited) = match request {
-        Request::Reserve { .. } | Request::Release { .. } => ("anna", None),
-        Request::Run { arguments, .. } => {
-            let user = arguments.last()?.strip_prefix("user:")?;
-            (user, Some(Arc::new(Person { user: user.to_owned(), ..Person::default() })))
-        }
-        _ => return None,
-    };
-    Some(Requester {
-        user: user.to_owned(),
-        command: request.kind().to_owned(),
-        request: None,
-        limited,
-        precondition: None,
-    })
 }

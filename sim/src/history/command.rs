@@ -2,18 +2,21 @@
 
 use std::fmt;
 
-use collective_api::{ErrorCode, Grantee, Request, Response, Right, Target, Wait};
+use collective_api::{ErrorCode, Grantee, Request, Response, Right, Target, UndoPlan, Wait};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::schema::CANDIDATES;
 use collective_types::name::{GroupName, NodeName};
 
 use super::Text;
+use crate::client_request::ClientRequest;
 use crate::step::{ACTION, clear, define_groups, import, set};
 
 /// The attribute that rounds write. Each command has a value of its own.
 pub(crate) const VALUE: &str = "custom.v";
 /// The attribute that identifies a machine across renames. Only its definition sets it.
 pub(crate) const SERIAL: &str = "custom.serial";
+/// The attribute whose changes rounds undo. Its values return, unlike those of [`VALUE`].
+pub(super) const NOTE: &str = "custom.note";
 /// The list that rounds edit besides `groups`.
 pub(super) const TAGS: &str = "custom.tags";
 
@@ -74,6 +77,13 @@ pub(super) enum Command {
         node: Text,
         expected: Text,
         value: Text,
+    },
+    /// Restores [`NOTE`] as an undo plan says, which is only right while it has the value `undone`.
+    Undo {
+        node: Text,
+        undone: Option<Text>,
+        restored: Option<Text>,
+        precondition: String,
     },
     /// Edits the `groups` of the node or the `nodes` of the group, as `through` says.
     Membership {
@@ -141,6 +151,13 @@ pub(crate) enum Reason {
     NoMatch,
 }
 
+fn set_or_clear(nodes: &str, attribute: &str, value: Option<&str>) -> Request {
+    match value {
+        Some(value) => set(nodes, &format!("{attribute}={value}")),
+        None => clear(nodes, attribute),
+    }
+}
+
 fn compare_and_set(node: &str, expected: &str, value: &str) -> Request {
     Request::SetAttributesIf {
         conditions: vec![format!("{VALUE}={expected}")],
@@ -182,9 +199,21 @@ impl Reply {
 }
 
 impl Command {
+    /// Returns the command that carries out a plan to undo the last change of [`NOTE`].
+    pub(super) fn of_undo_plan(plan: UndoPlan) -> Option<Self> {
+        let value_in = |assignment: &str| Some(Text::from(assignment.split_once('=')?.1));
+        let [Request::SetAttributes { assignments, .. }] = &plan.requests[..] else { return None };
+        Some(Self::Undo {
+            node: plan.node.into(),
+            undone: value_in(&plan.undone?.what),
+            restored: assignments.first().and_then(|assignment| value_in(assignment)),
+            precondition: plan.precondition?,
+        })
+    }
+
     /// Returns the request, or `None` if a name is invalid.
-    pub(super) fn request(&self) -> Option<Request> {
-        Some(match self {
+    pub(super) fn request(&self) -> Option<ClientRequest> {
+        let request = match self {
             Self::DefineNode { node, value } => {
                 let assignments =
                     vec![format!("{VALUE}={value}"), format!("{SERIAL}={value}"), format!("{CANDIDATES}={EVERYTHING}")];
@@ -203,10 +232,11 @@ impl Command {
             Self::Rename { kind: Kind::Group, from, to } => {
                 Request::RenameGroup { group: GroupName::new(from).ok()?, to: GroupName::new(to).ok()? }
             }
-            Self::Set { nodes, attribute, value: Some(value) } => {
-                set(&nodes.to_string(), &format!("{attribute}={value}"))
+            Self::Set { nodes, attribute, value } => set_or_clear(&nodes.to_string(), attribute, value.as_deref()),
+            Self::Undo { node, restored, precondition, .. } => {
+                let request = set_or_clear(node, NOTE, restored.as_deref());
+                return Some(ClientRequest { request, precondition: Some(precondition.clone()) });
             }
-            Self::Set { nodes, attribute, value: None } => clear(&nodes.to_string(), attribute),
             Self::CompareAndSet { node, expected, value } => compare_and_set(node, expected, value),
             Self::Membership { node, group, edit, through: Kind::Node } => set(node, &format!("groups{edit}{group}")),
             Self::Membership { node, group, edit, through: Kind::Group } => Request::SetAttributes {
@@ -232,7 +262,8 @@ impl Command {
                 Request::Reserve { nodes: node.to_string(), for_ms: RESERVED_FOR_MS, reason: reason.to_string() }
             }
             Self::Release { node } => Request::Release { nodes: node.to_string(), anyway: true },
-        })
+        };
+        Some(request.into())
     }
 
     /// Returns the value that the command writes to an attribute.
@@ -264,6 +295,10 @@ impl fmt::Display for Command {
             Self::Set { nodes, attribute, value: None } => write!(f, "attrib {nodes} -c {attribute}"),
             Self::CompareAndSet { node, expected, value } => {
                 write!(f, "attrib {node} --if {VALUE}={expected} {VALUE}={value}")
+            }
+            Self::Undo { node, undone, restored, .. } => {
+                let [undone, restored] = [undone, restored].map(|value| value.as_deref().unwrap_or("nothing"));
+                write!(f, "attrib undo {node} {NOTE} (from {undone} to {restored})")
             }
             Self::Membership { node, group, edit, through: Kind::Node } => {
                 write!(f, "attrib {node} groups{edit}{group}")

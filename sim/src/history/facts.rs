@@ -37,7 +37,7 @@ pub(crate) async fn read_facts(cluster: &impl Cluster, member: usize) -> Option<
     ];
     let mut facts = Facts::default();
     for request in requests {
-        let Answer::Response(response) = cluster.send(member, request).await else { return None };
+        let Answer::Response(response) = cluster.send(member, request.into()).await else { return None };
         facts.add_response(*response)?;
     }
     Some(facts)

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::Text;
-use super::command::{Command, Edit, Kind, Reason, SERIAL, Selection, VALUE};
+use super::command::{Command, Edit, Kind, NOTE, Reason, SERIAL, Selection, VALUE};
 use super::facts::{Fact, Facts};
 
 /// The identity of a node or group, which survives renames: the number of the command that defined it, and its position
@@ -105,6 +105,13 @@ impl State {
                     return Err(Reason::NoMatch);
                 }
                 vec![(Cell::Attribute(id, VALUE.into()), Some(value.clone()))]
+            }
+            Command::Undo { node, undone, restored, .. } => {
+                let id = self.find(node)?;
+                if self.attribute(id, NOTE) != undone.as_ref() {
+                    return Err(Reason::NoMatch);
+                }
+                vec![(Cell::Attribute(id, NOTE.into()), restored.clone())]
             }
             Command::Membership { node, group, edit, .. } => {
                 edited(Cell::Member(self.find(node)?, self.find(group)?), *edit)

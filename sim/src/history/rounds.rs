@@ -6,13 +6,14 @@
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::Request;
+use collective_api::{Request, Response, Target};
 use collective_types::name::MemberName;
 
-use super::command::{Command, Edit, Kind, Selection, VALUE};
+use super::command::{Command, Edit, Kind, NOTE, Selection, VALUE};
 use super::model::State;
 use super::{Answer, Facts, Histories, Reply, Scope, Text};
 use crate::branches;
+use crate::client_request::ClientRequest;
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::step::ACTION;
@@ -42,7 +43,7 @@ pub(crate) trait Cluster: Sync {
     fn record<T>(&self, record: impl FnOnce(&mut Histories, u64) -> T) -> T;
     /// Counts the outcome of a command.
     fn count_reply(&self, reply: &Reply);
-    fn send(&self, member: usize, request: Request) -> impl Future<Output = Answer> + Send;
+    fn send(&self, member: usize, request: ClientRequest) -> impl Future<Output = Answer> + Send;
     fn delay(&self, duration: Duration) -> impl Future<Output = ()> + Send;
 }
 
@@ -61,9 +62,10 @@ enum Family {
     Import,
     Rights,
     Reservations,
+    Undo,
 }
 
-const FAMILIES: [Family; 12] = [
+const FAMILIES: [Family; 13] = [
     Family::Set,
     Family::SetMany,
     Family::CompareAndSet,
@@ -76,10 +78,11 @@ const FAMILIES: [Family; 12] = [
     Family::Import,
     Family::Rights,
     Family::Reservations,
+    Family::Undo,
 ];
 
 /// The families of a round whose nodes a site may own. Groups and rights reach a partitioned site late, by design.
-const NODE_FAMILIES: [Family; 7] = [
+const NODE_FAMILIES: [Family; 8] = [
     Family::Set,
     Family::CompareAndSet,
     Family::DefineAndRemoveNodes,
@@ -87,6 +90,7 @@ const NODE_FAMILIES: [Family; 7] = [
     Family::Tags,
     Family::Import,
     Family::Reservations,
+    Family::Undo,
 ];
 
 /// One round in progress.
@@ -163,7 +167,8 @@ impl<C: Cluster> Round<'_, C> {
         self.progress().unconfirmed >= UNCONFIRMED_MAX || self.cluster.is_stopping()
     }
 
-    /// Defines two nodes in a group, and grants a right if clients will revoke some. Returns whether that succeeded.
+    /// Defines two nodes in a group, and prepares a right to revoke or a change to undo if clients need one. Returns
+    /// whether that succeeded.
     async fn prepare(&self) -> bool {
         let mut member = below(self.mix, 1, self.cluster.size());
         let group = self.name(GROUPS[0]);
@@ -175,6 +180,9 @@ impl<C: Cluster> Round<'_, C> {
         commands.retain(|command| self.has_groups || matches!(command, Command::DefineNode { .. }));
         if self.families.contains(&Family::Rights) {
             commands.push(Command::Right { user: self.name('u'), noderange: NODERANGES[0].into(), edit: Edit::Add });
+        }
+        if self.families.contains(&Family::Undo) {
+            commands.push(set_note(self.name(NODES[0])));
         }
         for command in commands {
             if self.is_over() || !self.issue(&mut member, command).await {
@@ -195,15 +203,30 @@ impl<C: Cluster> Round<'_, C> {
                 return;
             }
             let family = self.families[below(mix, 2, 3)];
-            let command = self.draw(family, mix);
+            let command = if family == Family::Undo && mix.chance(Purpose::Client, 6, 500) {
+                let Some(undo) = self.plan_undo(member, mix).await else { continue };
+                undo
+            } else {
+                self.draw(family, mix)
+            };
             let renamed =
                 if let Command::Rename { kind: Kind::Node, to, .. } = &command { Some(to.clone()) } else { None };
             self.issue(&mut member, command).await;
             // A move claims the new name at once, while a partitioned manager may still act for the old one.
             if let (Some(node), Ok(to)) = (renamed, MemberName::new(&name(member))) {
-                self.cluster.send(member, Request::Move { nodes: node.to_string(), to, dry_run: false }).await;
+                self.cluster.send(member, Request::Move { nodes: node.to_string(), to, dry_run: false }.into()).await;
             }
         }
+    }
+
+    /// Fetches the plan to undo the last change of a node's [`NOTE`], and takes a moment to confirm it.
+    async fn plan_undo(&self, member: usize, mix: Mix) -> Option<Command> {
+        let target = Target::Nodes(self.pick(mix, 0, &NODES, true).to_string());
+        let request = Request::PlanUndo { target, names: vec![NOTE.to_owned()], change: None };
+        let Answer::Response(response) = self.cluster.send(member, request.into()).await else { return None };
+        let Response::UndoPlan(plan) = *response else { return None };
+        self.cluster.delay(Duration::from_millis(mix.range(Purpose::Client, 7, 0, 50))).await;
+        Command::of_undo_plan(plan)
     }
 
     /// Runs an action on a node or group of the round. It is recorded where it starts.
@@ -224,7 +247,7 @@ impl<C: Cluster> Round<'_, C> {
                 *anyway = true;
             }
         }
-        self.cluster.send(below(mix, 3, self.cluster.size()), request).await;
+        self.cluster.send(below(mix, 3, self.cluster.size()), request.into()).await;
     }
 
     /// Sends a command, and retries on the next member until it has a definite outcome. Returns whether it has.
@@ -325,8 +348,14 @@ impl<C: Cluster> Round<'_, C> {
             (Family::Rights, _) => Command::Right { user: self.name('u'), noderange: NODERANGES[item].into(), edit },
             (Family::Reservations, _) if edit == Edit::Add => Command::Reserve { node, reason: value },
             (Family::Reservations, _) => Command::Release { node },
+            (Family::Undo, _) => set_note(node),
         }
     }
+}
+
+/// Returns a write of [`NOTE`], whose value is still to be filled in.
+fn set_note(node: Text) -> Command {
+    Command::Set { nodes: Selection::Names(vec![node]), attribute: NOTE.into(), value: Some(Text::default()) }
 }
 
 /// Draws a number below `count`.

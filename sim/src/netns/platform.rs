@@ -17,6 +17,7 @@ use super::lab::{self, Cuts, listen};
 use super::machine::gone;
 use super::switch::Conditions;
 use crate::check::{Final, Rule};
+use crate::client_request::ClientRequest;
 use crate::fault::Network;
 use crate::member::name;
 use crate::outcome::Outcome;
@@ -177,12 +178,9 @@ impl Platform for Namespaces {
         listen(at)
     }
 
-    async fn ask(&self, at: usize, request: Request, within: Duration, longer: Duration) -> Option<Response> {
+    async fn ask(&self, at: usize, request: ClientRequest, within: Duration, longer: Duration) -> Option<Response> {
         let socket = self.0.machine(at).socket();
-        let asking = async {
-            let mut client = Client::connect(&socket).await?;
-            client.request(&request, within).await
-        };
+        let asking = async { request.send(Client::connect(&socket).await?, within).await };
         let asked: Result<Response, ClientError> = timeout(within + longer, asking).await.ok()?;
         asked.ok()
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Response};
 use collective_config::{Config, Layer, Profile};
 use collective_core::core::Answer;
 use collective_daemon::admin::RequestOrigin;
@@ -20,6 +20,7 @@ use super::machine::SimMachine;
 use super::process::Process;
 use super::wire;
 use crate::check::Rule;
+use crate::client_request::ClientRequest;
 use crate::clock::Clock;
 use crate::fault::Kind;
 use crate::member::name;
@@ -189,11 +190,11 @@ impl Platform for Simulated {
         wire::address(member, self.lock().moves).to_string()
     }
 
-    async fn ask(&self, member: usize, request: Request, within: Duration, longer: Duration) -> Option<Response> {
+    async fn ask(&self, member: usize, sent: ClientRequest, within: Duration, longer: Duration) -> Option<Response> {
         let (answer, answered) = oneshot::channel();
         let requests = self.cluster.lock().sites[member].running.as_ref()?.requests.clone();
-        let by = RequestOrigin { requester: crate::step::requester_of(&request), ..RequestOrigin::default() };
-        requests.try_send(PendingRequest { request, by, within, answer }).ok()?;
+        let by = RequestOrigin { requester: sent.requester(), ..RequestOrigin::default() };
+        requests.try_send(PendingRequest { request: sent.request, by, within, answer }).ok()?;
         timeout(within + longer, answered).await.ok()?.ok().map(Answer::whole)
     }
 

@@ -76,7 +76,7 @@ impl Run {
         // I1: an action of another member for this node may still run until its lease ends.
         let is_same_machine = |other: &Action| match &action.serial {
             Some(_) => other.serial == action.serial,
-            None => other.node == action.node,
+            None => other.node == action.node && other.serial.is_none(),
         };
         let others = self.actions.values().filter(|other| is_same_machine(other) && now(other.member) < other.until);
         let others = others.map(|other| other.member);

@@ -66,7 +66,6 @@ impl<P: Platform> Runner<P> {
         let mut state = self.lock();
         let held = &mut state.held[member];
         let (set_back, cloned_by) = (held.set_back.take(), held.cloned_by.take());
-        state.histories.forget_member(member);
         if set_back.is_some() || cloned_by.is_some() {
             let time = state.time();
             state.histories.forget_before(time);

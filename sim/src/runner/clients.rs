@@ -112,7 +112,7 @@ impl<P: Platform> Runner<P> {
             state.tell(|| format!("m{member} is asked for {what}"));
             state.histories.begin_edit(time, member, &request)
         };
-        let answer = self.exchange(member, request).await;
+        let answer = self.exchange(member, request.into()).await;
         let outcome = if let Answer::Response(response) = &answer { Outcome::of(response) } else { Outcome::Unknown };
         let mut state = self.lock();
         let time = state.time();

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::Request;
 use collective_db::{Documents, Entity};
 use collective_types::name::NodeName;
 
 use super::run::Run;
 use super::{GRACE, Platform, Runner, View, WITHIN};
 use crate::check::Rule;
+use crate::client_request::ClientRequest;
 use crate::fault::MS;
 use crate::history::{Answer, Cluster, Facts, Histories, Reply, SERIAL, VALUE, play_round, read_facts};
 use crate::mix::{Mix, Purpose};
@@ -67,7 +67,7 @@ impl<P: Platform> Cluster for Clients<P> {
         });
     }
 
-    async fn send(&self, member: usize, request: Request) -> Answer {
+    async fn send(&self, member: usize, request: ClientRequest) -> Answer {
         if !self.runner.lock().is_reachable(member) {
             return Answer::Unreachable;
         }
@@ -115,7 +115,7 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Sends a request. Without a response, tells whether the member may still execute it.
-    pub(super) async fn exchange(&self, member: usize, request: Request) -> Answer {
+    pub(super) async fn exchange(&self, member: usize, request: ClientRequest) -> Answer {
         let life = {
             let mut state = self.lock();
             state.unanswered += 1;

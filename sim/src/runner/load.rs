@@ -81,7 +81,7 @@ impl<P: Platform> Runner<P> {
                 let state = runner.lock();
                 (state.life(member), Duration::from_nanos(standstill(&state.faults, member)))
             };
-            let response = runner.ask(member, request, WITHIN, GRACE + late).await;
+            let response = runner.ask(member, request.into(), WITHIN, GRACE + late).await;
             let mut state = runner.lock();
             state.unanswered -= 1;
             let outcome = response.as_ref().map_or(Outcome::Unknown, Outcome::of);

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::Request;
-use collective_types::identity::ClusterId;
+use collective_types::identity::{ClusterId, MemberId};
 use collective_types::name::NodeName;
 use collective_types::planted::Planted;
 use tokio::sync::mpsc;
@@ -22,7 +22,7 @@ use crate::outcome::Outcome;
 use crate::runner::backup::Rewrites;
 use crate::runner::services::Served;
 use crate::scenario::{Scenario, Usual};
-use crate::step::Bound;
+use crate::step::{Bound, What};
 use crate::workload::Write;
 
 /// The time after which an administrator notices that a member's votes are refused, and reinstalls it.
@@ -61,7 +61,7 @@ pub(crate) struct Run {
     pub(crate) disturbed: BTreeMap<usize, (usize, u64)>,
     /// The task that crashes these hosts, if a fault needs it.
     pub(crate) crashes: Option<mpsc::UnboundedSender<PendingCrash>>,
-    /// Whether sites are added and ended at random.
+    /// Whether the run adds sites.
     pub(crate) has_sites: bool,
     /// When load and faults began.
     pub(crate) begun: Option<u64>,
@@ -106,6 +106,8 @@ pub(crate) struct Held {
     pub(crate) cloned_by: Option<usize>,
     /// The member through which it is being re-invited.
     pub(crate) host: Option<usize>,
+    /// The ID under which it ran last.
+    pub(crate) id: Option<MemberId>,
 }
 
 /// When the members converged at the end of a run.
@@ -134,7 +136,8 @@ impl Run {
             planted: scenario.expect.planted.map(Planted::one).unwrap_or_default(),
             watched: vec![Watched::default(); scenario.machines()],
             held: vec![Held::default(); scenario.machines()],
-            has_sites: scenario.workload.sites_every_ms > 0,
+            has_sites: scenario.workload.sites_every_ms > 0
+                || scenario.steps.iter().flat_map(|step| &step.act).any(|act| matches!(act.what, What::AddSite { .. })),
             shares_turns: seed % 4 == 3,
             has_story: is_told,
             ..Self::default()

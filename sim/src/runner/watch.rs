@@ -110,6 +110,10 @@ impl Run {
     pub(crate) fn watch(&mut self, time: u64, at: usize, core: &Core, now: &dyn Fn(usize) -> Instant) {
         let parts = core.parts();
         self.see_roster(time, at, parts.roster());
+        if self.held[at].id.replace(parts.id()) != Some(parts.id()) {
+            // A member that joins again starts with an empty database.
+            self.histories.forget_member(at);
+        }
         let is_cached = self.planted.has(Bug::ActingIsCached);
         // A planted bug may concern single nodes, so only thousands of them are looked at together.
         let of_all = if self.nodes.len() > FEW_NODES { parts.acts_for_all_until() } else { None };
@@ -175,7 +179,7 @@ impl Run {
             let serial = self.watched[at].serials.get(&node);
             let managers = self.ours().filter(|(other, watched, _)| match serial {
                 Some(serial) => watched.acts_for_machine(serial, now(*other)),
-                None => watched.acts(&node, now(*other)),
+                None => watched.acts(&node, now(*other)) && !watched.serials.contains_key(&node),
             });
             let managers: Vec<_> = managers.map(|(other, ..)| other).collect();
             if managers.len() > 1 {

@@ -17,13 +17,13 @@ use tokio::sync::oneshot;
 
 use super::World;
 use crate::check::{Authority, Rule};
+use crate::client_request::ClientRequest;
 use crate::fault::{MS, SECOND, standstill};
 use crate::mix::Purpose;
 use crate::outcome::Outcome;
 use crate::runner::actions::Reserved;
 use crate::runner::{Platform as _, View as _};
 use crate::site::Site;
-use crate::step::requester_of;
 use crate::trace::Seen;
 use crate::workload::{Write, changes_roster};
 
@@ -53,16 +53,23 @@ pub(super) struct Copies {
 
 impl World {
     /// Sends a request to a member, if it runs.
-    pub(super) fn ask(&mut self, at: usize, request: Request, within: Duration) -> Option<oneshot::Receiver<Response>> {
+    pub(super) fn ask(
+        &mut self,
+        at: usize,
+        sent: ClientRequest,
+        within: Duration,
+    ) -> Option<oneshot::Receiver<Response>> {
         if !self.sites[at].is_up() {
             return None;
         }
+        let requester = sent.requester();
+        let request = sent.request;
         self.requests = self.requests.next();
         self.last_request = request.kind();
         let id = self.requests;
         let (answer, answered) = oneshot::channel();
-        // Changes of the roster may take longer than the requester waits.
-        let patience = if changes_roster(&request) { super::Cores::DECIDED_WITHIN } else { within };
+        // A change of the roster may be proposed until the requester stops waiting, as after the end of a site.
+        let patience = if changes_roster(&request) { within + super::Cores::DECIDED_WITHIN } else { within };
         let due = self.time + patience.as_nanos() as u64;
         self.asked.insert(id, PendingRequest { at, request: request.clone(), since: self.time, due, answer });
         if let Request::Reserve { nodes, .. } | Request::Release { nodes, .. } = &request {
@@ -90,7 +97,6 @@ impl World {
                     request => request,
                 };
                 let entropy = Box::new(self.run.mix.bytes(Purpose::Entropy, id.0));
-                let requester = requester_of(&request);
                 Event::Request { id, request, requester, within_ms: within.as_millis() as u64, entropy }
             }
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Request, Response};
+use collective_api::{ErrorCode, Response};
 use collective_core::event::Event;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::{Fingerprint, MemberId};
@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use super::World;
 use super::joins::CUT;
 use crate::check::Rule;
+use crate::client_request::ClientRequest;
 use crate::clock::Clock;
 use crate::fault::SECOND;
 use crate::mix::Purpose;
@@ -142,7 +143,7 @@ impl Platform for Cores {
         self.lock().sites[at].address.to_string()
     }
 
-    async fn ask(&self, at: usize, request: Request, within: Duration, longer: Duration) -> Option<Response> {
+    async fn ask(&self, at: usize, request: ClientRequest, within: Duration, longer: Duration) -> Option<Response> {
         let answered = self.lock().ask(at, request, within)?;
         tokio::select! {
             biased;

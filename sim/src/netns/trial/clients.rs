@@ -13,6 +13,7 @@ use super::faults::Faults;
 use super::members::Members;
 use super::requests::{self, HANDED_ON, POWERED, TEAMS};
 use crate::branches;
+use crate::client_request::ClientRequest;
 use crate::history::{Answer, Cluster, Histories, Reply, SERIAL, VALUE, play_round};
 use crate::mix::{Mix, Purpose};
 use crate::step::{run_action, set};
@@ -75,8 +76,8 @@ impl Cluster for Session<'_> {
         self.clients.count_reply(reply);
     }
 
-    async fn send(&self, member: usize, request: Request) -> Answer {
-        self.clients.send(member, &request, WITHIN).await
+    async fn send(&self, member: usize, request: ClientRequest) -> Answer {
+        self.clients.send(member, request, WITHIN).await
     }
 
     fn delay(&self, duration: Duration) -> impl Future<Output = ()> + Send {
@@ -145,7 +146,7 @@ impl Clients {
                 self.count("proposers killed");
                 self.faults.kill(draw(3, 0, u64::MAX - 1), victim, sleep(Duration::from_millis(500))).await
             };
-            let (answer, killed) = tokio::join!(self.send(at, &request, SITE_WITHIN), kill);
+            let (answer, killed) = tokio::join!(self.send(at, request.clone().into(), SITE_WITHIN), kill);
             killed?;
             if Reply::of(&answer) == Reply::Ok {
                 self.count("sites added or ended");
@@ -161,7 +162,7 @@ impl Clients {
         for turn in 0.. {
             let draw = |index, low, high| mix.fork(Purpose::Workload, turn).range(Purpose::Job, index, low, high);
             let at = draw(0, 0, self.members.count() as u64 - 1) as usize;
-            self.send(at, &run_action(&format!("p{}", draw(1, 1, POWERED))), WITHIN).await;
+            self.send(at, run_action(&format!("p{}", draw(1, 1, POWERED))).into(), WITHIN).await;
             sleep(Duration::from_millis(draw(2, 50, 500))).await;
             if Instant::now() >= end {
                 return;
@@ -272,7 +273,7 @@ impl Clients {
         }
     }
 
-    async fn send(&self, at: usize, request: &Request, within: Duration) -> Answer {
+    async fn send(&self, at: usize, request: ClientRequest, within: Duration) -> Answer {
         if self.members.is_joining(at) {
             return Answer::Unreachable;
         }
@@ -282,7 +283,7 @@ impl Clients {
     /// Writes, and records the answer. Returns whether the write was acknowledged.
     async fn write(&self, at: usize, request: Request, within: Duration) -> bool {
         let ticket = self.recorded().histories.begin_edit(self.members.time(), at, &request);
-        let answer = self.send(at, &request, within).await;
+        let answer = self.send(at, request.into(), within).await;
         self.recorded().histories.end(self.members.time(), ticket, &answer);
         let reply = Reply::of(&answer);
         self.count_reply(&reply);
@@ -291,7 +292,9 @@ impl Clients {
 
     /// Returns the nodes as a member shows them; none if it does not answer.
     async fn read(&self, at: usize, nodes: &str) -> Vec<EntityAttributes> {
-        let Answer::Response(response) = self.send(at, &requests::read(nodes), WITHIN).await else { return Vec::new() };
+        let Answer::Response(response) = self.send(at, requests::read(nodes).into(), WITHIN).await else {
+            return Vec::new();
+        };
         let Response::Attributes(found) = *response else { return Vec::new() };
         self.count("reads");
         found.nodes

@@ -11,6 +11,7 @@ use collective_types::name::MemberName;
 use collective_types::roster::Role;
 use tokio::time::{Instant, sleep};
 
+use crate::client_request::ClientRequest;
 use crate::history::Answer;
 use crate::member::name;
 use crate::netns::lab::listen;
@@ -87,13 +88,13 @@ impl Members {
     }
 
     /// Sends a request as a new client.
-    async fn send(&self, at: usize, request: &Request, within: Duration) -> Result<Response, ClientError> {
+    async fn send(&self, at: usize, request: ClientRequest, within: Duration) -> Result<Response, ClientError> {
         let socket = self.machine(at).socket();
-        Client::connect(&socket).await?.request(request, within).await
+        request.send(Client::connect(&socket).await?, within).await
     }
 
     /// Sends a request as a new client. Without a response, tells whether the member may have executed it, or still may.
-    pub(super) async fn exchange(&self, at: usize, request: &Request, within: Duration) -> Answer {
+    pub(super) async fn exchange(&self, at: usize, request: ClientRequest, within: Duration) -> Answer {
         match self.send(at, request, within).await {
             Ok(response) => Answer::Response(Box::new(response)),
             Err(ClientError::Timeout(_)) => Answer::Silent,
@@ -104,7 +105,7 @@ impl Members {
 
     /// Sends a request as a new client. Returns the response, or the message of the error.
     pub(super) async fn ask(&self, at: usize, request: &Request, within: Duration) -> Result<Response, String> {
-        match self.send(at, request, within).await.map_err(|error| error.to_string())? {
+        match self.send(at, request.clone().into(), within).await.map_err(|error| error.to_string())? {
             Response::Error(refused) => Err(refused.error.message),
             response => Ok(response),
         }
@@ -116,7 +117,7 @@ impl Members {
             Ok(Response::Error(refused)) => refused.error.code == ErrorCode::Exists,
             answered => answered.is_ok(),
         };
-        while !has_effect(&self.send(at, request, WITHIN).await) {
+        while !has_effect(&self.send(at, request.clone().into(), WITHIN).await) {
             sleep(LOOK).await;
         }
     }
