@@ -105,6 +105,7 @@ Exit codes:
   105  action or attribute not found
   107  not confirmed, or the nodes are reserved
   109  the manager stopped or became unreachable during the action
+  111  a batch was skipped because one of its names now belongs to another node
   124  the action timed out, or --timeout expired and the action may still be running
   130  interrupted with Ctrl-C, which cancels the action")]
 pub(crate) struct RunArgs {
