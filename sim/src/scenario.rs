@@ -354,7 +354,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "fsync-error" "disk-lost" "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands"
-    "site-partitioned" "site-pair" "site-gone" "site-proposer-dies" "fifty-sites" "random-sites"
+    "relayed-response-lost" "site-partitioned" "site-pair" "site-gone" "site-proposer-dies" "fifty-sites" "random-sites"
 };
 
 /// The result of the run that the case records.

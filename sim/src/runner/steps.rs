@@ -67,9 +67,9 @@ impl<P: Platform> Runner<P> {
     async fn act(&self, act: &Act) -> Result<(), String> {
         let runner = self.clone();
         let (via, what) = (act.via, act.what.clone());
-        let done = tokio::spawn(async move { runner.carry_out(via, what).await });
-        let Some(wanted) = act.answer else { return Ok(()) };
         let within = Duration::from_millis(act.within_ms).max(Self::ON_THE_SPOT);
+        let done = tokio::spawn(async move { runner.carry_out(via, what, within).await });
+        let Some(wanted) = act.answer else { return Ok(()) };
         let outcome = match self.in_time(within, done).await {
             Some(Ok(outcome)) => outcome,
             Some(Err(_)) => return Err("what was asked for panicked".to_owned()),
@@ -78,16 +78,17 @@ impl<P: Platform> Runner<P> {
         wanted.expect(via, &outcome)
     }
 
-    async fn carry_out(&self, via: usize, what: What) -> Outcome {
+    async fn carry_out(&self, via: usize, what: What, allowed: Duration) -> Outcome {
         let is_write = matches!(what, What::Write { .. });
-        let outcome = self.ask_for(via, what).await;
+        let outcome = self.ask_for(via, what, allowed).await;
         if !is_write {
             self.lock().disturb_truth();
         }
         outcome
     }
 
-    async fn ask_for(&self, via: usize, what: What) -> Outcome {
+    /// Sends the request of a step, which allows this much time for the response.
+    async fn ask_for(&self, via: usize, what: What, allowed: Duration) -> Outcome {
         let within = match what {
             What::Write { again } => return self.write(via, 0, again).await.unwrap_or(Outcome::Unknown),
             What::Invite { member, dies } => return self.let_in(member, via, dies).await,
@@ -97,6 +98,8 @@ impl<P: Platform> Runner<P> {
             What::Foresee { lose } => return self.foresee(via, &lose).await,
             What::Delete { .. } | What::Leave {} | What::Role { .. } | What::Timing { .. } => P::DECIDED_WITHIN,
             What::AddSite { .. } | What::EndSite { .. } => P::DECIDED_WITHIN * 2,
+            // An action that times out also gets a response, which must come too late for the step.
+            What::Run { .. } => WITHIN + allowed,
             _ => WITHIN,
         };
         let command = {
@@ -117,7 +120,13 @@ impl<P: Platform> Runner<P> {
         if let What::Set { .. } | What::Clear { .. } = what {
             return self.edit(via, request).await;
         }
-        self.request(via, request, within).await.as_ref().map_or(Outcome::Unknown, Outcome::of)
+        let send =
+            async || self.request(via, request.clone(), within).await.as_ref().map_or(Outcome::Unknown, Outcome::of);
+        match send().await {
+            // The roster of the previous site can interrupt the write lock, and an administrator would repeat the command.
+            Outcome::Refused(ErrorCode::TryAgain) if matches!(what, What::AddSite { .. }) => send().await,
+            outcome => outcome,
+        }
     }
 
     /// Asks a member what happens if others are lost, and notes the managers that it foresees.

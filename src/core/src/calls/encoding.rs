@@ -16,6 +16,7 @@ use crate::event::Work;
 const HAND_OVER: &str = "--hand-over";
 const ANSWER: &str = "--answer";
 const MAY_BEGIN: &str = "--may-begin";
+const PROBE: &str = "--probe";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
 const READ_RECEIPTS: &str = "--receipts";
@@ -86,6 +87,8 @@ pub(crate) enum RemoteCall {
     MayBegin(u64, Vec<NodeName>),
     /// Send more results of its call with this number.
     Continue(u64),
+    /// Respond only if no response to its call with this number is pending.
+    Probe(u64),
     /// End what was begun for its call with this number: nobody waits for it any more.
     Stop(u64),
 }
@@ -164,6 +167,11 @@ pub(crate) fn may_begin(call: u64, nodes: Vec<NodeName>) -> RemoteCommand {
     command(MAY_BEGIN, vec![call.to_string()], nodes, Duration::ZERO)
 }
 
+/// Returns the question whether a response to a call is still pending.
+pub(super) fn probe(call: u64) -> RemoteCommand {
+    command(PROBE, vec![call.to_string()], None, Duration::ZERO)
+}
+
 fn command(
     word: &str,
     arguments: Vec<String>,
@@ -192,6 +200,7 @@ impl From<RemoteCommand> for RemoteCall {
         let task = match (&*action, first.parse(), MemberName::new(first)) {
             (KEEP, ..) => return Self::Keep(arguments, within),
             (STOP, Ok(call), _) => return Self::Stop(call),
+            (PROBE, Ok(call), _) => return Self::Probe(call),
             (MAY_BEGIN, Ok(call), _) => return Self::MayBegin(call, nodes),
             (LIST_ACTIONS, ..) => Task::ListActions,
             (HAND_OVER, _, Ok(to)) => Task::HandOver { to, when_idle: arguments.iter().any(|word| word == WHEN_IDLE) },

@@ -5,6 +5,9 @@
 //!   Calls::on_response <── the first chunk ─────────── Unsent::answer
 //!                 ── Continue, while chunks remain ──> Unsent::send_part
 //! ```
+//! Both ends notice the loss of a direct link. With a relay, one end may give a call up without the other's knowledge,
+//! so the caller probes a relayed call that has had no response for a lease.
+//!
 //! `encoding` defines the calls. `member_queries` queries members about themselves. Calls that run actions on nodes
 //! are made in `ownership/actions.rs`. `relay` carries calls between members without a link.
 
@@ -51,6 +54,22 @@ pub(crate) struct Call<P> {
     pub(crate) purpose: P,
     /// The result of which more lines may follow.
     begun: Vec<ActionResult>,
+    /// None if the call began on a direct link.
+    probe: Option<Probe>,
+}
+
+/// The check whether the callee still owes a response.
+#[derive(Debug)]
+struct Probe {
+    due: Instant,
+    /// The number of the last probe, unless a response has arrived since.
+    sent: Option<u64>,
+}
+
+impl Probe {
+    fn next(cx: &Context, sent: Option<u64>) -> Self {
+        Self { due: cx.now.boot + cx.roster.timing.lease(), sent }
+    }
 }
 
 /// The results that a response has completed, with what their call is for.
@@ -72,7 +91,29 @@ impl<P> Calls<P> {
     /// Calls a member.
     pub(crate) fn begin(&mut self, cx: &mut Context, member: MemberId, what: RemoteCommand, purpose: P) {
         let number = tell(cx, member, what);
-        self.0.insert(number, Call { number, member, purpose, begun: Vec::new() });
+        let probe = relay::is_needed(cx, member).then(|| Probe::next(cx, None));
+        self.0.insert(number, Call { number, member, purpose, begun: Vec::new(), probe });
+    }
+
+    /// Sends the probes that are due.
+    pub(crate) fn probe(&mut self, cx: &mut Context) {
+        for call in self.0.values_mut() {
+            if let Some(probe) = call.probe.as_mut().filter(|probe| probe.due <= cx.now.boot) {
+                let sent = tell(cx, call.member, encoding::probe(call.number));
+                *probe = Probe::next(cx, Some(sent));
+            }
+        }
+    }
+
+    /// Returns when the next probe is due.
+    pub(crate) fn probe_due(&self) -> Option<Instant> {
+        self.iter().filter_map(|call| Some(call.probe.as_ref()?.due)).min()
+    }
+
+    /// Gives up the call whose probe a response answers: the callee owes nothing, so its response was lost.
+    pub(crate) fn give_up_probed(&mut self, from: MemberId, response: &RemoteResponse) -> Option<Call<P>> {
+        let is_answered = |probe: &Probe| probe.sent == Some(response.id);
+        self.give_up(|call| call.member == from && call.probe.as_ref().is_some_and(is_answered)).pop()
     }
 
     /// Returns the calls, the oldest first.
@@ -112,6 +153,9 @@ impl<P> Calls<P> {
         }
         tell(cx, from, RemoteCommand::Continue { id: response.id });
         let call = self.0.get_mut(&response.id)?;
+        if let Some(probe) = &mut call.probe {
+            *probe = Probe::next(cx, None);
+        }
         // After a full part, the last result may have more lines.
         let whole = call.begun.len().saturating_sub(usize::from(is_full));
         Some(Arrived::Part(&mut call.purpose, call.begun.drain(..whole).collect()))

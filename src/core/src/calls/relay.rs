@@ -30,9 +30,14 @@ pub(crate) fn is_reachable(cx: &Context, peers: &Peers, member: MemberId) -> boo
     cx.links.contains_key(&member) || (is_alive && next_relay(cx, None).is_some())
 }
 
+/// Returns whether frames for a member go through a relay.
+pub(super) fn is_needed(cx: &Context, member: MemberId) -> bool {
+    member != cx.me && !cx.links.contains_key(&member)
+}
+
 /// Sends a frame of a call over the link to a member, or else through a relay.
 pub(super) fn send(cx: &mut Context, to: MemberId, frame: CallFrame) {
-    if to == cx.me || cx.links.contains_key(&to) {
+    if !is_needed(cx, to) {
         cx.send(to, frame.into());
     } else if let Some(relay) = cx.relays.get(&to).copied().or_else(|| next_relay(cx, None)) {
         cx.relays.insert(to, relay);
@@ -50,7 +55,7 @@ pub(crate) fn on_message(cx: &mut Context, from: MemberId, message: Relay) -> Op
         Relay::Forward(to, frame) => cx.send(from, Message::Relay(Relay::Return(to, frame))),
         Relay::Deliver(origin, frame) => {
             cx.roster.member(origin)?;
-            if !cx.links.contains_key(&origin) {
+            if is_needed(cx, origin) {
                 cx.relays.entry(origin).or_insert(from);
             }
             return Some(Relayed::Frame(origin, *frame));

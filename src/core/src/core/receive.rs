@@ -102,6 +102,7 @@ impl Core {
             RemoteCall::Begin(order) => actions.on_run_call(cx, from, id, order),
             RemoteCall::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
             RemoteCall::Stop(id) => actions.stop_call(cx, from, id),
+            RemoteCall::Probe(call) => actions.on_probe(cx, from, id, call),
             RemoteCall::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
             RemoteCall::Ask(mut question, within) => {
                 if cx.is_earlier(from) {

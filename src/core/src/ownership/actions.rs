@@ -186,6 +186,7 @@ impl Actions {
         if let Some(key) = found {
             self.begin_no_more(cx, key, &Self::nobody_waits());
             self.batches.remove(&key);
+            self.permissions.give_up(|call| call.purpose == key);
             self.end_actions(cx, key);
         }
         found.is_some()
@@ -309,6 +310,8 @@ impl Actions {
             return;
         }
         self.lose_silent_managers(cx, parts);
+        self.elsewhere.probe(cx);
+        self.permissions.probe(cx);
         let batches = self.batches.len();
         // Thousands of open consoles must not slow down every event.
         let active = self.batches.iter().filter(|(_, batch)| !batch.is_idle(cx.now.boot));
@@ -384,6 +387,8 @@ impl Actions {
     pub(crate) fn next_due(&self, now: Instant) -> Option<Instant> {
         let batches = self.batches.values().flat_map(|batch| [Some(batch.until), batch.strays.due()]).flatten();
         let keeping = self.keeping.iter().map(|call| call.purpose.until);
-        batches.chain(keeping).chain(self.early_due()).chain(self.ends_due).chain(self.has_more.then_some(now)).min()
+        let probes = [self.elsewhere.probe_due(), self.permissions.probe_due()];
+        let others = [self.early_due(), self.ends_due, self.has_more.then_some(now)];
+        batches.chain(keeping).chain(probes.into_iter().chain(others).flatten()).min()
     }
 }

@@ -193,6 +193,13 @@ impl Actions {
         self.unsent.answer(cx, from, id, results);
     }
 
+    /// Answers the probe of a call, unless the caller will still get a response to the call itself.
+    pub(crate) fn on_probe(&mut self, cx: &mut Context, from: MemberId, id: u64, call: u64) {
+        if !self.batches.values().any(|batch| batch.asker == Asker::Call(from, call) && batch.early.is_awaited()) {
+            self.unsent.answer(cx, from, id, Vec::new());
+        }
+    }
+
     /// Takes in a response, if it is about actions or their audit records.
     pub(crate) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
         match self.elsewhere.on_response(cx, from, response) {
@@ -205,6 +212,9 @@ impl Actions {
                 self.on_results(cx, batch, nodes, results);
             }
             None => {
+                if let Some(call) = self.elsewhere.give_up_probed(from, response) {
+                    self.lose_call(cx, call, false);
+                }
                 self.on_keeping_response(cx, from, response);
                 self.on_permission(cx, from, response);
             }

@@ -191,6 +191,9 @@ impl Actions {
 
     /// Takes in a response, if it says whether a batch may begin on more nodes.
     pub(super) fn on_permission(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
+        if let Some(lost) = self.permissions.give_up_probed(from, response) {
+            return self.begin_no_more(cx, lost.purpose, &Self::nobody_waits());
+        }
         let Some(Arrived::Last(key, objections)) = self.permissions.on_response(cx, from, response) else { return };
         if !objections.is_empty() {
             self.begin_no_more(cx, key, &Self::nobody_waits());
