@@ -133,8 +133,8 @@ impl CoreView<'_> {
             return Err(unknown(format!("{node} was renamed on another member at the same time")));
         }
         let Some(name) = values.node_name(&write.id) else {
-            let message = format!("node {node} not found: it was removed on another member");
-            return Err(Refusal::new(ErrorCode::NotFound, message, "collective node list"));
+            // An action may have used the value before the removal.
+            return Err(unknown(format!("another member removed {node} at the same time")));
         };
         if values.is_removal_announced(&Entity::Node(name.clone())) {
             return Err(unknown(format!("another member began to remove {node} at the same time")));
