@@ -111,9 +111,15 @@ fn a_partitioned_site_works_on_and_merges() {
     refuses(office, "node define fra7", 106);
     refuses(office, "attrib fra1 custom.during=office --dry-run", 106);
     refuses(office, "group define fra8", 106);
+    for line in ["attrib --group spare nodes,=fra5", "attrib --group spare nodes^=fra5", "group define new nodes=fra5"]
+    {
+        refuses(office, line, 106);
+    }
     for line in ["attrib fra1", "attrib history fra1", "reserve"] {
         assert!(office.run(&words(line)).stderr.contains("STALE: site north is unreachable"), "{line}");
     }
+    prints(office, "managers fra1 --by-member", "\nunknown ");
+    prints(office, "status", "permanently lost: collective site end north");
     refuses(office, "site end north", 107);
     refuses(office, "delete mgt3", 107);
     for line in ["rights revoke 61002", "rights revoke 61002", "token revoke ci", "token revoke ci"] {
@@ -223,11 +229,12 @@ fn a_partitioned_site_relays_actions_between_its_members() {
     ok(&members[0], "site add north --members mgt[2-4] --nodes fra1");
     ok(&members[0], "wait --managed --converged");
 
-    lab.isolate(1);
+    // After its restart, mgt2 has no link to mgt4. But mgt4 responds on its dead link to mgt2 until that times out, and
+    // may then choose the dead link to mgt1 as a relay.
     lab.cut(2, 4);
-    // The restart ends the dead link, which would take 15 s to time out.
     members[1].kill();
     members[1].start();
+    lab.isolate(1);
     prints(&members[1], "site list", "partitioned");
     prints(&members[1], "run fra1 who", "fra1: mgt4");
     assert_ne!(members[1].run(&words("ping mgt4")).code, 0, "there is no direct link");

@@ -520,6 +520,16 @@ pub struct ManagerStatus {
     pub unknown: Vec<String>,
 }
 
+impl ManagerStatus {
+    /// How the reason begins if the node may have a manager that this member does not know.
+    pub const UNKNOWN: &str = "the manager is unknown";
+
+    /// Returns whether the node may have a manager that this member does not know, for example at an unreachable site.
+    pub fn is_unknown(&self) -> bool {
+        self.reason.starts_with(Self::UNKNOWN)
+    }
+}
+
 /// A candidate that cannot manage a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct RuledOut {

@@ -559,9 +559,9 @@ fn balance(balance: &Balance, style: Style) -> String {
     }
 }
 
-/// Returns the word for the manager of a node that has none or, without quorum, none that the member knows of.
-const fn no_manager(is_stale: bool) -> &'static str {
-    if is_stale { "unknown" } else { "unmanaged" }
+/// Returns the word for the manager of a node that has none, or none that the member knows of.
+fn no_manager(node: &ManagerStatus, is_stale: bool) -> &'static str {
+    if is_stale || node.is_unknown() { "unknown" } else { "unmanaged" }
 }
 
 fn managers(managers: &Managers, style: Style) -> String {
@@ -584,7 +584,7 @@ fn managers_table(managers: &Managers, style: Style) -> String {
             |member: &Option<_>, none: &str| member.as_ref().map_or_else(|| none.to_owned(), ToString::to_string);
         let mut row = vec![
             node.node.to_string(),
-            name(&node.manager, no_manager(managers.stale)),
+            name(&node.manager, no_manager(node, managers.stale)),
             name(&node.desired, "-"),
             node.token.clone().unwrap_or_else(|| "-".to_owned()),
             node.reason.clone(),
@@ -602,11 +602,11 @@ fn managers_table(managers: &Managers, style: Style) -> String {
 fn by_member(managers: &Managers, style: Style) -> String {
     let candidates = managers.nodes.iter().flat_map(|node| &node.candidates);
     let mut members: BTreeMap<_, Vec<&str>> = candidates.map(|member| (member, Vec::new())).collect();
-    let mut unmanaged = Vec::new();
+    let mut without: BTreeMap<_, Vec<&str>> = BTreeMap::new();
     for node in &managers.nodes {
         match &node.manager {
             Some(member) => members.entry(member).or_default().push(node.node.as_str()),
-            None => unmanaged.push(node.node.as_str()),
+            None => without.entry(no_manager(node, managers.stale)).or_default().push(node.node.as_str()),
         }
     }
     let row = |name: &str, nodes: Vec<&str>| {
@@ -614,11 +614,8 @@ fn by_member(managers: &Managers, style: Style) -> String {
         let folded = if nodes.is_empty() { "-".to_owned() } else { fold_for_people(nodes) };
         vec![name.to_owned(), count, if style.wide { folded } else { shortened(&folded) }]
     };
-    let mut rows: Vec<_> = members.into_iter().map(|(member, nodes)| row(member.as_str(), nodes)).collect();
-    if !unmanaged.is_empty() {
-        rows.push(row(no_manager(managers.stale), unmanaged));
-    }
-    style.table(&["MEMBER", "MANAGES", "NODES"], rows)
+    let lines = members.into_iter().map(|(member, nodes)| (member.as_str(), nodes)).chain(without);
+    style.table(&["MEMBER", "MANAGES", "NODES"], lines.map(|(name, nodes)| row(name, nodes)).collect())
 }
 
 /// Shortens a long list of nodes; `-o wide` and `-o json` print all of it.
@@ -637,7 +634,7 @@ fn why(node: &ManagerStatus, is_stale: bool) -> String {
     match (&node.manager, &node.token) {
         (Some(manager), Some(token)) => line("manager", format!("{manager}, under token {token}")),
         (Some(manager), None) => line("manager", manager.to_string()),
-        (None, _) => line("manager", no_manager(is_stale).to_owned()),
+        (None, _) => line("manager", no_manager(node, is_stale).to_owned()),
     }
     if let Some(desired) = &node.desired {
         line("desired", desired.to_string());

@@ -148,7 +148,7 @@ impl Planner {
         if self.roster.sites().is_empty() {
             return self.plan_write(request, holds_nodes_lock, None);
         }
-        let sites = self.sites_to_lock(self.named_by(&request)?.into_iter())?;
+        let sites = self.sites_to_lock(self.named_by(&request)?.into_iter().chain(self.members_named_by(&request)?))?;
         if !sites.is_empty() {
             return Ok(Plan::LockSites(sites, Subject::Request(request)));
         }

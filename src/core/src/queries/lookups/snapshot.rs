@@ -434,11 +434,9 @@ impl ReadSnapshot {
         let name_of = |id| self.election.roster.member(id).map(|member| member.name.clone());
         let manager = manager.and_then(name_of);
         let reason = match (self.standing_for(node), &manager) {
-            (Standing::Rejoining, None) => {
-                "the manager is unknown because this member is still resyncing after regaining quorum; to wait \
-                 for it: collective wait --converged"
-                    .to_owned()
-            }
+            (Standing::Rejoining, None) => unknown_because(
+                "this member is still resyncing after regaining quorum; to wait for it: collective wait --converged",
+            ),
             _ => self.reason(node, manager.as_ref(), &verdict),
         };
         ManagerStatus { reason, ..status_of(&self.values, node, manager, why, verdict) }
@@ -451,12 +449,10 @@ impl ReadSnapshot {
             return reason.to_string();
         }
         if let Some(site) = self.unreachable_site(node) {
-            return format!("the manager is unknown because {}", site.refusal(None).message);
+            return unknown_because(&site.refusal(None).message);
         }
         match (self.standing_for(node), &verdict.desired) {
-            (Standing::Isolated, _) => {
-                "the manager is unknown because this member has no quorum; for details: collective status".to_owned()
-            }
+            (Standing::Isolated, _) => unknown_because("this member has no quorum; for details: collective status"),
             (_, Some(desired)) => {
                 format!("{desired} was elected but has not taken over yet; for its state: collective members {desired}")
             }
@@ -474,6 +470,10 @@ impl ReadSnapshot {
             },
         }
     }
+}
+
+fn unknown_because(cause: &str) -> String {
+    format!("{} because {cause}", ManagerStatus::UNKNOWN)
 }
 
 /// Answers [`Request::PastChanges`].

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_api::{ErrorCode, Lock, Refusal, Request, Target};
 use collective_db::internal_keys::{IMPORT_PREFIX, MOVED};
 use collective_db::{Entity, PRESENT, Put, RENAMED_FROM};
-use collective_nodes::{attributes, noderange, schema};
+use collective_nodes::attributes::{self, Assignment, NODES};
+use collective_nodes::{noderange, schema};
 use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::Site;
 
@@ -69,6 +70,30 @@ impl Planner {
             }
             _ => return Ok(Vec::new()),
         };
+        self.named_in(text)
+    }
+
+    /// Like [`Self::named_by`], for the nodes that a request adds to groups or removes from them.
+    pub(crate) fn members_named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
+        let (Request::SetAttributes { target: Target::Group(_), assignments, .. }
+        | Request::SetAttributesIf { target: Target::Group(_), assignments, .. }
+        | Request::DefineGroups { assignments, .. }) = request
+        else {
+            return Ok(Vec::new());
+        };
+        let parsed = assignments.iter().filter_map(|text| attributes::parse_assignment(text).ok());
+        let mut names = Vec::new();
+        for assignment in parsed.filter(|assignment| assignment.attribute() == NODES) {
+            names.extend(match assignment {
+                Assignment::Set { value, .. } => self.named_in(&value)?,
+                Assignment::Add { items, .. } | Assignment::Remove { items, .. } => self.named_in(&items.join(","))?,
+                Assignment::Clear { .. } => Vec::new(),
+            });
+        }
+        Ok(names)
+    }
+
+    fn named_in(&self, text: &str) -> Result<Vec<NodeName>, Refusal> {
         let Ok(parsed) = noderange::parse(text) else { return Ok(Vec::new()) };
         let Ok(found) = noderange::expand_lenient(&parsed, &attributes::Nodes::new(&self.values)) else {
             return Ok(Vec::new());

@@ -86,7 +86,7 @@ fn manager(found: &FoundNode, stale: bool) -> Markup {
     html! {
         @match &found.status.manager {
             Some(manager) => strong { (manager) },
-            None if stale => "unknown",
+            None if stale || found.status.is_unknown() => "unknown",
             None => span .state.critical { "none" },
         }
     }
