@@ -231,6 +231,22 @@ fn nothing_begins_after_the_member_of_the_user_has_died() {
 }
 
 #[test]
+fn a_batch_that_runs_when_the_member_of_the_user_dies_has_an_unknown_result() {
+    let mut sites = three();
+    let (begun, gate) = work(&sites);
+    managed(&sites[0], "n[1-2]", &["collective.managercandidates=mgt2"]);
+    let client = in_background(&sites[0], &["run", "--at-once", "1", "n[1-2]", "work"]);
+    wait_until("the first batch runs", PATIENCE, || lines_of(&begun).len() == 1);
+
+    sites[0].kill();
+    let output = client.wait_with_output().expect("it ends");
+    std::fs::write(gate, "").expect("our own directory");
+
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("the action may still be running; for details: collective log 'n1'"), "{said}");
+}
+
+#[test]
 fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
     let sites = [Site::on_loopback("mgt1")];
     let (site, begun, gate) = (&sites[0], sites[0].home().join("begun"), sites[0].home().join("gate"));

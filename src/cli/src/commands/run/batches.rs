@@ -126,13 +126,14 @@ impl Run {
                     let message = "not started: a name of this batch now belongs to another node";
                     return Ok(Refusal::new(ErrorCode::ConditionFailed, message, "collective log --since 1h").into());
                 }
-                client.request(&request, limit).await
+                Ok(client.request(&request, limit).await.unwrap_or_else(|error| in_doubt(error.into()).into()))
             };
-            let refusal = match answer.await {
+            let answer: Result<Response, Refusal> = answer.await;
+            let refusal = match answer {
                 Ok(Response::Ran(ran)) => return ran.results,
                 Ok(Response::Error(Refused { error })) => error,
                 Ok(_) => Refusal::new(ErrorCode::Internal, "unexpected response from the daemon", ""),
-                Err(error) => error.into(),
+                Err(refusal) => refusal,
             };
             nodes.into_iter().map(|node| ActionResult::not_run(node.clone(), None, refusal.clone())).collect()
         };
@@ -153,6 +154,15 @@ impl Run {
         }
         Ok(results)
     }
+}
+
+/// Returns the result of a request that was sent. If the daemon ended meanwhile, other managers go on.
+fn in_doubt(refusal: Refusal) -> Refusal {
+    if refusal.code != ErrorCode::Unreachable {
+        return refusal;
+    }
+    let message = format!("{}; the action may still be running", refusal.message);
+    Refusal::new(ErrorCode::Indeterminate, message, "check on another member: collective jobs")
 }
 
 /// Shortens a time so that it ends by the deadline.
