@@ -119,7 +119,7 @@ fn a_partitioned_site_works_on_and_merges() {
         assert!(office.run(&words(line)).stderr.contains("STALE: site north is unreachable"), "{line}");
     }
     prints(office, "managers fra1 --by-member", "\nunknown ");
-    prints(office, "status", "permanently lost: collective site end north");
+    prints(office, "status", "permanently lost: collective site end north --is-gone");
     refuses(office, "site end north", 107);
     refuses(office, "delete mgt3", 107);
     for line in ["rights revoke 61002", "rights revoke 61002", "token revoke ci", "token revoke ci"] {
@@ -238,6 +238,28 @@ fn a_partitioned_site_relays_actions_between_its_members() {
     prints(&members[1], "site list", "partitioned");
     prints(&members[1], "run fra1 who", "fra1: mgt4");
     assert_ne!(members[1].run(&words("ping mgt4")).code, 0, "there is no direct link");
+}
+
+#[test]
+fn a_relayed_action_waits_for_a_failover_within_a_site() {
+    let Some(lab) = Lab::build(5) else { return };
+    let mut members: Vec<_> = (1..=5).map(|number| lab.plan(number).start()).collect();
+    assemble(&members[..3]);
+    members[3..].iter().for_each(|member| member.join_with(&members[0], "--nonvoting"));
+    action(&members, "who", "echo $COLLECTIVE_MEMBER", "");
+    ok(&members[0], "node define fra1 collective.manager=mgt4");
+    ok(&members[0], "wait --members 5 --converged");
+    ok(&members[0], "site add north --members mgt[4-5] --nodes fra1");
+    ok(&members[0], "wait --managed --converged");
+
+    lab.cut(1, 4);
+    lab.cut(1, 5);
+    members[0].kill();
+    members[0].start();
+    prints(&members[0], "run fra1 who", "fra1: mgt4");
+    members[3].kill();
+    wait_until("the manager is down", PATIENCE, || members[0].member("mgt4")["state"] != "alive");
+    assert_eq!(ok(&members[0], "run fra1 who"), "fra1: mgt5\n");
 }
 
 /// The sites of [`no_bmc_has_two_managers_whatever_happens_to_its_site`] and their members.

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use collective_api::{ErrorCode, Request, call};
+use collective_api::{ErrorCode, Request, SiteState, call};
 use collective_types::count::count;
 use collective_types::name::MemberName;
 use collective_types::roster::Role;
@@ -62,7 +62,8 @@ fn drain(cx: &mut Context<'_, '_>, name: &str, now: bool) -> Result<u8, Failure>
 /// Notes if no other member of its site can take over the site's nodes.
 fn note_last_of_site(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
     let status = cx.call(call::Status, ANSWER_TIMEOUT)?;
-    let Some(site) = status.sites.iter().find(|site| site.members.contains(name)) else { return Ok(()) };
+    let mut known = status.sites.iter().filter(|site| site.state != SiteState::Unreachable);
+    let Some(site) = known.find(|site| site.members.contains(name)) else { return Ok(()) };
     let mut others = status.members.iter().filter(|other| other.name != *name && site.members.contains(&other.name));
     if site.defined == 0 || others.any(|other| other.state == "alive" && !other.draining && other.role != Role::Witness)
     {

@@ -31,7 +31,7 @@ pub(crate) fn is_reachable(cx: &Context, peers: &Peers, member: MemberId) -> boo
 }
 
 /// Returns whether frames for a member go through a relay.
-pub(super) fn is_needed(cx: &Context, member: MemberId) -> bool {
+pub(crate) fn is_needed(cx: &Context, member: MemberId) -> bool {
     member != cx.me && !cx.links.contains_key(&member)
 }
 

@@ -69,7 +69,9 @@ impl UnreachableSite {
             node.map_or_else(|| format!("site {name}"), |node| format!("{node} belongs to site {name}, which"));
         let since = self.silent_for.map(|silent| format!(" for {}", age(millis(silent)))).unwrap_or_default();
         let hint = if self.is_alive {
-            format!("run the command on a member that has a link to {name}; to see the links: collective view")
+            format!(
+                "run the command on a member that has a link to {name}: there, `collective site list` shows it as connected"
+            )
         } else {
             format!("wait until {name} reconnects, or control and edit its nodes on one of its members")
         };

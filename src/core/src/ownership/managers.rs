@@ -1,6 +1,5 @@
 //! Looks up the current manager of each node, as far as this member knows. `managers`, `run` and `status` all use it.
 
-use collective_types::quorum::Standing;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::{Entity, Values};
@@ -87,8 +86,7 @@ impl Ownership {
         };
         // A member in another segment holds its leases from other voters.
         let is_elsewhere = |id: MemberId| {
-            let is_seated = peers.facts.get(&id).is_some_and(|(facts, _)| facts.standing == Standing::Seated);
-            is_seated && !cx.links.contains_key(&id) && leases.voter.session(id, now).is_none()
+            peers.is_seated(id) && !cx.links.contains_key(&id) && leases.voter.session(id, now).is_none()
         };
         let lacks_claims = |id: MemberId| {
             !has_lease_table(cx, leases, now) || leases.voter.lacks_claims_of(id, now) || is_elsewhere(id)

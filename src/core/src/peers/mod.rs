@@ -16,6 +16,7 @@ use collective_protocols::message::{Delivery, Message};
 use collective_protocols::record::Record;
 use collective_protocols::swim::{Swim, SwimOut};
 use collective_types::identity::{Fingerprint, MemberId};
+use collective_types::quorum::Standing;
 use collective_types::time::Instant;
 
 use crate::context::{About, AfterSave, Context};
@@ -155,6 +156,11 @@ impl Peers {
     /// Returns the believed state of a member.
     pub(crate) fn state_of(&self, id: MemberId) -> Option<Liveness> {
         self.swim.view().get(id).map(|belief| belief.state)
+    }
+
+    /// Returns whether a member was seated in the collective when it last published its facts.
+    pub(crate) fn is_seated(&self, id: MemberId) -> bool {
+        self.facts.get(&id).is_some_and(|(facts, _)| facts.standing == Standing::Seated)
     }
 
     /// Returns since when the store of a member takes no writes, by its own word; none if it does.

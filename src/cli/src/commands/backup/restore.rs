@@ -58,7 +58,7 @@ pub(crate) fn restore(cx: &mut Context<'_, '_>, args: &RestoreArgs) -> Result<u8
         let hint = "nothing was changed; specify a file written by `collective backup`";
         refuse(ErrorCode::BadData, format!("{path}: {what}"), hint)
     })?;
-    let stale = if backup.about.stale { ", without quorum" } else { "" };
+    let stale = if backup.about.stale { ", possibly without the latest writes" } else { "" };
     cx.note(&format!("{path}: backup of {}, taken at {}{stale}", backup.about.member, backup.about.time))?;
     let noderange = args.noderange.as_deref();
     let here = cx.call(call::Status, ANSWER_TIMEOUT)?;

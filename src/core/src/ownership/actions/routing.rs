@@ -62,8 +62,21 @@ impl ActionInputs<'_> {
         self.ownership.manager_of(cx, self.peers, self.leases, self.data, node)
     }
 
+    /// Returns the refusal for a node whose quorum this member reaches neither directly nor through a relay.
     fn refuse_node(self, cx: &Context, node: &NodeName) -> Option<Refusal> {
-        self.leases.refuse_node(cx, self.peers, node, self.data.documents.values().node_id(node))
+        let id = self.data.documents.values().node_id(node);
+        let is_live = |member| self.leases.is_live(cx, self.peers, member);
+        let is_relayed = |member: &MemberId| {
+            calls::relay::is_needed(cx, *member) && is_live(*member) && self.peers.is_seated(*member)
+        };
+        if let Some(site) = cx.roster.sites().of_id(id)
+            && !cx.is_autonomous
+            && site.members.iter().any(is_relayed)
+            && cx.roster.is_quorum_of(site, is_live)
+        {
+            return None;
+        }
+        self.leases.refuse_node(cx, self.peers, node, id)
     }
 }
 

@@ -9,7 +9,7 @@ use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
-use collective_types::roster::{Member, Roster};
+use collective_types::roster::Member;
 use collective_types::time::{WallTime, millis, time_text};
 
 use crate::ownership::candidates::can_store;
@@ -62,7 +62,7 @@ impl CoreView<'_> {
             ));
         }
         health.extend(self.old_disks());
-        health.extend(members.iter().filter_map(|member| silence(member, votes, &self.cx.roster)));
+        health.extend(members.iter().filter_map(|member| self.silence(member, votes)));
         health.extend(self.full_disks());
         health.extend(self.unreachable_members(|_| true));
         health.extend(self.dead_networks(|_| true));
@@ -409,32 +409,37 @@ impl CoreView<'_> {
         let lately = self.cx.out.log.iter().rev().take_while(|event| event.time >= since);
         lately.filter(|event| event.kind == EventKind::ResyncStart && event.member.as_ref() == Some(name)).count()
     }
-}
 
-/// Returns the finding for a member that is down or was stopped. Without quorum, the hint names no command that needs
-/// it.
-fn silence(member: &MemberStatus, votes: Votes, roster: &Roster) -> Option<Health> {
-    let name = &member.name;
-    let (code, message) = match &*member.state {
-        "down" => {
-            let why = member.trouble.clone().unwrap_or_else(|| "no response, directly or through other members".into());
-            ("member-down", format!("{name} is down: {why}"))
-        }
-        "left" => ("member-stopped", format!("{name} was stopped")),
-        _ => return None,
-    };
-    // Without quorum, the finding about that says what to do.
-    let hint = if votes.quorate {
-        let firewall = if code == "member-down" { ", or check that firewalls allow UDP" } else { "" };
-        let removal = match roster.by_name(name).and_then(|member| roster.sites().of_member(member.id)) {
-            Some(site) => format!("collective site end {}", site.name),
-            None => format!("collective delete {name}"),
+    /// Returns the finding for a member that is down or was stopped. Without quorum, the hint names no command that needs
+    /// it.
+    fn silence(&self, member: &MemberStatus, votes: Votes) -> Option<Health> {
+        let name = &member.name;
+        let (code, message) = match &*member.state {
+            "down" => {
+                let why =
+                    member.trouble.clone().unwrap_or_else(|| "no response, directly or through other members".into());
+                ("member-down", format!("{name} is down: {why}"))
+            }
+            "left" => ("member-stopped", format!("{name} was stopped")),
+            _ => return None,
         };
-        format!("Start collectived on it{firewall}; if it is permanently lost: {removal}")
-    } else {
-        String::new()
-    };
-    Some(finding(code, WARNING, message, hint))
+        // Without quorum, the finding about that says what to do.
+        let hint = if votes.quorate {
+            let firewall = if code == "member-down" { ", or check that firewalls allow UDP" } else { "" };
+            let roster = &self.cx.roster;
+            let removal = match roster.by_name(name).and_then(|member| roster.sites().of_member(member.id)) {
+                Some(site) if self.leases.unreachable(self.cx, self.peers, site).is_some() => {
+                    format!("collective site end {} --is-gone", site.name)
+                }
+                Some(site) => format!("collective site end {}", site.name),
+                None => format!("collective delete {name}"),
+            };
+            format!("Start collectived on it{firewall}; if it is permanently lost: {removal}")
+        } else {
+            String::new()
+        };
+        Some(finding(code, WARNING, message, hint))
+    }
 }
 
 fn capitalized(text: &str) -> String {
