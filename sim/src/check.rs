@@ -185,7 +185,7 @@ impl Checker {
         self.tokens.iter().map(|(node, (token, _))| (node.as_str(), *token))
     }
 
-    /// Forgets a node's token. Used when a lost disk took the only record of it, or if its name is only tentative.
+    /// Forgets a node's token. Used when a lost disk took the only record of it.
     pub(crate) fn forget_token(&mut self, node: &str) {
         self.tokens.remove(node);
     }

@@ -146,14 +146,6 @@ impl Histories {
         rounds::round_of(name).is_some_and(|round| self.scopes.contains_key(&Scope::Round(round)))
     }
 
-    /// Returns whether a rename to this name has no definite outcome, so that the name may never belong to its node.
-    pub(crate) fn is_tentative(&self, name: &str) -> bool {
-        let history = rounds::round_of(name).and_then(|round| self.scopes.get(&Scope::Round(round)));
-        history.into_iter().flat_map(|history| &history.entries).any(|entry| {
-            matches!((&entry.command, &entry.reply), (Command::Rename { to, .. }, Reply::Unknown(_)) if **to == *name)
-        })
-    }
-
     /// Returns a unique timestamp, so that events at the same virtual time keep their order.
     fn stamp(&mut self, time: u64) -> u64 {
         self.clock = time.max(self.clock + 1);

@@ -280,9 +280,6 @@ impl World {
                     (event.kind, until, &event.node, token)
                 {
                     self.run.checker.token(self.time, node.as_str(), at, token);
-                    if self.run.histories.is_tentative(node.as_str()) {
-                        self.run.checker.forget_token(node.as_str());
-                    }
                 }
             }
             Effect::Halt => {
