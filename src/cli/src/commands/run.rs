@@ -345,7 +345,9 @@ impl Run {
         // What goes wrong is mostly the same for many nodes.
         let (mut said, mut troubles, mut hints) = (Causes::default(), Causes::default(), BTreeMap::new());
         let has_trouble = ran.results.iter().any(|result| trouble(result).is_some());
-        let changes = has_trouble && self.order.changes(&known_actions(cx)) == Some(true);
+        // A daemon that has ended cannot say what the action does.
+        let is_in_doubt = || ran.results.iter().any(failures::is_in_doubt);
+        let changes = has_trouble && self.order.changes(&known_actions(cx)).unwrap_or_else(is_in_doubt);
         for result in &ran.results {
             // The one line of an action that has failed is its cause. What a command of the user prints stays as it is.
             let has_failed = result.status.is_some_and(|status| status != 0) && self.order.action != "shell";

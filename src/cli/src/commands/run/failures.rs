@@ -58,7 +58,7 @@ fn is_own(word: &str, node: &NodeName) -> bool {
 }
 
 /// Returns whether the action may have had its effect although it did not end well.
-fn is_in_doubt(result: &ActionResult) -> bool {
+pub(super) fn is_in_doubt(result: &ActionResult) -> bool {
     // Only an action that had begun has a token.
     let was_ended = |code| result.token.is_some() && [ErrorCode::NoQuorum, ErrorCode::Failure].contains(&code);
     result.error.as_ref().is_some_and(|error| match error.code {
