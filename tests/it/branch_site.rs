@@ -72,3 +72,19 @@ fn a_branch_gives_up_its_vote_and_its_outage_is_logged() {
     let events = events["events"].as_array().expect("a list");
     assert_eq!(events.iter().filter_map(|event| event["values_changed"].as_u64()).sum::<u64>(), 4);
 }
+
+#[test]
+fn a_site_owns_a_name_that_a_rename_had_given_before_it_was_added() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "a1,a2,a3"]);
+    site.ok(&["node", "remove", "a3", "--yes"]);
+    site.ok(&["node", "rename", "a1", "a3"]);
+    site.ok(&["node", "rename", "a2", "a4"]);
+    site.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9]"]);
+    for (name, to, next) in [("a3", "a5", "a6"), ("a4", "a7", "a8")] {
+        site.ok(&["node", "rename", name, to]);
+        site.ok(&["node", "define", name]);
+        assert_eq!(site.run(&["node", "rename", name, "outside"]).code, 65, "the new {name} belongs to the site");
+        site.ok(&["node", "rename", name, next]);
+    }
+}

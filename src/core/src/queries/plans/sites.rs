@@ -92,11 +92,14 @@ impl Planner {
 
     /// Returns the IDs that were renamed into or out of these names, also those of removed nodes, which may return.
     fn renamed(&self, names: &BTreeSet<NodeName>) -> BTreeMap<NodeName, bool> {
+        let stem = |node: &NodeName| NodeName::new(node.as_str().rsplit_once('-')?.0).ok();
         let mut renamed = BTreeMap::new();
         for name in names {
-            // The node whose ID is this name has another name now.
+            // The node whose ID is this name has another name now. A node that was removed under this name is only
+            // shown with a suffix, and its ID is used again once the name is free.
             if let Entity::Node(present) = self.values.name(&Entity::Node(name.clone()))
                 && !names.contains(&present)
+                && (self.values.node_name(name).is_some() || stem(&present).as_ref() != Some(name))
             {
                 renamed.insert(name.clone(), false);
             }
@@ -108,8 +111,7 @@ impl Planner {
         }
         for node in self.values.nodes().filter(|node| !names.contains(*node)) {
             let id = self.values.node_id(node);
-            let stem = id.as_str().rsplit_once('-').and_then(|(stem, _)| NodeName::new(stem).ok());
-            if id != node && stem.is_some_and(|stem| names.contains(&stem)) {
+            if id != node && stem(id).is_some_and(|stem| names.contains(&stem)) {
                 renamed.insert(id.clone(), false);
             }
         }
