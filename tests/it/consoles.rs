@@ -101,6 +101,35 @@ fn a_console_is_shared_recorded_and_follows_its_node() {
 }
 
 #[test]
+fn a_console_closes_when_the_member_that_opened_it_is_lost() {
+    let mut sites = three();
+    share_machine(&sites);
+    sites[0].ok(&["node", "define", "n1", "collective.managercandidates=mgt1"]);
+    sites[2].ok(&["wait", "--managed", "--converged"]);
+    let visitor = Visitor::enter(&sites[2], &["n1"]);
+    visitor.sees("mgt1 is connected");
+
+    sites[2].kill();
+    drop(visitor);
+    sites[2].start();
+    wait_until("the audit log has the end of the console", PATIENCE, || {
+        sites[0].json(&["log", "n1"])["entries"][0]["end"].is_object()
+    });
+}
+
+#[test]
+fn a_rename_closes_a_console_and_says_why() {
+    let site = member_with_consoles("n1");
+    let ended = std::thread::scope(|scope| {
+        let watching = scope.spawn(|| site.run(&["console", "--watch", "n1"]));
+        wait_until("the console is open", PATIENCE, || site.run(&["console", "--log", "n1"]).stdout.contains("login:"));
+        site.ok(&["node", "rename", "n1", "web"]);
+        watching.join().expect("the client ends")
+    });
+    assert!(ended.code == 105 && ended.stderr.contains("n1 was renamed to web"), "{ended:?}");
+}
+
+#[test]
 fn without_a_terminal_what_is_typed_is_answered_and_the_command_ends() {
     let site = Site::on_loopback("mgt1");
     share_machine(std::slice::from_ref(&site));

@@ -92,10 +92,12 @@ impl Leases {
             true => String::new(),
             false => format!("; missing: {}", missing.join(", ")),
         };
+        let site = cx.site().filter(|_| !self.has_site_quorum(cx, cx.now.boot));
+        let site = site.map(|site| format!("; site {} has no quorum either", site.name)).unwrap_or_default();
         Refusal::new(
             ErrorCode::NoQuorum,
             format!(
-                "Collective does not have quorum: {} of {} votes, {} needed, for {:.1} s{who}",
+                "Collective does not have quorum: {} of {} votes, {} needed, for {:.1} s{who}{site}",
                 votes.votes,
                 votes.expected,
                 votes.needed,

@@ -257,13 +257,18 @@ impl Actions {
         key
     }
 
-    pub(crate) fn on_job_done(&mut self, cx: &mut Context, id: JobId, result: ActionResult, states: &mut States) {
+    pub(crate) fn on_job_done(&mut self, cx: &mut Context, id: JobId, mut result: ActionResult, states: &mut States) {
         if let Some(duty) = self.duties.remove(&id) {
             self.on_duty_done(cx, duty, result);
             return;
         }
         self.note_end(cx, id, &result);
-        let Some(Running { batch, node, .. }) = self.jobs.remove(&id) else { return };
+        let Some(Running { batch, node, name, lane, .. }) = self.jobs.remove(&id) else { return };
+        if lane == Lane::Consoles && name != node {
+            let message = format!("the console was closed because {node} was renamed to {name}");
+            let hint = format!("to open it again: collective console {name}");
+            (result.status, result.error) = (None, Some(Refusal::new(ErrorCode::NotFound, message, hint)));
+        }
         if let Some(Batch { lane: Lane::Monitors, task: Task::Run { action, .. }, .. }) = self.batches.get(&batch)
             && let Some(found) = Found::of(action, &result)
         {

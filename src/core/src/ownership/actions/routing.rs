@@ -12,6 +12,7 @@ use collective_api::{ActionResult, ErrorCode, Refusal};
 use collective_protocols::message::RemoteResponse;
 use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
+use collective_types::roster::Member;
 use collective_types::time::Instant;
 
 use super::starting::vacated;
@@ -19,6 +20,7 @@ use super::{ActionInputs, Actions, Batch, Lane, Receipt, SEE_HOW_FAR};
 use crate::calls::encoding::{ActionRequest, Task};
 use crate::calls::{self, Arrived, Asker, Call, chunks};
 use crate::context::Context;
+use crate::data::manager_records::record_of;
 
 /// For how many nodes of a batch the manager is looked up in one event.
 const DISPATCHED_PER_EVENT: usize = 5_000;
@@ -60,6 +62,25 @@ impl Unrouted {
 impl ActionInputs<'_> {
     fn manager_of(self, cx: &Context, node: &NodeName) -> Option<MemberId> {
         self.ownership.manager_of(cx, self.peers, self.leases, self.data, node)
+    }
+
+    /// Returns the refusal for a node whose manager is not known here.
+    fn refuse_unmanaged(self, cx: &Context, node: &NodeName) -> Refusal {
+        let last = record_of(self.data.documents.values(), node).and_then(|record| cx.roster.by_name(&record.value));
+        let is_silent = |id| self.peers.silent_for(cx, id).is_some_and(|silent| silent >= cx.roster.timing.lease());
+        match last.filter(|last| last.id != cx.me && self.leases.is_live(cx, self.peers, last.id) && is_silent(last.id))
+        {
+            Some(Member { name, .. }) => Refusal::new(
+                ErrorCode::TryAgain,
+                format!("this member has lost direct contact with {name}, the last known manager of {node}"),
+                "try again in 15 seconds, or on another member",
+            ),
+            None => Refusal::new(
+                ErrorCode::TryAgain,
+                format!("{node} has no manager"),
+                format!("to see why: collective managers {node} --why; if a failover is in progress, try again"),
+            ),
+        }
     }
 
     /// Returns the refusal for a node whose quorum this member reaches neither directly nor through a relay.
@@ -121,14 +142,7 @@ impl Actions {
                 }
                 None => {
                     let had_one = self.batches.get(&key).is_some_and(|batch| batch.strays.times.contains_key(&node));
-                    let refusal = Refusal::new(
-                        ErrorCode::TryAgain,
-                        format!("{node} has no manager"),
-                        format!(
-                            "to see why: collective managers {node} --why; if a failover is in progress, \
-                             try again"
-                        ),
-                    );
+                    let refusal = parts.refuse_unmanaged(cx, &node);
                     let result = ActionResult::not_run(node, None, refusal);
                     if had_one { self.await_manager(cx, key, result) } else { self.close(key, result) }
                 }
@@ -251,8 +265,14 @@ impl Actions {
         self.unsent.forget(member, None);
         self.permissions.give_up(|call| call.member == member);
         let is_its = |(_, batch): &(&u64, &Batch)| batch.asked_on(cx) == member;
-        for key in self.batches.iter().filter(is_its).map(|(key, _)| *key).collect::<Vec<_>>() {
-            self.begin_no_more(cx, key, &Self::nobody_waits());
+        let its = self.batches.iter().filter(is_its).map(|(key, batch)| (*key, batch.asker, batch.is_console()));
+        for (key, asker, is_console) in its.collect::<Vec<_>>() {
+            if is_console {
+                // Nobody would close it any more.
+                self.stop_batch(cx, &asker);
+            } else {
+                self.begin_no_more(cx, key, &Self::nobody_waits());
+            }
         }
         for call in self.elsewhere.give_up(|call| call.member == member) {
             self.lose_call(cx, call, was_stopped);

@@ -223,7 +223,7 @@ impl CoreView<'_> {
                 Some(ago) => format!("no direct traffic from {at} for {} s", ago.as_secs()),
                 None => format!("no direct traffic from {at} has ever arrived"),
             };
-            let message = format!("{name} is only reachable through {}: {cause}", through.join(", "));
+            let message = format!("{name} is only reachable through {}: {cause}", through.join(" or "));
             return Some(finding("no-direct-way", WARNING, message, hint));
         }
         // Messages from the member arrive. It would have answered if this member's requests reached it.
