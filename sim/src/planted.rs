@@ -130,7 +130,8 @@ pub(crate) fn of_name(name: &str) -> anyhow::Result<Scenario> {
 const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
-    "site-manager-away" "site-cancelled" "site-behind" "site-two-writers"
+    "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
+    "renamed-unheard"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -166,7 +167,9 @@ const TABLE: &[Find] = &[
     Find::new(Bug::NoWriteLock, "no-faults", 0..10, 0),
     Find::new(Bug::UndoUnchecked, "no-faults", 0..10, 0),
     Find::new(Bug::LateWriteWins, "unconfirmed-write", 0..10, 0),
-    Find::new(Bug::LeaseByName, "late-writes", 0..10, 9),
+    Find::new(Bug::LeaseByName, "renamed-unheard", 0..10, 0),
+    Find::new(Bug::NameUnchecked, "name-overruled", 0..10, 0),
+    Find::new(Bug::RivalsIgnored, "name-used-twice", 0..10, 0),
     Find::new(Bug::PlannedInLoop, "large-commands", 0..1, 0),
     Find::new(Bug::ServicesOverlap, "services", 0..10, 0),
     Find::new(Bug::ShortWaitsAtOnce, "shortened-lease", 0..10, 0),

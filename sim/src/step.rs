@@ -158,6 +158,10 @@ pub(crate) enum What {
     DefineGroups {
         groups: String,
     },
+    Rename {
+        node: String,
+        to: String,
+    },
     RenameGroup {
         group: String,
         to: String,
@@ -322,6 +326,7 @@ impl What {
             Self::Set { nodes, assignment } => set(nodes, assignment),
             Self::Clear { nodes, attribute } => clear(nodes, attribute),
             Self::DefineGroups { groups } => define_groups(groups),
+            Self::Rename { node, to } => Request::RenameNode { node: node.parse().ok()?, to: to.parse().ok()? },
             Self::RenameGroup { group, to } => {
                 Request::RenameGroup { group: GroupName::new(group).ok()?, to: GroupName::new(to).ok()? }
             }

@@ -47,6 +47,8 @@ pub(crate) struct Run {
     pub(crate) watched: Vec<Watched>,
     /// Whether different rosters are in force.
     pub(super) has_many_rosters: bool,
+    /// Whether a step renames a node. Then, as in rounds, machines are identified by their serial numbers.
+    pub(super) has_renames: bool,
     /// The actions that may still run, by number, and the number of all actions.
     pub(crate) actions: BTreeMap<u64, Action>,
     pub(super) begun_actions: u64,
@@ -128,6 +130,7 @@ impl Convergence {
 
 impl Run {
     pub(crate) fn new(scenario: &Scenario, seed: u64, is_told: bool) -> Self {
+        let mut requests = scenario.steps.iter().flat_map(|step| &step.act).map(|act| &act.what);
         Self {
             mix: Mix::new(seed),
             usual: scenario.net,
@@ -136,8 +139,9 @@ impl Run {
             planted: scenario.expect.planted.map(Planted::one).unwrap_or_default(),
             watched: vec![Watched::default(); scenario.machines()],
             held: vec![Held::default(); scenario.machines()],
+            has_renames: requests.clone().any(|what| matches!(what, What::Rename { .. })),
             has_sites: scenario.workload.sites_every_ms > 0
-                || scenario.steps.iter().flat_map(|step| &step.act).any(|act| matches!(act.what, What::AddSite { .. })),
+                || requests.any(|what| matches!(what, What::AddSite { .. })),
             shares_turns: seed % 4 == 3,
             has_story: is_told,
             ..Self::default()

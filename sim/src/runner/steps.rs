@@ -106,7 +106,11 @@ impl<P: Platform> Runner<P> {
             let mut state = self.lock();
             let members = state.members();
             state.nodes.extend(what.defined(members));
-            if let What::RenameGroup { .. } = what {
+            if let What::Rename { node, .. } = &what {
+                // Its name depends on the outcome.
+                state.nodes.retain(|(name, _)| name.as_str() != node);
+            }
+            if let What::Rename { .. } | What::RenameGroup { .. } = what {
                 // Registers are checked by name.
                 let time = state.time();
                 state.histories.forget_before(time);

@@ -33,7 +33,7 @@ pub(crate) struct Watched {
     quorum_until: Option<Instant>,
     /// The nodes that it acts for, in order, and until when.
     acting: Vec<(NodeName, Instant)>,
-    /// The serial numbers of those among them that rounds have defined. They identify machines across renames.
+    /// The serial numbers of those among them that have one. They identify machines across renames.
     serials: BTreeMap<NodeName, String>,
     /// Whether no other member has acted for these nodes since it acts for them.
     acts_alone: bool,
@@ -132,7 +132,7 @@ impl Run {
         watched.is_removed = parts.removed().is_some();
         watched.quorum_until = parts.quorum_until();
         watched.acting = acting;
-        if self.histories.has_rounds() && (has_changed || !watched.acts_alone) {
+        if (self.has_renames || self.histories.has_rounds()) && (has_changed || !watched.acts_alone) {
             watched.identify_machines(parts.documents());
             watched.acts_alone = false;
             self.watch_values(time, at, parts.documents());

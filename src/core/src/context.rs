@@ -99,6 +99,8 @@ pub(crate) struct Changed {
     pub(crate) nodes: BTreeSet<NodeName>,
     /// Names whose node was removed or renamed.
     pub(crate) vacated: BTreeSet<NodeName>,
+    /// Whether any node was defined or renamed.
+    pub(crate) has_new_names: bool,
     /// Nodes with a new manager's record, which is mostly what this member expects.
     pub(crate) records: BTreeSet<NodeName>,
     /// The IDs of nodes that their holders have released at this member's voter.

@@ -411,6 +411,11 @@ impl Values {
         self.map_name(entity, Table::last_holder, Table::last_holder)
     }
 
+    /// Returns the IDs of other nodes that may have had this name, because a rename or definition arrived late.
+    pub fn rivals(&self, node: &NodeName) -> Vec<NodeName> {
+        self.nodes.rivals(node)
+    }
+
     /// Returns the present or last name of the entity with this ID. A name that stands for another one gets a suffix.
     pub fn name(&self, id: &Entity) -> Entity {
         self.map_name(id, Table::label, Table::label)

@@ -91,11 +91,23 @@ impl<N: Name> Table<N> {
 
     /// Returns the ID of the entity that has a name, or that had it last.
     pub(super) fn last_holder(&self, name: &N) -> N {
-        if self.named.get(name).is_some() {
-            return self.id_of(name).clone();
-        }
+        if self.named.get(name).is_some() { self.id_of(name).clone() } else { self.former_holder(name) }
+    }
+
+    /// Returns the ID of the last entity that gave up a name.
+    fn former_holder(&self, name: &N) -> N {
         let noted = self.by_id(name).and_then(|record| record.get(LAST_HOLDER)?.parse().ok());
         noted.unwrap_or_else(|| name.clone())
+    }
+
+    /// Returns the IDs of the entities that may have had a name without the knowledge of the command that gave it to its
+    /// present holder: those that lost it to the holder, and one that gave it up before that command arrived.
+    pub(super) fn rivals(&self, name: &N) -> Vec<N> {
+        let Some(holder) = self.named.get(name) else { return Vec::new() };
+        let has_lost = |id: &&N| self.by_id(id).is_some_and(|record| wanted_name(*id, record) == *name);
+        let is_later = |record: &Record| record.defined_at().is_none() || claimed_at(record) > claimed_at(holder);
+        let former = Some(self.former_holder(name)).filter(|id| self.by_id(id).is_some_and(is_later));
+        self.displaced.iter().filter(has_lost).cloned().chain(former).collect()
     }
 
     /// Returns the ID of the entity with this name, or the ID that it gets when it is defined. An entity that was removed

@@ -178,6 +178,10 @@ bugs! {
     SiteNotLocked = "R20-lock",
     /// R20: members outside of a site may manage its nodes.
     OutsidersManageSite = "R20-managers",
+    /// R19: a manager uses a new name of its node before it is confirmed.
+    NameUnchecked = "R19-name",
+    /// R19: a manager ignores the fencing token of a node that lost the name to its own.
+    RivalsIgnored = "R19-rivals",
 }
 
 impl Planted {

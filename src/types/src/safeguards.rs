@@ -88,6 +88,10 @@ safeguards! {
     CLOCKS_IN_STEP = LateWriteWins,
     /// R19: a lease is for the ID of a node, which no rename changes.
     LEASE_BY_ID = LeaseByName,
+    /// R19: a manager uses the name of a node once a majority has it, and a read barrier has shown no later holder.
+    NAME_IS_CHECKED = NameUnchecked,
+    /// R19: the fencing token of a node is above those of all nodes that lost their name to it.
+    ABOVE_RIVALS = RivalsIgnored,
     /// Commands are planned outside the event loop.
     PLAN_OUTSIDE_LOOP = PlannedInLoop,
     /// R15: a new manager starts services when the former one has stopped them, or has had its time for that.

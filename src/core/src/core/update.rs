@@ -25,6 +25,9 @@ impl Core {
     /// Derives everything that follows from the state, in a fixed order: a later step may rely on an earlier one.
     pub(crate) fn update(&mut self) {
         self.actions.note_vacated(&std::mem::take(&mut self.cx.changed.vacated));
+        if std::mem::take(&mut self.cx.changed.has_new_names) {
+            self.ownership.on_new_names();
+        }
         if self.cx.removed.is_none() {
             self.peers.probe(&mut self.cx);
             self.heed_later_run();
@@ -41,7 +44,7 @@ impl Core {
             }
             let is_first = self.parts().is_first_in_site();
             self.data.renew_site_secrets(&mut self.cx, is_first);
-            let renamed = self.ownership.follow_renames(&mut self.cx, &mut self.leases, &self.data);
+            let renamed = self.ownership.follow_renames(&mut self.cx, &mut self.leases, &mut self.data);
             self.actions.follow_renames(&mut self.cx, &renamed);
             if self.parts().may_manage() {
                 let mut busy = self.actions.busy_nodes();
@@ -199,8 +202,16 @@ impl Core {
         self.peers.on_swim(&mut self.cx, outs);
     }
 
-    /// Continues comparisons, writes and commands, and sends the lease requests that are due.
+    /// Continues all work on documents. Each step of a name check may begin a write or a read barrier.
     fn update_data(&mut self) {
+        self.continue_data();
+        while self.ownership.check_names(&mut self.cx, &mut self.leases, &mut self.data) {
+            self.continue_data();
+        }
+    }
+
+    /// Continues comparisons, writes and commands, and sends the lease requests that are due.
+    fn continue_data(&mut self) {
         self.log.update(&mut self.cx);
         self.data.report_durable(&mut self.cx);
         self.data.finish_comparisons(&mut self.cx);
@@ -237,8 +248,9 @@ impl Core {
             (OnConfirmed::Reply(id, _), Err(refusal)) => self.cx.reply(id, refusal),
             (OnConfirmed::Continue(id), outcome) => self.on_command_written(id, outcome),
             (OnConfirmed::Act(nodes), Ok(())) => {
-                self.ownership.on_recorded(&mut self.cx, &self.leases, &self.data, &nodes);
+                self.ownership.on_recorded(&mut self.cx, &mut self.leases, &mut self.data, &nodes);
             }
+            (OnConfirmed::CheckNames, outcome) => self.ownership.on_names_stored(outcome.is_ok()),
             (OnConfirmed::Act(nodes), Err(_)) => self.ownership.on_not_recorded(&nodes),
             (OnConfirmed::Announce(number), outcome) => self.states.on_written(&mut self.cx, number, outcome.is_ok()),
             (OnConfirmed::Merged, outcome) => self.data.on_merged(&mut self.cx, outcome.is_ok()),

@@ -60,7 +60,8 @@ impl Core {
         .into_iter()
         .flatten()
         .min();
-        let is_waited_for = self.actions.are_under_way() || self.questions.are_open();
+        let is_waited_for =
+            self.actions.are_under_way() || self.questions.are_open() || self.ownership.is_checking_names();
         let holds_until = match due {
             Some(due) if !is_waited_for => holds_until(self.parts(), due),
             _ => Instant::ZERO,

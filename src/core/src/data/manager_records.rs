@@ -51,6 +51,11 @@ pub(crate) fn token_of(documents: &Documents, roster: &Roster, node: &NodeName, 
     FencingToken::new(last.map_or(roster.version, |last| last.max(roster.version)), term)
 }
 
+/// Returns a token that is above `own` and not below `floor`. A manager that finds it in the record claims the node again.
+pub(crate) fn raised(own: FencingToken, floor: FencingToken) -> FencingToken {
+    FencingToken { term: floor.term.max(own.term.saturating_add(1)), ..floor.max(own) }
+}
+
 /// Drops the puts of manager records that a later claim has overtaken, and those that would clear one. A record outlives
 /// its node, because the next claim must find the highest term.
 pub(crate) fn keep_newest_records(puts: &mut Vec<Put>, stored: impl Fn(&Entity) -> Option<ManagerRecord>) {

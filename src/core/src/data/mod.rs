@@ -194,8 +194,12 @@ impl Data {
         for touched in touched.iter().filter(|touched| touched.is_changed) {
             match &touched.entity {
                 Entity::Node(node) => {
-                    if touched.attribute == PRESENT && self.documents.get(&touched.entity, PRESENT).is_none() {
-                        cx.changed.vacated.insert(node.clone());
+                    if touched.attribute == PRESENT {
+                        if self.documents.get(&touched.entity, PRESENT).is_some() {
+                            cx.changed.has_new_names = true;
+                        } else {
+                            cx.changed.vacated.insert(node.clone());
+                        }
                     }
                     if touched.attribute == ManagerRecord::ATTRIBUTE {
                         cx.changed.records.insert(node.clone());

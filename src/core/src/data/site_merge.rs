@@ -2,7 +2,6 @@
 //!
 //! Anti-entropy merges them like any others. This only counts them for users, and notes the merge in the database.
 
-use collective_api::Wait;
 use collective_db::Put;
 use collective_db::internal_keys::SITE_MERGED_PREFIX;
 use collective_protocols::record::Record;
@@ -11,7 +10,7 @@ use collective_types::time::time_text;
 use crate::context::{Context, Scope};
 use crate::data::Data;
 use crate::data::voter_catch_up::held;
-use crate::data::writes::{NewWrite, OnConfirmed};
+use crate::data::writes::OnConfirmed;
 
 /// For how many leases the collective is awaited before it is asked again.
 const MERGED_WITHIN: u32 = 8;
@@ -49,16 +48,8 @@ impl Data {
         if self.site_merge.before.is_none() || self.site_merge.is_awaited {
             return;
         }
-        let write = NewWrite {
-            batches: Default::default(),
-            read: held(&self.documents),
-            wait: Wait::Majority,
-            scope: Scope::default(),
-            locks: None,
-            until: cx.now.boot + cx.roster.timing.lease() * MERGED_WITHIN,
-            then: OnConfirmed::Merged,
-        };
-        self.site_merge.is_awaited = self.begin_write(cx, write).is_ok();
+        let until = cx.now.boot + cx.roster.timing.lease() * MERGED_WITHIN;
+        self.site_merge.is_awaited = self.await_copies(cx, Scope::default(), until, OnConfirmed::Merged);
     }
 
     /// Handles the end of that wait.

@@ -33,6 +33,7 @@ use collective_types::time::Instant;
 use crate::context::{Context, Scope};
 use crate::data::Data;
 use crate::data::manager_records::{keep_newest_records, record_ahead};
+use crate::data::voter_catch_up::held;
 use crate::event::RequestId;
 use crate::leases::Leases;
 use crate::leases::write_lock::HeldLocks;
@@ -188,6 +189,8 @@ pub(crate) enum OnConfirmed {
     Continue(RequestId),
     /// Start to act for these nodes: the write was their manager record.
     Act(Vec<(NodeName, FencingToken)>),
+    /// Continue the check of the nodes' names (`ownership/name_check.rs`).
+    CheckNames,
     /// Tell of the new states of machines that were written, which wait under this number (`ownership/states.rs`).
     Announce(u64),
     /// Note that the collective has the changes of this member's site (`data/site_merge.rs`).
@@ -253,6 +256,12 @@ impl Data {
     pub(crate) fn write_in_background(&mut self, cx: &mut Context, puts: Vec<Put>) {
         let within = cx.roster.timing.lease();
         drop(self.write(cx, puts, Wait::Majority, within, OnConfirmed::Nothing));
+    }
+
+    /// Performs `then` once the quorums of a scope have all that is stored here. Returns false if the disk is full.
+    pub(crate) fn await_copies(&mut self, cx: &mut Context, scope: Scope, until: Instant, then: OnConfirmed) -> bool {
+        let (batches, read) = (VecDeque::new(), held(&self.documents));
+        self.begin_write(cx, NewWrite { batches, read, wait: Wait::Majority, scope, locks: None, until, then }).is_ok()
     }
 
     /// Begins a write, and performs what follows once as many members hold it as it requires.

@@ -29,7 +29,7 @@ use crate::data::writes::OnConfirmed;
 use crate::election::By;
 use crate::event::Effect;
 use crate::leases::Leases;
-use crate::ownership::{CHUNK_NODES, Ownership, is_overtaken};
+use crate::ownership::{CHUNK_NODES, Ownership};
 use crate::peers::Peers;
 
 /// The maximum number of manager records in one write.
@@ -164,7 +164,7 @@ impl Ownership {
         &mut self,
         cx: &mut Context,
         leases: &mut Leases,
-        data: &Data,
+        data: &mut Data,
     ) -> BTreeMap<NodeName, NodeName> {
         let values = data.documents.values();
         if !values.has_ids() || self.claims.by_node.is_empty() {
@@ -192,9 +192,7 @@ impl Ownership {
         }
         for (id, _, new, token) in moved {
             self.claims.begin(new.clone(), id, ClaimState::Acting { token });
-            if !is_overtaken(data, &new, token) {
-                self.on_acting(cx, leases, &new, token);
-            }
+            self.announce_when_checked(cx, leases, data, &new);
         }
         names
     }
@@ -417,8 +415,8 @@ impl Ownership {
     pub(crate) fn on_recorded(
         &mut self,
         cx: &mut Context,
-        leases: &Leases,
-        data: &Data,
+        leases: &mut Leases,
+        data: &mut Data,
         nodes: &[(NodeName, FencingToken)],
     ) {
         self.services.last_takeover = cx.now.boot;
@@ -426,19 +424,15 @@ impl Ownership {
             if self.claims.get(node) != Some(ClaimState::Recording { term: token.term }) {
                 continue;
             }
-            let token = *token;
             self.returning.on_acting(node);
-            self.claims.insert(node.clone(), ClaimState::Acting { token });
+            self.claims.insert(node.clone(), ClaimState::Acting { token: *token });
             self.review_services(cx, data, node);
-            if is_overtaken(data, node, token) {
-                cx.changed.nodes.insert(node.clone());
-            }
-            self.on_acting(cx, leases, node, token);
+            self.announce_when_checked(cx, leases, data, node);
         }
     }
 
     /// Tells administrators and hooks that this member manages a node.
-    fn on_acting(&mut self, cx: &mut Context, leases: &Leases, node: &NodeName, token: FencingToken) {
+    pub(super) fn announce(&mut self, cx: &mut Context, leases: &Leases, node: &NodeName, token: FencingToken) {
         self.hooks_until = cx.now.boot + HOOKS_WITHIN;
         let about = About {
             values_changed: None,
@@ -471,6 +465,9 @@ impl Ownership {
 
     fn on_ceased(&mut self, cx: &mut Context, node: &NodeName, token: FencingToken) {
         self.services.on_ceased(node);
+        if self.names.forget(node) {
+            return;
+        }
         let (member, token) = (cx.name.clone(), Some(token.to_string()));
         let about = About { member, node: Some(node.clone()), token, ..About::nothing() };
         cx.log(EventKind::ManagerChanged, about, format!("stopped managing {node}"));

@@ -9,6 +9,7 @@ mod claims;
 pub(crate) mod coverage;
 pub(crate) mod failback;
 pub(crate) mod managers;
+mod name_check;
 mod quorum_regained;
 mod service_failover;
 mod services;
@@ -22,7 +23,7 @@ use std::time::Duration;
 use collective_api::Standing;
 use collective_nodes::attributes::Source;
 use collective_types::identity::MemberId;
-use collective_types::manager_record::FencingToken;
+use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::NodeName;
 use collective_types::safeguards::BACK_OFF;
 use collective_types::time::Instant;
@@ -36,6 +37,7 @@ use crate::leases::Leases;
 use crate::ownership::claims::{ClaimState, Claims, claims_at_once};
 use crate::ownership::coverage::{Allowed, Coverage};
 use crate::ownership::failback::FailBacks;
+use crate::ownership::name_check::NameCheck;
 use crate::ownership::quorum_regained::{Due, QuorumRecovery};
 use crate::ownership::services::Services;
 use crate::peers::Peers;
@@ -49,6 +51,7 @@ const BETWEEN_CHUNKS: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Ownership {
     claims: Claims,
+    names: NameCheck,
     dirty: BTreeSet<NodeName>,
     all_dirty: bool,
     /// Nodes whose new records are still to be compared with the last election.
@@ -91,6 +94,7 @@ impl Ownership {
     pub(crate) fn new(rng: ChaCha8Rng) -> Self {
         Self {
             claims: Claims::default(),
+            names: NameCheck::default(),
             dirty: BTreeSet::new(),
             all_dirty: false,
             new_records: BTreeSet::new(),
@@ -152,9 +156,9 @@ impl Ownership {
         matches!(self.claims.get(node), Some(ClaimState::Claiming { .. } | ClaimState::Recording { .. }))
     }
 
-    /// Returns whether a node needs a higher token before anything else begins on it, as after a rename to a used name.
-    pub(crate) fn awaits_token(&self, data: &Data, node: &NodeName) -> bool {
-        self.token(node).is_some_and(|token| is_overtaken(data, node, token))
+    /// Returns whether nothing may begin on a node yet, because its name is being checked or it needs a higher token.
+    pub(crate) fn awaits_token(&self, cx: &Context, data: &Data, node: &NodeName) -> bool {
+        self.names.holds_back(node) || self.token(node).is_some_and(|token| is_overtaken(cx, data, node, token))
     }
 
     pub(crate) fn acting(&self) -> impl Iterator<Item = &NodeName> {
@@ -228,7 +232,7 @@ impl Ownership {
             }
         }
         for node in first_of(&mut self.new_records) {
-            if !self.is_expected(data, &node) {
+            if !self.is_expected(cx, data, &node) {
                 self.dirty.insert(node);
             }
         }
@@ -264,9 +268,9 @@ impl Ownership {
 
     /// Returns whether the record of a node says what the last election did. After a takeover that is so for thousands of
     /// nodes, which need no other election.
-    fn is_expected(&self, data: &Data, node: &NodeName) -> bool {
+    fn is_expected(&self, cx: &Context, data: &Data, node: &NodeName) -> bool {
         let Some(record) = record_of(data.documents.values(), node) else { return false };
-        let is_above = self.token(node).is_some_and(|token| record.token > token);
+        let is_above = self.token(node).is_some_and(|token| overtakes(cx, &record, token));
         // Such a record changes the next election.
         let is_conditional = record.despite.is_some() || record.to.is_some();
         !is_above && !is_conditional && self.fail_backs.expects(node, &record.value)
@@ -298,7 +302,7 @@ impl Ownership {
                 self.claims.begin(node.clone(), id.clone(), ClaimState::Waiting { since, at: since + wait });
             }
             (Some(_), Some(ClaimState::Acting { token }))
-                if !self.busy.contains(node) && is_overtaken(data, node, token) =>
+                if !self.busy.contains(node) && is_overtaken(cx, data, node, token) =>
             {
                 self.claim_above(cx, leases, data, node, token);
             }
@@ -347,10 +351,20 @@ fn first_of(nodes: &mut BTreeSet<NodeName>) -> BTreeSet<NodeName> {
     std::mem::replace(nodes, later.unwrap_or_default())
 }
 
-/// Returns whether the documents record a higher token of a node than that of its present manager.
+/// Returns whether another record has replaced that of this member's claim on a node.
 ///
-/// A member may return with the record of a claim that no majority has heard of. As long as it counts, its voter refuses
-/// the present manager, and members without a vote name the wrong one.
-fn is_overtaken(data: &Data, node: &NodeName, token: FencingToken) -> bool {
-    record_of(data.documents.values(), node).is_some_and(|record| record.token > token)
+/// A member may return with the record of a claim that no majority has heard of, or the node may have been removed and
+/// defined again. As long as that record counts, members without a vote name the wrong manager.
+fn is_overtaken(cx: &Context, data: &Data, node: &NodeName, token: FencingToken) -> bool {
+    record_of(data.documents.values(), node).is_some_and(|record| overtakes(cx, &record, token))
+}
+
+/// Returns whether a record has a higher token than this member's, or the same one and another manager. A name that is
+/// not on the roster may be this member's former one.
+fn overtakes(cx: &Context, record: &ManagerRecord, token: FencingToken) -> bool {
+    let names_other = || match cx.roster.by_name(&record.value) {
+        Some(member) => member.id != cx.me,
+        None => record.value == ManagerRecord::of_nobody(token).value,
+    };
+    record.token > token || (record.token == token && names_other())
 }

@@ -141,6 +141,12 @@ impl Services {
         self.by_node.get(node).is_some_and(|of_node| of_node.is_leaving)
     }
 
+    /// Reports why none of a node's services may run.
+    pub(super) fn refuse_all(&mut self, data: &Data, node: &NodeName, why: &str) {
+        let names = family(data.documents.values(), node, SERVICE).into_keys();
+        self.refused.extend(names.map(|name| (node.clone(), name.to_owned(), why.to_owned())));
+    }
+
     /// Notes that this member does not manage a node any more. [`Effect::Cease`] stops its services.
     pub(super) fn on_ceased(&mut self, node: &NodeName) {
         let Some(OfNode { mut running, .. }) = self.by_node.remove(node) else { return };
@@ -284,7 +290,7 @@ impl Ownership {
         // R5: checked at the moment of the start.
         let until = self.acts_until(cx, leases, node).filter(|until| Self::is_renewed(cx, *until));
         let (Some(until), Some(token)) = (until, self.token(node)) else { return };
-        if of_node.is_leaving || of_node.free_at.max(of_node.uncontested_at) > now {
+        if of_node.is_leaving || self.names.holds_back(node) || of_node.free_at.max(of_node.uncontested_at) > now {
             return;
         }
         for (name, value) in &of_node.wanted {

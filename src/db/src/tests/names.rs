@@ -109,6 +109,32 @@ fn a_late_rename_does_not_take_a_name_that_was_given_since() {
     }
 }
 
+#[test]
+fn nodes_that_had_a_name_unknown_to_its_holder_are_its_rivals() {
+    let before = [definition("n1", "A"), definition("n2", "B")].concat();
+    let (late, taken) = ([put(&node("n1"), NAME, "web")], [put(&node("n2"), NAME, "web")]);
+    let (removed, renamed) = ([delete(&node("web"), PRESENT)], [put(&node("web"), NAME, "db")]);
+    let rivals = |values: &Values| values.rivals(&"web".parse().expect("a name")).into_iter().map(Entity::Node);
+    let cases: [(&[&[Put]], _); 4] = [
+        (&[], None),
+        (&[&taken], Some(node("n1"))),
+        (&[&taken, &removed], Some(node("n2"))),
+        (&[&taken, &renamed], Some(node("n2"))),
+    ];
+    for (later, expected) in cases {
+        // A backup has no IDs.
+        for values in &healed(&before, &late, later)[..3] {
+            assert_eq!(Vec::from_iter(rivals(values)), Vec::from_iter(expected.clone()), "{later:?}");
+        }
+    }
+
+    let mut documents = Documents::new();
+    for (time, puts) in (1..).zip([&before[..], &taken, &renamed, &late]) {
+        write_at(&mut documents, puts, actor(1), time);
+    }
+    assert_eq!(rivals(documents.values()).count(), 0, "the rename knew the former holder");
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
 

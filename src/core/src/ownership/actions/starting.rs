@@ -118,7 +118,7 @@ impl Actions {
             let until = until.filter(|until| cx.removed.is_none() && ASK_EACH_TIME.requires(*until > cx.now.boot));
             let is_early = parts.ownership.is_about_to_act(&node)
                 || parts.ownership.is_leaving(&node)
-                || parts.ownership.awaits_token(parts.data, &node);
+                || parts.ownership.awaits_token(cx, parts.data, &node);
             let is_permitted = match &batch.permission {
                 Permission::Unneeded => true,
                 Permission::Asked(_) => false,

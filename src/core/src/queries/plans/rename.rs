@@ -6,10 +6,10 @@ use collective_nodes::attributes::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, Owner, Problem, Source, group_exists, list_text, listed,
 };
 use collective_nodes::{noderange, schema};
-use collective_types::manager_record::{FencingToken, ManagerRecord};
+use collective_types::manager_record::ManagerRecord;
 use collective_types::name::{GroupName, NodeName};
 
-use crate::data::manager_records::put_record;
+use crate::data::manager_records::{put_record, raised};
 use crate::queries::lookups::owners;
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
@@ -35,10 +35,7 @@ impl Planner {
         puts.extend(self.mark_as_gone(node));
         if let Some(floor) = self.token_floor(&new, &stored.id(&old)) {
             let record = self.record(&old).unwrap_or_else(|| ManagerRecord::of_nobody(floor));
-            // The manager finds a record above its own token, and claims the node again.
-            let token =
-                FencingToken { term: floor.term.max(record.token.term.saturating_add(1)), ..floor.max(record.token) };
-            puts.push(put_record(&old, &ManagerRecord { token, ..record }));
+            puts.push(put_record(&old, &ManagerRecord { token: raised(record.token, floor), ..record }));
         }
         plan.notes.extend(notes_on_noderanges(stored, node.as_str(), to.as_str()));
         // Users who change only the letter case of a name know both names.
