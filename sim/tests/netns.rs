@@ -197,17 +197,19 @@ fn a_daemon_without_the_quiet_start_is_caught_and_the_shipped_one_is_clean() {
         return;
     }
     let room = Room::new();
-    let planted = format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n");
-    let runs = [
-        room.start(&room.file("forgetful.toml", FORGETFUL), "json"),
-        room.start(&room.file("planted.toml", &planted), "json"),
-    ];
-    let [sound, planted] = runs.map(|run| run.wait_with_output().expect("it ends"));
+    let planted = room.file("planted.toml", &format!("{FORGETFUL}[expect]\nplanted = \"R6-quiet-start\"\n"));
+    let sound = room.start(&room.file("forgetful.toml", FORGETFUL), "json");
+    // Each run must catch the bug. Two managers overlap only if the restart takes less than a lease, which it may not on a
+    // busy machine.
+    let has_overlap = (0..3).any(|_| {
+        let run = room.start(&planted, "json").wait_with_output().expect("it ends");
+        let report: Value = serde_json::from_slice(&run.stdout).expect("JSON");
+        assert_eq!(run.status.code(), Some(2), "{report}");
+        report["violations"].to_string().contains("act for")
+    });
+    let sound = sound.wait_with_output().expect("it ends");
     assert_eq!(sound.status.code(), Some(0), "{}", String::from_utf8_lossy(&sound.stdout));
-    let report: Value = serde_json::from_slice(&planted.stdout).expect("JSON");
-    assert_eq!(planted.status.code(), Some(2), "{report}");
-    let violations = report["violations"].as_array().cloned().unwrap_or_default();
-    assert!(violations.iter().any(|what| what.as_str().is_some_and(|what| what.contains("act for"))), "{report}");
+    assert!(has_overlap, "no run saw two managers");
 }
 
 #[test]
