@@ -88,3 +88,21 @@ fn a_site_owns_a_name_that_a_rename_had_given_before_it_was_added() {
         site.ok(&["node", "rename", name, next]);
     }
 }
+
+#[test]
+fn no_node_is_renamed_if_one_would_cross_the_boundary_of_a_site() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "a[1-2],b[1-2]"]);
+    site.ok(&["site", "add", "north", "--members", "mgt1", "--nodes", "a[1-9],b9"]);
+    for (nodes, to, way) in
+        [("a[1-2]", "a{n1+8}", "a10 would move it out of"), ("b[1-2]", "b{n1+7}", "b9 would move it into")]
+    {
+        let refused = site.run(&["node", "rename", nodes, to, "--yes"]);
+        assert!(refused.code == 65 && refused.stderr.contains(&format!("{way} site north")), "{refused:?}");
+    }
+    assert_eq!(
+        site.ok(&["range", "expand", "everything"]).split_whitespace().collect::<Vec<_>>(),
+        ["a1", "a2", "b1", "b2"]
+    );
+    site.ok(&["node", "rename", "a[1-2]", "a{n1+7}", "--yes"]);
+}

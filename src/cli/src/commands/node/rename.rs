@@ -7,8 +7,9 @@ use clap::Args;
 use collective_api::{Attributes, ErrorCode, Request, Target, call};
 use collective_nodes::attributes::EVERYTHING;
 use collective_nodes::expression::Expression;
+use collective_nodes::noderange;
 use collective_types::count::count;
-use collective_types::name::{AttributeName, GroupName, NodeName};
+use collective_types::name::{AttributeName, GroupName, NodeName, SiteName};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
@@ -90,6 +91,7 @@ fn new_names(
     let request = call::ListNodes { nodes: None, stale: false };
     let existing = cx.call(request, ANSWER_TIMEOUT)?;
     let mut taken: BTreeSet<NodeName> = existing.nodes.into_iter().collect();
+    let sites = site_of_each_name(cx);
     let mut renamed = Vec::new();
     for node in &nodes {
         let refused = |code, problem: String| {
@@ -106,9 +108,24 @@ fn new_names(
         if !taken.insert(name.clone()) {
             return Err(refused(ErrorCode::Exists, format!("the new name {name} is already in use")));
         }
+        let (from, to) = (sites.get(node.as_str()), sites.get(name.as_str()));
+        if let Some(site) = from.or(to).filter(|_| from != to) {
+            let way = if from.is_some() { "out of" } else { "into" };
+            return Err(refused(ErrorCode::BadData, format!("the new name {name} would move it {way} site {site}")));
+        }
         renamed.push((node.clone(), name));
     }
     Ok(renamed)
+}
+
+/// Returns the site of each node name that has one.
+fn site_of_each_name(cx: &mut Context<'_, '_>) -> BTreeMap<String, SiteName> {
+    let mut sites = BTreeMap::new();
+    for site in cx.call_optional(call::Status, ANSWER_TIMEOUT).into_iter().flat_map(|status| status.sites) {
+        let names = noderange::parse(&site.nodes).ok().and_then(|nodes| noderange::expand_names(&nodes).ok());
+        sites.extend(names.into_iter().flatten().map(|name| (name, site.name.clone())));
+    }
+    sites
 }
 
 /// Prints which attributes still refer to nodes by their old names, each with the command that corrects it.

@@ -131,9 +131,12 @@ impl Run {
             let answer: Result<Response, Refusal> = answer.await;
             let refusal = match answer {
                 Ok(Response::Ran(ran)) => return ran.results,
-                Ok(Response::Error(Refused { error })) => error,
+                // Further lines point into the noderange of this part, which the user did not write.
+                Ok(Response::Error(Refused { error })) => {
+                    Refusal { message: error.message.lines().next().unwrap_or_default().to_owned(), ..error }
+                }
                 Ok(_) => Refusal::new(ErrorCode::Internal, "unexpected response from the daemon", ""),
-                Err(refusal) => refusal,
+                Err(refusal) => Refusal { message: format!("not started: {}", refusal.message), ..refusal },
             };
             nodes.into_iter().map(|node| ActionResult::not_run(node.clone(), None, refusal.clone())).collect()
         };
