@@ -109,6 +109,8 @@ fn an_action_is_stopped_when_whoever_asked_is_interrupted() {
     assert!(said.contains("cancelling `hang` on the nodes' managers"), "{said}");
     let process = format!("/proc/{}", process().unwrap_or_default().trim());
     wait_until("the action is gone", PATIENCE, || !Path::new(&process).exists());
+    let recorded = "unknown: the action was cancelled because the client disconnected";
+    wait_until("its outcome is unknown", PATIENCE, || sites[0].ok(&["log", "-v", "n1"]).contains(recorded));
 }
 
 #[test]

@@ -57,6 +57,9 @@ pub enum AuditRecord {
         /// Why it failed, in one line.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         error: Option<String>,
+        /// Whether it was killed after it had started, so that its effect is unknown.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        unknown: bool,
     },
     /// Written down by a member that begins or ceases to manage a node, on that member alone.
     Manager {
@@ -244,6 +247,9 @@ pub struct LoggedEnd {
     /// Why it failed, in one line.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
+    /// Whether it was killed after it had started, so that its effect is unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unknown: bool,
 }
 
 /// Joins the lines that members have kept. Most lines are there several times, one from each member.
@@ -269,18 +275,22 @@ fn entries(lines: impl IntoIterator<Item = AuditRecord>) -> Vec<LogEntry> {
                     }
                 }
             }
-            AuditRecord::Ended { id, at_ms, node, status, error } => {
-                ended.insert((id, node), (at_ms, status, error));
+            AuditRecord::Ended { id, at_ms, node, status, error, unknown } => {
+                // The copy of a member that runs release 0.4 lacks `unknown`.
+                if unknown || !ended.contains_key(&(id.clone(), node.clone())) {
+                    ended.insert((id, node), (at_ms, status, error, unknown));
+                }
             }
             _ => {}
         }
     }
     let mut entries = Vec::with_capacity(begun.len());
     for ((at_ms, id, node), mut entry) in begun {
-        entry.end = ended.remove(&(id, node)).map(|(ended_ms, status, error)| LoggedEnd {
+        entry.end = ended.remove(&(id, node)).map(|(ended_ms, status, error, unknown)| LoggedEnd {
             after_ms: ended_ms.saturating_sub(at_ms),
             status,
             error,
+            unknown,
         });
         entries.push(entry);
     }
@@ -373,6 +383,7 @@ mod tests {
             node: node("n1"),
             status: Some(1),
             error: Some("no answer".to_owned()),
+            unknown: false,
         };
         let lines = [begun("b", 9_000), begun("a", 1_000), ended.clone(), begun("a", 1_000), ended.clone()];
         let all = entries(lines.clone());

@@ -483,7 +483,7 @@ pub(super) fn judge(outcome: &Outcome, member: &MemberName, cause: Cause) -> (Op
                 Cause::Unwanted => "the action was cancelled because the client disconnected".to_owned(),
                 Cause::Moved => format!("the action was cancelled because {member} no longer manages the node"),
             };
-            why(ErrorCode::Failure, cause)
+            why(ErrorCode::Indeterminate, cause)
         }
         (None, Status::Exited(_)) => None,
         (None, other) => why(ErrorCode::Failure, other.to_string()),
@@ -536,7 +536,8 @@ mod tests {
             (Cause::Unwanted, "the action was cancelled because the client disconnected"),
             (Cause::Moved, "the action was cancelled because mgt2 no longer manages the node"),
         ] {
-            assert_eq!(judge(&outcome, &member(), cause).1.expect("it did not end by itself").message, message);
+            let refusal = judge(&outcome, &member(), cause).1.expect("it did not end by itself");
+            assert_eq!((refusal.exit, &*refusal.message), (109, message));
         }
     }
 }

@@ -236,7 +236,7 @@ impl<'a> AuditSearch<'a> {
 /// Returns what a line about one node has in common with those that say the same of others; none for a failure.
 fn likeness(line: &AuditRecord) -> Option<(u64, [&str; 3])> {
     match line {
-        AuditRecord::Ended { id, status: Some(0), .. } => Some((0, [id, "", ""])),
+        AuditRecord::Ended { id, status: Some(0), unknown: false, .. } => Some((0, [id, "", ""])),
         AuditRecord::Manager { at_ms, manager, token, .. } => {
             Some((at_ms / 1_000, [manager.as_str(), token.as_deref().unwrap_or_default(), ""]))
         }

@@ -517,7 +517,7 @@ fn words(line: &str) -> (&str, &str) {
     line.split_once('\t').unwrap_or((line, ""))
 }
 
-/// Ends this process when it is interrupted or its terminal is closed, and prints what follows: the daemon stops the
+/// Ends this process when it is interrupted or its terminal is closed, and prints what follows: the daemon cancels the
 /// action as soon as the connection is closed.
 fn exit_on_signal(cx: &Context<'_, '_>, action: String) {
     let log = cx.hint("to see what was done: collective log --since 1h");
@@ -525,6 +525,7 @@ fn exit_on_signal(cx: &Context<'_, '_>, action: String) {
         if let Some(signal) = interrupted() {
             // `eprint!` would panic if the terminal is closed.
             let word = format!("\ncollective: interrupted; cancelling `{action}` on the nodes' managers\n");
+            let word = format!("{word}BMC operations that have begun, such as a power cycle, run to their end\n");
             let word = format!("{word}{log}\n");
             let _ = io::stderr().write_all(word.as_bytes());
             std::process::exit(SIGNALED + signal.as_raw_value());

@@ -48,6 +48,10 @@ struct Lone {
     jobs: Vec<JobId>,
     /// Jobs that were ended before their time.
     ended: Vec<JobId>,
+    /// Jobs that must not start any more.
+    withdrawn: Vec<JobId>,
+    /// What the daemon says about its actions besides, such as [`Work::LIGHT`].
+    class: Vec<String>,
     /// What it did for itself.
     duties: Vec<Work>,
     /// Whether its actions change machines.
@@ -121,6 +125,8 @@ impl Lone {
             ran: Vec::new(),
             jobs: Vec::new(),
             ended: Vec::new(),
+            withdrawn: Vec::new(),
+            class: Vec::new(),
             duties: Vec::new(),
             needs_audit_records: false,
             switched_to: Vec::new(),
@@ -144,7 +150,7 @@ impl Lone {
                 Effect::Run { id, job, .. } if !job.work.is_for_node() => {
                     let status = Some(i32::from(self.needs_audit_records && matches!(job.work, Work::Classify { .. })));
                     self.duties.push(job.work);
-                    let (output, stderr) = (Vec::new(), Vec::new());
+                    let (output, stderr) = (self.class.clone(), Vec::new());
                     let result = ActionResult {
                         node: job.node,
                         manager: None,
@@ -161,6 +167,7 @@ impl Lone {
                     self.jobs.push(id);
                 }
                 Effect::Extend { id, until } if until <= self.now => self.ended.push(id),
+                Effect::Withdraw { id } => self.withdrawn.push(id),
                 Effect::Plan { id, job } => done.extend(job.run().map(|plan| Event::Planned { id, plan })),
                 Effect::EncodeSnapshot(draft) => done.push(Event::SnapshotEncoded(Box::new(draft.encode()))),
                 Effect::SwitchIdentity { fingerprint } => self.switched_to.push(fingerprint),

@@ -167,27 +167,33 @@ impl Actions {
         }
     }
 
-    /// Ends the actions of an administrator who no longer waits for them.
+    /// Abandons the actions of an administrator who no longer waits for them.
     pub(crate) fn stop_request(&mut self, cx: &mut Context, request: RequestId) {
         if self.stop_batch(cx, &Asker::Request(request)) {
             cx.reply(request, Response::Ran(Ran::default()));
         }
     }
 
-    /// Ends the actions of another member's request, whose requester no longer waits for them.
+    /// Abandons the actions of another member's request, whose requester no longer waits for them.
     pub(crate) fn stop_call(&mut self, cx: &mut Context, from: MemberId, id: u64) {
         self.stop_batch(cx, &Asker::Call(from, id));
         self.unsent.forget(from, Some(id));
     }
 
-    /// Ends a batch, and returns whether there was one.
+    /// Ends a batch, and returns whether there was one. No further node begins, and running actions are killed unless they
+    /// must finish.
     fn stop_batch(&mut self, cx: &mut Context, asker: &Asker) -> bool {
         let found = self.batches.iter().find(|(_, batch)| batch.asker == *asker).map(|(key, _)| *key);
         if let Some(key) = found {
             self.begin_no_more(cx, key, &Self::nobody_waits());
             self.batches.remove(&key);
             self.permissions.give_up(|call| call.purpose == key);
-            self.end_actions(cx, key);
+            for id in self.jobs_of(key) {
+                if !self.must_finish(id) {
+                    self.kill(cx, id);
+                }
+            }
+            self.stop_calls(cx, key);
         }
         found.is_some()
     }
@@ -203,12 +209,27 @@ impl Actions {
         }
     }
 
-    /// Ends the actions of a batch, here and on other members. Their results no longer matter.
+    /// Returns whether a job is a BMC operation that changes its node. These are short, and half a power cycle would leave the
+    /// node off.
+    fn must_finish(&self, id: JobId) -> bool {
+        self.begun.contains_key(&id) && self.jobs.get(&id).is_some_and(|job| job.weight == Weight::Light)
+    }
+
+    fn kill(&mut self, cx: &mut Context, id: JobId) {
+        self.jobs.remove(&id);
+        cx.out.push(Effect::Extend { id, until: cx.now.boot });
+    }
+
+    /// Kills the actions of a batch here, and abandons those on other members. Their results no longer matter.
     fn end_actions(&mut self, cx: &mut Context, key: u64) {
         for id in self.jobs_of(key) {
-            self.jobs.remove(&id);
-            cx.out.push(Effect::Extend { id, until: cx.now.boot });
+            self.kill(cx, id);
         }
+        self.stop_calls(cx, key);
+    }
+
+    /// Tells the other managers of a batch that nobody waits for it any more.
+    fn stop_calls(&mut self, cx: &mut Context, key: u64) {
         for Call { number, member, purpose, .. } in self.elsewhere.give_up(|call| call.purpose.batch == key) {
             calls::tell(cx, member, encoding::stop(number, purpose.nodes.first().cloned()));
         }
@@ -300,7 +321,7 @@ impl Actions {
             for (node, manager) in ended {
                 let refusal = Refusal::new(
                     ErrorCode::Indeterminate,
-                    format!("{me} was stopped while the action ran, which cancelled the action"),
+                    format!("{me} was stopped while the action ran"),
                     SEE_HOW_FAR,
                 );
                 self.close(key, ActionResult::not_run(node, Some(manager), refusal));

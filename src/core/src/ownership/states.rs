@@ -52,7 +52,9 @@ impl Found {
         };
         let (printed, status) = (said(false), result.status.and_then(|status| usize::try_from(status).ok()));
         if let Some(error) = &result.error {
-            let is_about_member = [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Failure].contains(&error.code);
+            let is_about_member =
+                [ErrorCode::TryAgain, ErrorCode::NoQuorum, ErrorCode::Indeterminate, ErrorCode::Failure]
+                    .contains(&error.code);
             return (!is_about_member).then(|| Self::new(STATE_UNKNOWN, &error.message));
         }
         let verdict = if monitor == HEALTH { status.and_then(|status| VERDICTS.get(status)) } else { None };

@@ -14,6 +14,8 @@ const LATE_MS: u64 = 2_000;
 enum End<'a> {
     Done,
     Failed(Option<i32>, Option<&'a str>),
+    /// It was killed for this reason, so its effect is unknown.
+    Killed(&'a str),
     /// Its manager will not tell any more.
     Lost,
     Open,
@@ -39,9 +41,13 @@ pub(super) fn lines(receipts: &[AuditRecord], silent: &[MemberName], details: bo
     let mut begun = Vec::new();
     for line in receipts {
         match line {
-            AuditRecord::Ended { id, at_ms, node, status, error } => {
+            AuditRecord::Ended { id, at_ms, node, error, unknown: true, .. } => {
+                ends.insert((node.as_str(), id.as_str()), (*at_ms, End::Killed(error.as_deref().unwrap_or_default())));
+            }
+            AuditRecord::Ended { id, at_ms, node, status, error, unknown: false } => {
                 let end = if *status == Some(0) { End::Done } else { End::Failed(*status, error.as_deref()) };
-                ends.insert((node.as_str(), id.as_str()), (*at_ms, end));
+                // The copy of a member that runs release 0.4 lacks `unknown`, so it replaces no other.
+                ends.entry((node.as_str(), id.as_str())).or_insert((*at_ms, end));
             }
             AuditRecord::Manager { at_ms, node, token, .. } => {
                 managers.entry(node.as_str()).or_default().push((*at_ms, token.as_deref()));
@@ -99,7 +105,7 @@ impl Command<'_> {
         let outcome = |(_, one): (_, &OnNode<'_>)| match one.end {
             End::Done => Outcome::Done,
             End::Failed(..) => Outcome::Failed,
-            End::Lost | End::Open => Outcome::Unknown,
+            End::Killed(_) | End::Lost | End::Open => Outcome::Unknown,
         };
         let line = LogLine {
             after_ms: self.until_ms - self.line.at_ms,
@@ -117,10 +123,12 @@ impl Command<'_> {
         let (mut done, mut open, mut lost) = (0, 0, Vec::new());
         let mut reasons: BTreeMap<String, Vec<&str>> = BTreeMap::new();
         let mut statuses = BTreeSet::new();
+        let mut killed: BTreeMap<&str, usize> = BTreeMap::new();
         for (node, one) in &self.nodes {
             match one.end {
                 End::Done => done += 1,
                 End::Open => open += 1,
+                End::Killed(reason) => *killed.entry(reason).or_default() += 1,
                 End::Lost => lost.push(one.manager),
                 End::Failed(status, error) => {
                     let error = error.unwrap_or_default();
@@ -140,7 +148,8 @@ impl Command<'_> {
         };
         let names = fold_members(lost.iter().copied());
         let parts = [(done, words(End::Done, "")), (open, words(End::Open, ""))];
-        let parts = parts.into_iter().chain([(lost.len(), words(End::Lost, &names)), (failed, failure)]);
+        let killed = killed.into_iter().map(|(reason, nodes)| (nodes, words(End::Killed(reason), "")));
+        let parts = parts.into_iter().chain(killed).chain([(lost.len(), words(End::Lost, &names)), (failed, failure)]);
         let counted = |(nodes, words): (usize, String)| {
             if nodes == self.nodes.len() { words } else { format!("{nodes} {words}") }
         };
@@ -164,6 +173,7 @@ fn words(end: End<'_>, manager: &str) -> String {
     match end {
         End::Done => "done".to_owned(),
         End::Failed(status, error) => failure(status, error.unwrap_or_default()),
+        End::Killed(reason) => format!("unknown: {reason}"),
         End::Lost => format!("unknown: {manager} became unreachable or was stopped"),
         End::Open => "running or unknown".to_owned(),
     }

@@ -65,7 +65,7 @@ fn who_asked_for_an_action_is_told_that_its_member_was_stopped() {
     let mut lone = Lone::start();
     lone.run_on_its_node(60_000);
     lone.handle(Event::Stop);
-    let message = "mgt1 was stopped while the action ran, which cancelled the action".to_owned();
+    let message = "mgt1 was stopped while the action ran".to_owned();
     assert_eq!(lone.failure(), (ErrorCode::Indeterminate, message));
 }
 

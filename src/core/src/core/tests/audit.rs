@@ -1,6 +1,6 @@
 //! Tests that an action which changes a node gets an audit record before it starts and after it ends.
 
-use collective_api::{AuditQuery, AuditRecord};
+use collective_api::{AuditQuery, AuditRecord, Refusal};
 
 use super::*;
 
@@ -29,6 +29,36 @@ fn an_action_that_changes_machines_has_a_receipt_before_it_begins() {
     let ended = lone.receipts();
     let [_, AuditRecord::Ended { id: of, status, .. }] = &ended[..] else { panic!("{ended:?}") };
     assert_eq!((of, *status), (id, Some(0)));
+}
+
+#[test]
+fn a_lost_client_kills_every_action_but_a_change_through_the_bmc() {
+    for (is_bmc, changes, is_killed) in [(true, true, false), (true, false, true), (false, true, true)] {
+        let mut lone = Lone::start();
+        lone.needs_audit_records = changes;
+        lone.class.extend(is_bmc.then(|| Work::LIGHT.to_owned()));
+        lone.run_on_its_node(60_000);
+        lone.handle(Event::Abandoned { id: RequestId(7) });
+        assert_eq!(lone.withdrawn, lone.jobs, "if it still waits for its BMC, it must not start");
+        assert_eq!(lone.ended == lone.jobs, is_killed, "BMC: {is_bmc}, changes: {changes}");
+    }
+}
+
+#[test]
+fn a_killed_action_is_recorded_as_unknown_and_one_that_never_started_is_not() {
+    for (code, is_unknown) in
+        [(ErrorCode::Indeterminate, true), (ErrorCode::TimedOut, true), (ErrorCode::TryAgain, false)]
+    {
+        let mut lone = Lone::start();
+        lone.needs_audit_records = true;
+        lone.run_on_its_node(60_000);
+        lone.handle(Event::Abandoned { id: RequestId(7) });
+        let result = ActionResult::not_run(lone.ran[0].clone(), None, Refusal::new(code, "why", ""));
+        lone.handle(Event::JobDone { id: lone.jobs[0], result });
+        let records = lone.receipts();
+        let [_, AuditRecord::Ended { unknown, .. }] = &records[..] else { panic!("{records:?}") };
+        assert_eq!(*unknown, is_unknown, "{code:?}");
+    }
 }
 
 #[test]

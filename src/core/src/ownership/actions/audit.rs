@@ -276,15 +276,15 @@ impl Actions {
     pub(super) fn note_not_begun(&mut self, cx: &Context, key: u64, node: &NodeName, why: &Refusal) {
         if let Some(Batch { receipt: Receipt::Kept(id) | Receipt::Writing { id, .. }, .. }) = self.batches.get(&key) {
             let error = Some(why.message.chars().take(ERROR_CHARS_MAX).collect());
-            let line =
-                AuditRecord::Ended { id: id.clone(), at_ms: cx.now.wall.0, node: node.clone(), status: None, error };
+            let (id, node) = (id.clone(), node.clone());
+            let line = AuditRecord::Ended { id, at_ms: cx.now.wall.0, node, status: None, error, unknown: false };
             self.ends.extend(serde_json::to_string(&line).ok());
         }
     }
 
     /// Notes how an action ended.
     pub(super) fn note_end(&mut self, cx: &Context, id: JobId, result: &ActionResult) {
-        let Some(Begun { id, node, .. }) = self.begun.remove(&id) else { return };
+        let Some(Begun { id, node, reservation, .. }) = self.begun.remove(&id) else { return };
         let said = || result.lines(true).filter(|line| !line.trim().is_empty()).last().map(str::to_owned);
         let error = match &result.error {
             Some(error) => Some(error.message.clone()),
@@ -292,7 +292,9 @@ impl Actions {
             None => said(),
         };
         let error = error.map(|error| error.chars().take(ERROR_CHARS_MAX).collect());
-        let line = AuditRecord::Ended { id, at_ms: cx.now.wall.0, node, status: result.status, error };
+        // Only consoles have no reservation. They change nothing, however they end.
+        let unknown = reservation.is_some() && was_killed(result);
+        let line = AuditRecord::Ended { id, at_ms: cx.now.wall.0, node, status: result.status, error, unknown };
         self.ends.extend(serde_json::to_string(&line).ok());
     }
 
@@ -316,4 +318,10 @@ impl Actions {
         }
         self.begin_duty(cx, InternalJob::KeepEnds, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
     }
+}
+
+/// Returns whether the daemon ended a job that had started, so that it may have done all of its work or none.
+fn was_killed(result: &ActionResult) -> bool {
+    let codes = [ErrorCode::Indeterminate, ErrorCode::TimedOut, ErrorCode::NoQuorum];
+    result.error.as_ref().is_some_and(|error| codes.contains(&error.code))
 }

@@ -60,7 +60,7 @@ pub(super) struct Running {
     pub(super) node: NodeName,
     pub(super) name: NodeName,
     pub(super) lane: Lane,
-    weight: Weight,
+    pub(super) weight: Weight,
     until: Instant,
 }
 
