@@ -8,7 +8,7 @@
 
 #![deny(clippy::disallowed_methods, clippy::disallowed_types)]
 
-pub use collective_inventory::{Import, ImportFormat};
+pub use collective_import::{Import, ImportFormat};
 pub use collective_nodes::secrets::TokenText;
 
 mod attributes;

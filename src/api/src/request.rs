@@ -472,7 +472,7 @@ pub enum Request {
     #[serde(skip)]
     ImportParsed {
         /// The parsed inventory.
-        inventory: Box<collective_inventory::Inventory>,
+        inventory: Box<collective_import::Inventory>,
         /// Whether to only report what would change.
         dry_run: bool,
     },

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use collective_inventory::Replace;
+use collective_import::Replace;
 
 use super::*;
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::rc::Rc;
 
+use collective_import::kept_as;
 use collective_nodes::addresses::BMC_SYSTEM;
 use collective_nodes::attributes::plan::{TEXT_BYTES_MAX, VALUES_MAX};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner};
@@ -16,9 +17,7 @@ use collective_nodes::expression::Expression;
 use collective_nodes::schema::{self, CONTROLLER, Values};
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
-pub use self::column_report::ColumnReading;
 use self::column_report::Name;
-use super::compare::kept_as;
 use super::diagnostics::Findings;
 pub(super) use super::diagnostics::Severity;
 use super::fields::{self, METHOD, NODE};

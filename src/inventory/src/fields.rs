@@ -7,8 +7,7 @@ use deunicode::deunicode;
 use super::secrets::words;
 use super::values;
 
-/// Where the column goes that names the nodes. Others go to an attribute, or nowhere.
-pub const NODE: &str = "node";
+pub(super) use collective_import::NODE;
 /// Where addresses go. Those of the other family go to its attribute.
 pub(super) const ADDRESS: &str = "net.ipv4_address";
 pub(super) const HWADDR: &str = "net.hwaddr";
@@ -284,6 +283,24 @@ pub(super) fn custom(name: &str) -> Option<String> {
     }
     let custom = custom.trim_end_matches(['_', '.']).to_owned();
     schema::is_known(&custom).then_some(custom)
+}
+
+/// Returns in full where a column goes, given the user's word for it: `rack` is `location.rack`.
+///
+/// # Errors
+/// Why no column can go there.
+pub fn destination(word: &str) -> Result<String, String> {
+    let word = word.trim();
+    if word.is_empty() || word.eq_ignore_ascii_case(NODE) {
+        return Ok(word.to_ascii_lowercase());
+    }
+    let usual = || column(word).filter(|to| *to != NODE).or_else(|| schema::by_last_word(word));
+    own(word).filter(|own| schema::is_known(own)).or_else(|| usual().map(str::to_owned)).ok_or_else(|| {
+        let is_naming = rank(word.trim_end_matches('s')).is_some() || schema::nearest(word, [NODE]).is_some();
+        let meant = if !is_naming { schema::nearest_attribute(word).or_else(|| custom(word)) } else { None };
+        let meant = meant.as_deref().unwrap_or(NODE);
+        format!("{word:?} is neither \"node\" nor an attribute; did you mean {meant}?")
+    })
 }
 
 #[cfg(test)]

@@ -24,26 +24,19 @@ mod ansible_reimport;
 mod builder;
 mod clustershell;
 mod columns;
-mod compare;
 mod confluent;
 mod csv;
 mod diagnostics;
-mod dump_key;
 mod fields;
 mod format;
 mod grid;
 mod hierarchy;
-mod import;
 mod ini;
 mod kubernetes;
 mod lists;
-mod managers;
-mod options;
-mod prune;
 mod ranges;
 mod record_search;
 mod records;
-mod renames;
 mod secrets;
 mod slurm;
 mod table;
@@ -55,139 +48,29 @@ mod workbook;
 mod xcat;
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+pub use collective_import::{
+    ColumnReading, DumpKey, DumpKeyError, FileFormat, Import, ImportFormat, Inventory, InventoryError,
+    InventoryProblem, NODE, Reading, Rename, Replace, SKIPPED_PREFIX, Scope, UserRole,
+};
 use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{
-    Assignment, AttributeError, Change, EVERYTHING, GROUPS, NODERANGE, Owner, Source, leave_repeated,
+    Assignment, AttributeError, Change, EVERYTHING, GROUPS, Owner, Source, leave_repeated,
 };
-use collective_types::name::{AttributeName, GroupName, NodeName};
+use collective_types::name::{AttributeName, GroupName};
 
 pub use self::ansible_reimport::ansible_host;
-pub use self::builder::ColumnReading;
 use self::builder::{InventoryBuilder, Severity};
-pub use self::dump_key::{DumpKey, DumpKeyError};
-pub use self::fields::NODE;
-pub use self::import::{Import, ImportFormat};
-pub use self::options::{FileFormat, Reading, Replace, destination};
-pub use self::prune::Scope;
-pub use self::renames::Rename;
+pub use self::fields::destination;
 pub use self::slurm::with_includes;
 pub use self::values::{hardware_address, is_date, is_no_value, is_rounded, is_unusable};
 
 /// Maximum number of nodes in an inventory.
 pub const NODES_MAX: usize = 100_000;
-/// The beginning of [`Inventory::skipped_note`].
-pub const SKIPPED_PREFIX: &str = "skipped columns and keys: ";
-/// The size of values from which a part of an inventory gets no further nodes.
-const PART_BYTES: usize = 512 << 10;
 
 /// The name of the section for Collective in exports for Ansible and Confluent, which ignore it.
 pub const OUR_SECTION: &str = "collective";
-
-/// The contents of an inventory.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Inventory {
-    /// The groups.
-    pub groups: BTreeSet<GroupName>,
-    /// The nodes, each with its groups in order of precedence.
-    pub nodes: BTreeMap<NodeName, Vec<GroupName>>,
-    /// Values of attributes.
-    pub assignments: BTreeMap<Owner, Vec<(AttributeName, String)>>,
-    /// What the document was taken for, such as "an Ansible inventory".
-    pub read_as: &'static str,
-    /// Where in the document its records are, unless they are all of it.
-    pub part: String,
-    /// How its columns, keys or variables were read.
-    pub columns: Vec<ColumnReading>,
-    /// What was guessed, apart from columns.
-    pub guesses: Vec<String>,
-    /// The columns that the user named and the file lacks, each with a message that says so.
-    pub absent: BTreeMap<String, String>,
-    /// Whether something that the user said about columns had no effect.
-    pub is_misnamed: bool,
-    /// Whether the file has rows that name no node, or is one of several pages.
-    pub is_partial: bool,
-    /// Whether nodes and groups that exist are left as they are.
-    pub new_only: bool,
-    /// Whether nodes lose the groups and values within the scope that it does not give them.
-    pub regroup: bool,
-    /// The groups and attributes that it describes.
-    pub scope: Scope,
-    /// The attributes of which a value was skipped, so that their absence means nothing.
-    pub unreliable: BTreeSet<String>,
-    /// The name of its file, under which the scope is remembered.
-    pub file: Option<String>,
-    /// Notes for the user, such as what was left out and why.
-    pub warnings: Vec<String>,
-    /// Whether the format has no attributes of groups, as in a table. Then a value that a node already has, from its
-    /// groups or an expression, is not written.
-    pub is_flat: bool,
-    /// Secrets whose names or values only look like it, each with the attribute that they would be otherwise.
-    pub supposed: BTreeMap<AttributeName, AttributeName>,
-    /// Nodes that may be groups: in most tables of xCAT, rows about both look the same.
-    pub doubtful: BTreeSet<NodeName>,
-    /// The users of the other tool.
-    pub roles: Vec<UserRole>,
-    /// Attributes to clear.
-    pub cleared: BTreeMap<Owner, Vec<AttributeName>>,
-    /// The groups that nodes leave.
-    pub left_groups: BTreeMap<NodeName, Vec<String>>,
-    /// What was done once it is written, if that is no import.
-    pub message: Option<String>,
-    /// Whether the inventory is refused unless all of it is valid.
-    pub strict: bool,
-    /// What it replaces in the store.
-    pub replace: Replace,
-}
-
-/// A user of Confluent, or a group of users, with their role.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UserRole {
-    /// The name.
-    pub name: String,
-    /// Whether it is that of a group.
-    pub is_group: bool,
-    /// The role, in Confluent's word.
-    pub role: String,
-}
-
-/// An inventory that cannot be imported. Nothing was changed.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{place}{}{problem}", match problem { _ if place.is_empty() => "", InventoryProblem::Misfits(_) => ":\n  ", _ => ": " })]
-pub struct InventoryError {
-    /// The place of the problem: a JSON path such as `$.web.hosts[3]`, or a line.
-    pub place: String,
-    /// The problem.
-    pub problem: InventoryProblem,
-}
-
-/// What is wrong with an inventory.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum InventoryProblem {
-    /// The text is not in the format.
-    #[error("{0}")]
-    Format(String),
-    /// A value has another form than the format requires.
-    #[error("expected {0}")]
-    Expected(&'static str),
-    /// Parts that are not valid, each with its place and cause.
-    #[error("{}", .0.join("\n  "))]
-    Misfits(Vec<String>),
-    /// A group contains itself: its name, and the child through which it does.
-    #[error("the group {0} contains itself through {1}")]
-    Cycle(String, String),
-    /// A limit is exceeded: what there is too much of, and the maximum.
-    #[error("more than {1} {0}")]
-    TooMany(&'static str, usize),
-}
-
-impl InventoryError {
-    fn at(place: impl Into<String>, problem: InventoryProblem) -> Self {
-        Self { place: place.into(), problem }
-    }
-}
 
 /// Returns the error for a text that is not in its format.
 fn refuse(place: impl Into<String>, cause: impl Into<String>) -> InventoryError {
@@ -322,97 +205,6 @@ pub fn changes(
     Ok(draft.changes())
 }
 
-impl Inventory {
-    /// Returns the value that a node or group has for an attribute.
-    fn value_of(&self, owner: &Owner, attribute: &str) -> Option<&str> {
-        self.assignments.get(owner)?.iter().find(|(name, _)| name.as_str() == attribute).map(|(_, value)| &**value)
-    }
-
-    /// Returns the noderange that a group follows.
-    fn noderange(&self, group: &GroupName) -> Option<&str> {
-        self.value_of(&Owner::Group(group.clone()), NODERANGE)
-    }
-
-    /// Adds a part that was [taken](Self::take_part) from an inventory.
-    pub fn append(&mut self, part: Self) {
-        (self.is_flat, self.replace, self.regroup) = (part.is_flat, part.replace, part.regroup);
-        self.groups.extend(part.groups);
-        self.nodes.extend(part.nodes);
-        self.assignments.extend(part.assignments);
-        self.cleared.extend(part.cleared);
-        self.left_groups.extend(part.left_groups);
-    }
-
-    /// Returns the note that lists the columns and keys which are not imported.
-    pub fn skipped_note(&self) -> Option<String> {
-        let names: Vec<_> = self.columns.iter().filter(|it| it.to.is_empty()).map(|it| it.name.as_str()).collect();
-        (!names.is_empty()).then(|| format!("{SKIPPED_PREFIX}{}", names.join(", ")))
-    }
-
-    /// Returns whether it undoes a change.
-    pub const fn is_undo(&self) -> bool {
-        self.message.is_some()
-    }
-
-    /// Removes the attributes of groups that exist, unless the inventory replaces them too. Returns these groups.
-    pub fn leave_existing_groups(&mut self, source: &impl Source) -> BTreeSet<GroupName> {
-        if self.replace != Replace::Nodes {
-            return BTreeSet::new();
-        }
-        let is_kept = |group: &GroupName| group.as_str() == EVERYTHING || source.group_exists(group);
-        let mut left = BTreeSet::new();
-        self.assignments.retain(|owner, _| match owner {
-            Owner::Group(group) if is_kept(group) => !left.insert(group.clone()),
-            _ => true,
-        });
-        left
-    }
-
-    /// Removes nodes from groups that follow a noderange, because the nodes of such groups are computed. Returns these
-    /// groups.
-    pub fn leave_dynamic_groups(&mut self, source: &impl Source) -> BTreeSet<GroupName> {
-        if self.replace == Replace::All {
-            // The groups will be those of the inventory.
-            return BTreeSet::new();
-        }
-        self.leave_groups(|group| source.group_attribute(group, NODERANGE).is_some_and(|text| !text.is_empty()))
-    }
-
-    /// Removes the nodes from some groups. Returns those that had any.
-    fn leave_groups(&mut self, is_left: impl Fn(&GroupName) -> bool) -> BTreeSet<GroupName> {
-        self.nodes.values_mut().flat_map(|groups| groups.extract_if(.., |group| is_left(group))).collect()
-    }
-
-    /// Removes and returns a part that can be processed separately: first all groups, then at most `nodes` nodes at a
-    /// time. Returns `None` if nothing is left.
-    pub fn take_part(&mut self, nodes: usize) -> Option<Self> {
-        let empty = Self { is_flat: self.is_flat, replace: self.replace, regroup: self.regroup, ..Self::default() };
-        let mut part = Self { groups: std::mem::take(&mut self.groups), ..empty.clone() };
-        while let Some(entry) = self.assignments.last_entry().filter(|entry| matches!(entry.key(), Owner::Group(_))) {
-            part.assignments.extend([entry.remove_entry()]);
-        }
-        while let Some(entry) = self.cleared.last_entry().filter(|entry| matches!(entry.key(), Owner::Group(_))) {
-            part.cleared.extend([entry.remove_entry()]);
-        }
-        if part == empty {
-            let mut bytes = 0;
-            while part.nodes.len() < nodes
-                && bytes < PART_BYTES
-                && let Some((node, groups)) = self.nodes.pop_first()
-            {
-                let entity = Owner::Node(node.clone());
-                let values = self.assignments.get(&entity).into_iter().flatten();
-                bytes += values.map(|(_, value)| value.len()).sum::<usize>();
-                part.assignments.extend(self.assignments.remove_entry(&entity));
-                part.cleared.extend(self.cleared.remove_entry(&entity));
-                part.left_groups.extend(self.left_groups.remove_entry(&node));
-                part.nodes.insert(node, groups);
-            }
-        }
-        (part != empty).then_some(part)
-    }
-}
-
 /// Helpers for the tests of all readers.
 #[cfg(test)]
 mod testing {
@@ -466,7 +258,8 @@ mod testing {
 #[cfg(test)]
 mod tests {
     use collective_nodes::attributes::testing::{Memory, group, node};
-    use collective_nodes::attributes::{PRESENT, effective};
+    use collective_nodes::attributes::{NODERANGE, PRESENT, effective};
+    use collective_types::name::NodeName;
 
     use super::*;
 

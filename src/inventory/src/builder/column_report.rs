@@ -4,32 +4,17 @@ use std::cell::{Cell, RefCell};
 use std::fmt::Display;
 use std::rc::Rc;
 
+use collective_import::{ColumnReading, is_called};
 use collective_nodes::attributes::{GROUPS, Owner};
 use collective_nodes::schema;
 use collective_nodes::secrets::HIDDEN;
 
 use super::{InventoryBuilder, Severity, cut};
 use crate::fields::{self, NODE};
-use crate::options::is_called;
 use crate::{Inventory, InventoryError, refuse, secrets};
 
 /// How many skipped keys are listed by name. A document may have a different key for each of its values.
 const SKIPPED_MAX: usize = 1_000;
-
-/// How a column, key or variable was read.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ColumnReading {
-    /// Its name in the file.
-    pub name: String,
-    /// Where it goes: `node`, `groups`, an attribute, or nothing if it is left out.
-    pub to: String,
-    /// One of its values, unless they are secrets.
-    pub example: String,
-    /// Why it is mapped there, if that does not follow from its name.
-    pub why: String,
-    /// Whether that is a guess.
-    pub is_guess: bool,
-}
 
 /// What the name of a column or variable stands for.
 #[derive(Debug, Default)]

@@ -19,8 +19,6 @@ use ring::hmac::{self, HMAC_SHA256};
 use ring::pbkdf2::{self, PBKDF2_HMAC_SHA256};
 use zeroize::Zeroizing;
 
-use super::tree::Tree;
-
 /// The prefix of a key that no password protects.
 const UNPROTECTED: &str = "*unencrypted:";
 /// PBKDF2 iterations in each of the two passes.
@@ -70,10 +68,8 @@ impl DumpKey {
     /// # Errors
     /// [`DumpKeyError`].
     pub fn of_file(text: &str, password: Option<&str>) -> Result<Self, DumpKeyError> {
-        let tree = Tree::json(text).or_else(|_| Tree::yaml(text)).map_err(|_| DumpKeyError::Unreadable)?;
-        let stored = |name| tree.get(name).and_then(|key| Some(key.text()?.into_owned()));
-        let key = opened_key(&stored("cryptkey").ok_or(DumpKeyError::Unreadable)?, password)?;
-        let integrity = stored("integritykey").map(|key| opened_key(&key, password)).transpose()?;
+        let key = opened_key(&stored_key(text, "cryptkey").ok_or(DumpKeyError::Unreadable)?, password)?;
+        let integrity = stored_key(text, "integritykey").map(|key| opened_key(&key, password)).transpose()?;
         Ok(Self { key: fixed(&key).ok_or(DumpKeyError::Unreadable)?, integrity })
     }
 
@@ -119,8 +115,11 @@ impl DumpKey {
         seal(&AES_256_GCM, &self.key[..], number, secret.as_bytes())
     }
 
-    /// Opens a secret. The error states why it stays closed.
-    pub(super) fn open(&self, sealed: &str) -> Result<String, &'static str> {
+    /// Opens a secret.
+    ///
+    /// # Errors
+    /// Why it stays closed.
+    pub fn open(&self, sealed: &str) -> Result<String, &'static str> {
         let integrity = self.integrity.as_ref().map(|key| &key[..]);
         if integrity.is_none() && sealed.split('!').count() == 3 {
             return Err("it uses the encryption format from before July 2019, and keys.json has no integritykey");
@@ -129,6 +128,16 @@ impl DumpKey {
         let text = text.ok_or("the key in keys.json cannot decrypt it")?;
         std::str::from_utf8(&text).map(str::to_owned).map_err(|_| "it is not valid UTF-8")
     }
+}
+
+/// Returns a value of `keys.json` or `keys.yaml`. Both are flat, and their values contain no blanks.
+fn stored_key(text: &str, name: &str) -> Option<String> {
+    if let Ok(document) = serde_json::from_str::<serde_json::Value>(text) {
+        return document[name].as_str().map(str::to_owned);
+    }
+    // The shortest key is longer than any YAML punctuation, such as `:` or `>-`.
+    let words = text.split(|sign: char| sign.is_whitespace() || "'\",{}".contains(sign)).filter(|word| word.len() > 2);
+    words.skip_while(|word| word.trim_end_matches(':') != name).nth(1).map(str::to_owned)
 }
 
 /// Returns a key of `keys.json` in clear.

@@ -1,15 +1,17 @@
 //! The options of an import, such as the file format, column overrides and what to replace.
 
-use collective_types::name::NodeName;
 use std::collections::BTreeMap;
 
 use collective_nodes::schema;
 use collective_nodes::secrets::TokenText;
+use collective_types::name::NodeName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::DumpKey;
-use super::fields::{self, NODE};
+
+/// Where the column goes that names the nodes. Others go to an attribute, or nowhere.
+pub const NODE: &str = "node";
 
 /// The options that a request may set for its document. JSON has those that are not the default, in this order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -72,7 +74,8 @@ fn write_key<S: Serializer>(key: &Option<DumpKey>, serializer: S) -> Result<S::O
 }
 
 fn read_key<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<DumpKey>, D::Error> {
-    Ok(Option::<TokenText>::deserialize(deserializer)?.and_then(|key| DumpKey::from_text(&key.0)))
+    let Some(text) = Option::<TokenText>::deserialize(deserializer)? else { return Ok(None) };
+    DumpKey::from_text(&text.0).map(Some).ok_or_else(|| serde::de::Error::custom("`key` is not 32 bytes in base64"))
 }
 
 /// What an import replaces. Nodes and groups that the inventory lacks are always kept.
@@ -91,7 +94,6 @@ pub enum Replace {
 /// Formats of an inventory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum FileFormat {
     /// Ansible inventories: the output of `ansible-inventory --list`, YAML or INI.
     Ansible,
@@ -125,22 +127,22 @@ impl Reading {
     }
 
     /// Returns where the user said that a column goes.
-    pub(super) fn told(&self, column: &str) -> Option<&str> {
+    pub fn told(&self, column: &str) -> Option<&str> {
         self.columns.iter().find(|(name, _)| is_called(column, name)).map(|(_, to)| to.as_str())
     }
 
     /// Returns whether the user maps a column, or groups by it.
-    pub(super) fn is_wanted(&self, column: &str) -> bool {
+    pub fn is_wanted(&self, column: &str) -> bool {
         self.told(column).is_some() || self.group_by.iter().any(|word| is_called(column, word))
     }
 
     /// Returns whether the user maps a column to an attribute, or groups by it.
-    pub(super) fn gives_value(&self, column: &str) -> bool {
+    pub fn gives_value(&self, column: &str) -> bool {
         self.is_wanted(column) && !matches!(self.told(column), Some("" | NODE))
     }
 
     /// Returns whether the user maps a value below a path, or groups by one.
-    pub(super) fn wants_below(&self, path: &str) -> bool {
+    pub fn wants_below(&self, path: &str) -> bool {
         let is_below = |name: &String| {
             name.split_at_checked(path.len())
                 .is_some_and(|(head, rest)| head.eq_ignore_ascii_case(path) && rest.starts_with('.'))
@@ -149,36 +151,18 @@ impl Reading {
     }
 
     /// Returns whether the user said that a column goes to a secret.
-    pub(super) fn is_sealed(&self, column: &str) -> bool {
+    pub fn is_sealed(&self, column: &str) -> bool {
         self.told(column).is_some_and(schema::is_sealed)
     }
 
     /// Returns whether the user said which column names the nodes.
-    pub(super) fn names_nodes(&self) -> bool {
+    pub fn names_nodes(&self) -> bool {
         self.columns.values().any(|to| to == NODE)
     }
 }
 
 /// Returns whether a user means a column by a name. One of a table also has its number.
-pub(super) fn is_called(column: &str, name: &str) -> bool {
+pub fn is_called(column: &str, name: &str) -> bool {
     let number = column.strip_prefix("column ").or_else(|| column.rsplit_once(" (column ")?.1.strip_suffix(')'));
     column.trim().to_lowercase() == name.trim().to_lowercase() || number == Some(name)
-}
-
-/// Returns in full where a column goes, given the user's word for it: `rack` is `location.rack`.
-///
-/// # Errors
-/// Why no column can go there.
-pub fn destination(word: &str) -> Result<String, String> {
-    let word = word.trim();
-    if word.is_empty() || word.eq_ignore_ascii_case(NODE) {
-        return Ok(word.to_ascii_lowercase());
-    }
-    let usual = || fields::column(word).filter(|to| *to != NODE).or_else(|| schema::by_last_word(word));
-    fields::own(word).filter(|own| schema::is_known(own)).or_else(|| usual().map(str::to_owned)).ok_or_else(|| {
-        let is_naming = fields::rank(word.trim_end_matches('s')).is_some() || schema::nearest(word, [NODE]).is_some();
-        let meant = if !is_naming { schema::nearest_attribute(word).or_else(|| fields::custom(word)) } else { None };
-        let meant = meant.as_deref().unwrap_or(NODE);
-        format!("{word:?} is neither \"node\" nor an attribute; did you mean {meant}?")
-    })
 }

@@ -17,7 +17,7 @@ const LARGE: usize = 100;
 const DOUBLES_TOLD: usize = 3;
 
 /// Describes under which name a secret is kept.
-pub(super) fn kept_as(secret: &AttributeName) -> String {
+pub fn kept_as(secret: &AttributeName) -> String {
     format!("kept as the secret {secret}")
 }
 

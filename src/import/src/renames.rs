@@ -37,7 +37,7 @@ impl Inventory {
     }
 
     /// Replaces the names of nodes by those under which they are stored.
-    pub(crate) fn use_stored_names(&mut self, names: BTreeMap<NodeName, NodeName>) {
+    pub fn use_stored_names(&mut self, names: BTreeMap<NodeName, NodeName>) {
         for (listed, stored) in names {
             if let Some(values) = self.assignments.remove(&Owner::Node(listed.clone())) {
                 self.assignments.insert(Owner::Node(stored.clone()), values);
