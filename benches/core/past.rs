@@ -37,13 +37,7 @@ impl Member {
     /// Writes values on all nodes on behalf of one request, as the daemon does it.
     fn write(&mut self, puts: Vec<Put>) {
         self.requests += 1;
-        let by = Requester {
-            user: "root".into(),
-            command: "attrib".into(),
-            request: Some(self.requests),
-            limited: None,
-            precondition: None,
-        };
+        let by = Requester { request: Some(self.requests), ..Requester::new("root", "attrib") };
         let time = WallTime(self.requests * 60_000);
         for batch in self.documents.cut(puts).expect("valid puts") {
             let written = self.documents.write_batch(&batch, HERE, time, Some(&by)).expect("valid puts").changes;

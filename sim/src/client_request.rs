@@ -35,8 +35,7 @@ impl ClientRequest {
             _ if precondition.is_some() => ("anna", None),
             _ => return None,
         };
-        let command = self.request.kind().to_owned();
-        Some(Requester { user: user.to_owned(), command, request: None, limited, precondition })
+        Some(Requester { limited, precondition, ..Requester::new(user, self.request.kind()) })
     }
 
     /// Sends it to a real daemon.

@@ -201,7 +201,8 @@ pub enum Request {
         /// The request.
         question: Box<Request>,
     },
-    /// Plans a write, such as a definition or a rename, and returns its changes and warnings. Stores nothing. Needs quorum.
+    /// Plans a write, such as a definition or a rename, and returns its changes and warnings. Stores nothing, and refuses
+    /// a request that has no dry run. Needs quorum.
     Preview {
         /// The request.
         question: Box<Request>,

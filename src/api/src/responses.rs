@@ -660,6 +660,9 @@ pub fn only_read(reads: &[String], arguments: &[String]) -> bool {
     reads.iter().any(|word| word == first) && (!first.is_empty() || arguments.iter().all(String::is_empty))
 }
 
+/// The beginning of a note that warns, for example about a duplicate address.
+pub const WARNING_PREFIX: &str = "warning: ";
+
 /// A change that was made, or would be made.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Done {
@@ -682,4 +685,11 @@ pub struct Done {
     /// Whether a write changed anything, or whether a dry run would. Other responses omit it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub changed: Option<bool>,
+}
+
+impl Done {
+    /// Returns the notes that begin with [`WARNING_PREFIX`].
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        self.notes.iter().filter(|note| note.starts_with(WARNING_PREFIX))
+    }
 }

@@ -1,6 +1,13 @@
-//! Per-request metadata, one row for each request: what it requires of a member, what serves it, and who may send it.
+//! The one description of each request: what it needs, who may send it, what it does, and what its response reveals.
+//!
+//! No column has a default, so a new request does not compile until it has a row and an arm in `fields!`. Other code
+//! decides by the methods in `properties.rs`, which read this table, and keeps no lists of requests.
 
-use super::Request;
+#![deny(clippy::wildcard_enum_match_arm)]
+
+use collective_types::name::NodeName;
+
+use crate::{Adoption, Import, Request, Target};
 
 /// What a request requires of the member that answers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,13 +18,6 @@ pub enum Needs {
     Quorum,
     /// A seated member: quorum held and documents resynced since (R12).
     Seat,
-}
-
-impl Needs {
-    /// Returns what a question about stored data needs.
-    const fn quorum_unless(stale: bool) -> Self {
-        if stale { Self::Nothing } else { Self::Quorum }
-    }
 }
 
 /// What serves a request.
@@ -57,271 +57,441 @@ pub enum Lock {
 }
 
 /// Who may send a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asker {
+#[derive(Clone, Copy)]
+pub(crate) enum Asker {
     /// Administrators, and who has the right that `src/core/src/queries/rights/needs.rs` names.
     Admin,
     /// Every user of the server, through the status socket.
     Anyone,
 }
 
+/// Whose quorum is enough for a request that needs one.
+#[derive(Clone, Copy)]
+pub(crate) enum QuorumOf {
+    /// Only that of the whole collective.
+    Whole,
+    /// A partitioned site serves it for its own nodes, too (R20).
+    Site,
+}
+
+/// Which member a request concerns.
+#[derive(Clone, Copy)]
+pub(crate) enum Concerns {
+    /// None in particular.
+    Any,
+    /// The one that is asked. [`Request::At`] can relay it to another one.
+    Asked,
+    /// It changes the member that receives it, so a client must not fail over.
+    Own,
+}
+
+/// What a request does, which decides whether it may be repeated.
+#[derive(Clone, Copy)]
+pub(crate) enum Effect {
+    /// Nothing.
+    Reads,
+    /// It changes only what a member has observed, so a repetition is harmless.
+    Notes,
+    /// It acts on nodes.
+    Acts,
+    /// It changes members or what they manage, without a write by a seated member.
+    Manages,
+    /// It changes the database or the roster.
+    Writes,
+}
+
+/// What the response reveals to a user who is not an administrator.
+#[derive(Clone, Copy)]
+pub(crate) enum Reveals {
+    /// Only what the right to send the request covers.
+    Open,
+    /// Possibly more, which `src/core/src/queries/rights/read_filter.rs` removes.
+    Filtered,
+    /// What only current rights may show, and not the last known ones of a member without quorum.
+    Private,
+    /// Secrets, in clear text or encrypted.
+    Secrets,
+}
+
+/// How [`Request::Preview`] serves a request.
+#[derive(Clone, Copy)]
+pub(crate) enum DryRun {
+    /// It sets the request's own key `dry_run`.
+    Flag,
+    /// The core plans the write, and stores nothing.
+    Plan,
+    /// It refuses the request.
+    Never,
+}
+
+/// Which limits of the API server apply to a request.
+#[derive(Clone, Copy)]
+pub(crate) enum Load {
+    /// Those of an ordinary request.
+    Brief,
+    /// It is one of many that follow an action.
+    Poll,
+    /// It may occupy its connection for minutes.
+    Long,
+    /// Its body may be far larger than that of other requests.
+    Bulk,
+}
+
 /// The row of a request.
-struct Row(&'static str, Needs, ServedBy, Asker);
+pub(crate) struct Row {
+    /// The name in its JSON form.
+    pub(crate) name: &'static str,
+    pub(crate) needs: Needs,
+    pub(crate) served_by: ServedBy,
+    pub(crate) asker: Asker,
+    pub(crate) quorum: QuorumOf,
+    pub(crate) member: Concerns,
+    pub(crate) effect: Effect,
+    pub(crate) response: Reveals,
+    pub(crate) dry_run: DryRun,
+    pub(crate) load: Load,
+}
 
-impl Request {
-    /// Returns the row of the request. Its name is the one in its JSON form; docs/reference/commands.md lists what works
-    /// without quorum.
-    const fn row(&self) -> Row {
-        use Asker::{Admin, Anyone};
-        use Lock::{Nodes, Settings};
-        use Needs::{Nothing, Quorum, Seat};
-        use ReadBarrier::{Locked, Skip, Wait};
-        use ServedBy::{Command, Daemon, Snapshot, View};
+const SKIP: ServedBy = ServedBy::Command(ReadBarrier::Skip);
+const WAIT: ServedBy = ServedBy::Command(ReadBarrier::Wait);
+const NODES: ServedBy = ServedBy::Command(ReadBarrier::Locked(Lock::Nodes));
+const SETTINGS: ServedBy = ServedBy::Command(ReadBarrier::Locked(Lock::Settings));
 
-        match self {
-            Self::Show => Row("show", Nothing, View, Anyone),
-            Self::Status => Row("status", Nothing, View, Anyone),
-            Self::Members { .. } => Row("members", Nothing, View, Anyone),
-            Self::View => Row("view", Nothing, View, Anyone),
-            Self::Quorum { .. } => Row("quorum", Nothing, View, Anyone),
-            Self::Converge => Row("converge", Seat, Command(Skip), Anyone),
-            Self::CatchUp => Row("catch-up", Seat, Command(Wait), Admin),
-            Self::Ping { .. } => Row("ping", Nothing, Command(Skip), Admin),
-            Self::Events { .. } => Row("events", Nothing, View, Anyone),
-            // Members.
-            Self::Invite { .. } => Row("invite", Seat, Command(Skip), Admin),
-            Self::Invites => Row("invites", Nothing, View, Admin),
-            Self::RevokeInvite { .. } => Row("revoke-invite", Nothing, Command(Skip), Admin),
-            Self::Join { .. } => Row("join", Nothing, Daemon, Admin),
-            Self::Init { .. } => Row("init", Nothing, View, Admin),
-            Self::Gencert { .. } => Row("gencert", Nothing, Daemon, Admin),
-            Self::Leave => Row("leave", Seat, Command(Skip), Admin),
-            Self::Delete { .. } => Row("delete", Seat, Command(Skip), Admin),
-            Self::SetRole { .. } => Row("set-role", Seat, Command(Skip), Admin),
-            Self::SetTiming { .. } => Row("set-timing", Seat, Command(Skip), Admin),
-            Self::AddSite { .. } => Row("add-site", Seat, Command(Locked(Nodes)), Admin),
-            Self::EndSite { .. } => Row("end-site", Seat, Command(Skip), Admin),
-            Self::RenameMember { .. } => Row("rename-member", Seat, Command(Skip), Admin),
-            Self::SetAddresses { .. } => Row("set-addresses", Nothing, Command(Skip), Admin),
-            Self::Drain { .. } => Row("drain", Seat, Command(Locked(Settings)), Admin),
-            Self::Voters { ideal: None, replace_after_ms: None } => Row("voters", Nothing, View, Admin),
-            Self::Voters { .. } => Row("voters", Seat, Command(Locked(Settings)), Admin),
-            // Rights.
-            Self::Rights { .. } => Row("rights", Nothing, Snapshot, Anyone),
-            Self::May { .. } => Row("may", Nothing, View, Admin),
-            Self::Preview { .. } => Row("preview", Seat, Command(Wait), Admin),
-            Self::Grant { .. } => Row("grant", Seat, Command(Locked(Settings)), Admin),
-            Self::Revoke { .. } => Row("revoke", Seat, Command(Locked(Settings)), Admin),
-            // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.
-            Self::Attributes { stale, .. } => Row("attributes", Needs::quorum_unless(*stale), Snapshot, Anyone),
-            Self::AttributesAt { stale, .. } => Row("attributes-at", Needs::quorum_unless(*stale), Snapshot, Admin),
-            Self::Reveal { stale, .. } => Row("reveal", Needs::quorum_unless(*stale), Snapshot, Admin),
-            Self::History { stale, .. } => Row("history", Needs::quorum_unless(*stale), Snapshot, Admin),
-            Self::Conflicts { stale, .. } => Row("conflicts", Needs::quorum_unless(*stale), Snapshot, Anyone),
-            Self::SetAttributes { .. } => Row("set-attributes", Seat, Command(Locked(Nodes)), Admin),
-            Self::SetAttributesIf { .. } => Row("set-attributes-if", Seat, Command(Locked(Nodes)), Admin),
-            Self::PlanUndo { .. } => Row("plan-undo", Seat, Snapshot, Admin),
-            Self::Undo { .. } => Row("undo", Seat, Daemon, Admin),
-            // Backups.
-            Self::SecretKeys => Row("secret-keys", Quorum, View, Admin),
-            Self::PastChanges { .. } => Row("past-changes", Nothing, Snapshot, Admin),
-            Self::Documents { stale } => Row("documents", Needs::quorum_unless(*stale), Snapshot, Admin),
-            Self::RestoreSettings { .. } => Row("restore-settings", Seat, Command(Locked(Settings)), Admin),
-            // Nodes and groups.
-            Self::ListNodes { stale, .. } => Row("list-nodes", Needs::quorum_unless(*stale), Snapshot, Anyone),
-            Self::Expand { stale, .. } => Row("expand", Needs::quorum_unless(*stale), Snapshot, Anyone),
-            Self::FindNodes { stale, .. } => Row("find-nodes", Needs::quorum_unless(*stale), Snapshot, Anyone),
-            Self::Overview => Row("overview", Nothing, Snapshot, Anyone),
-            Self::DefineNodes { .. } => Row("define-nodes", Seat, Command(Locked(Nodes)), Admin),
-            Self::RemoveNodes { .. } => Row("remove-nodes", Seat, Command(Locked(Nodes)), Admin),
-            Self::RenameNode { .. } => Row("rename-node", Seat, Command(Locked(Nodes)), Admin),
-            Self::Import(_) => Row("import", Seat, Daemon, Admin),
-            Self::ImportParsed { .. } => Row("import", Seat, Command(Locked(Nodes)), Admin),
-            Self::GroupAttributes { stale } => Row("group-attributes", Needs::quorum_unless(*stale), Snapshot, Anyone),
-            Self::ListGroups { stale } => Row("list-groups", Needs::quorum_unless(*stale), Snapshot, Anyone),
-            Self::DefineGroups { .. } => Row("define-groups", Seat, Command(Locked(Nodes)), Admin),
-            Self::RemoveGroups { .. } => Row("remove-groups", Seat, Command(Locked(Nodes)), Admin),
-            Self::RenameGroup { .. } => Row("rename-group", Seat, Command(Locked(Nodes)), Admin),
-            // Managers and actions.
-            Self::Managers { .. } => Row("managers", Nothing, Snapshot, Anyone),
-            Self::Move { .. } => Row("move", Seat, Command(Locked(Nodes)), Admin),
-            Self::PlanBalance { .. } => Row("plan-balance", Seat, Snapshot, Anyone),
-            Self::HandOver { .. } => Row("hand-over", Seat, Command(Skip), Admin),
-            Self::Actions => Row("actions", Nothing, Daemon, Admin),
-            Self::Run { .. } => Row("run", Seat, Command(Wait), Admin),
-            Self::RunSoFar { .. } => Row("run-so-far", Nothing, Command(Skip), Admin),
-            Self::ShareAction { .. } => Row("share-action", Seat, Command(Locked(Settings)), Admin),
-            Self::ShareHook { .. } => Row("share-hook", Seat, Command(Locked(Settings)), Admin),
-            Self::Monitor { .. } => Row("monitor", Seat, Command(Skip), Admin),
-            Self::Machines { .. } => Row("machines", Nothing, Snapshot, Anyone),
-            Self::Changing { .. } => Row("changing", Nothing, Command(Skip), Admin),
-            Self::Reserve { .. } => Row("reserve", Seat, Command(Locked(Settings)), Admin),
-            Self::Release { .. } => Row("release", Seat, Command(Locked(Settings)), Admin),
-            Self::Running { .. } => Row("running", Nothing, Command(Skip), Admin),
-            Self::Log { .. } => Row("log", Nothing, Command(Skip), Admin),
-            Self::WhatIf { .. } => Row("what-if", Nothing, Snapshot, Anyone),
-            Self::At { .. } => Row("at", Nothing, Command(Skip), Admin),
-            Self::Console(_) => Row("console", Nothing, Daemon, Admin),
-            Self::ConsoleLog { .. } => Row("console-log", Nothing, Daemon, Admin),
-            Self::Configuration => Row("configuration", Nothing, Daemon, Admin),
-            // OS deployment.
-            Self::Renames => Row("renames", Nothing, Snapshot, Anyone),
-            Self::Profiles => Row("profiles", Nothing, Snapshot, Anyone),
-            Self::AddProfile { .. } => Row("add-profile", Seat, Command(Locked(Nodes)), Admin),
-            Self::RemoveProfile { .. } => Row("remove-profile", Seat, Command(Locked(Nodes)), Admin),
-            Self::Deploy { .. } => Row("deploy", Seat, Command(Locked(Nodes)), Admin),
-            Self::CancelDeployment { .. } => Row("cancel-deployment", Seat, Command(Locked(Nodes)), Admin),
-            Self::Deployments { .. } => Row("deployments", Nothing, Snapshot, Anyone),
-            Self::BootVersion => Row("boot-version", Nothing, View, Anyone),
-            Self::BootNodes { .. } => Row("boot-nodes", Nothing, Snapshot, Anyone),
-            Self::BootSettings { ticket: None, .. } => Row("boot-settings", Nothing, View, Admin),
-            Self::BootSettings { .. } => Row("boot-settings", Quorum, Command(Wait), Admin),
-            Self::StartInstallation { .. } => Row("start-installation", Seat, Command(Locked(Nodes)), Admin),
-            Self::ReportInstallation { .. } => Row("report-installation", Seat, Command(Locked(Nodes)), Admin),
-            Self::RegisterBootServer { .. } => Row("register-boot-server", Seat, Command(Locked(Settings)), Admin),
-            // Discovery.
-            Self::Discover => Row("discover", Nothing, Daemon, Admin),
-            Self::Sightings => Row("sightings", Nothing, Daemon, Admin),
-            Self::ForgetSightings => Row("forget-sightings", Nothing, Daemon, Admin),
-            Self::ReportSightings { .. } => Row("report-sightings", Nothing, Daemon, Admin),
-            Self::Scan { .. } => Row("scan", Nothing, Daemon, Admin),
-            Self::Adopt { .. } => Row("adopt", Seat, Command(Locked(Nodes)), Admin),
-            Self::Claim { .. } => Row("claim", Seat, Command(Locked(Nodes)), Admin),
-            // The remote API.
-            Self::CreateToken { .. } => Row("create-token", Seat, Command(Locked(Settings)), Admin),
-            Self::Tokens => Row("tokens", Nothing, Snapshot, Admin),
-            Self::RevokeToken { .. } => Row("revoke-token", Seat, Command(Locked(Settings)), Admin),
-            Self::CheckToken(_) => Row("check-token", Quorum, Snapshot, Admin),
-            Self::Endpoint => Row("endpoint", Nothing, Daemon, Admin),
+/// Returns what a read of stored data needs.
+const fn read(stale: bool) -> Needs {
+    if stale { Needs::Nothing } else { Needs::Quorum }
+}
+
+/// Defines `row` from a table with the columns of [`Row`]. The table ends with the requests that contain another one, whose
+/// rows are complete expressions.
+macro_rules! table {
+    (
+        $($variant:ident $({ $($fields:tt)* })? $(($inner:pat))? $(if $guard:expr)? => $name:literal, $needs:expr,
+            $served_by:expr, $asker:ident, $quorum:ident, $member:ident, $effect:ident, $response:ident,
+            $dry_run:ident, $load:ident;)*
+        @nested $($pattern:pat => $row:expr;)*
+    ) => {
+        /// Returns the row of a request. docs/reference/commands.md lists what works without quorum.
+        pub(crate) const fn row(request: &Request) -> Row {
+            use Needs::{Nothing, Quorum, Seat};
+            use ServedBy::{Daemon, Snapshot, View};
+
+            match request {
+                $(Request::$variant $({ $($fields)* })? $(($inner))? $(if $guard)? => Row {
+                    name: $name,
+                    needs: $needs,
+                    served_by: $served_by,
+                    asker: Asker::$asker,
+                    quorum: QuorumOf::$quorum,
+                    member: Concerns::$member,
+                    effect: Effect::$effect,
+                    response: Reveals::$response,
+                    dry_run: DryRun::$dry_run,
+                    load: Load::$load,
+                },)*
+                $($pattern => $row,)*
+            }
+        }
+    };
+}
+
+table! {
+    // Request                            name                    needs         served_by  asker   quorum  member  effect   response  dry_run  load
+    Show                               => "show",                 Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Status                             => "status",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Members { .. }                     => "members",              Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    View                               => "view",                 Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Quorum { .. }                      => "quorum",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Converge                           => "converge",             Seat,         SKIP,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Long;
+    CatchUp                            => "catch-up",             Seat,         WAIT,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
+    Ping { .. }                        => "ping",                 Nothing,      SKIP,      Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Events { .. }                      => "events",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    // Members.
+    Invite { .. }                      => "invite",               Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
+    Invites                            => "invites",              Nothing,      View,      Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    RevokeInvite { .. }                => "revoke-invite",        Nothing,      SKIP,      Admin,  Whole,  Any,    Manages, Open,     Never,   Brief;
+    Join { .. }                        => "join",                 Nothing,      Daemon,    Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
+    Init { .. }                        => "init",                 Nothing,      View,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Brief;
+    Gencert { .. }                     => "gencert",              Nothing,      Daemon,    Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
+    Leave                              => "leave",                Seat,         SKIP,      Admin,  Whole,  Own,    Writes,  Open,     Never,   Brief;
+    Delete { .. }                      => "delete",               Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    SetRole { .. }                     => "set-role",             Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
+    SetTiming { .. }                   => "set-timing",           Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
+    AddSite { .. }                     => "add-site",             Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    EndSite { .. }                     => "end-site",             Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    RenameMember { .. }                => "rename-member",        Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
+    SetAddresses { .. }                => "set-addresses",        Nothing,      SKIP,      Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
+    Drain { .. }                       => "drain",                Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Voters { ideal: None, replace_after_ms: None }
+                                       => "voters",               Nothing,      View,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Brief;
+    Voters { .. }                      => "voters",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    // Rights.
+    Rights { .. }                      => "rights",               Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Grant { .. }                       => "grant",                Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Revoke { .. }                      => "revoke",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    // Attributes. Those about the past take the time and memory of whole documents, so not everyone may ask.
+    Attributes { stale, .. }           => "attributes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
+    AttributesAt { stale, .. }         => "attributes-at",        read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
+    Reveal { stale, .. }               => "reveal",               read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Secrets,  Never,   Brief;
+    History { stale, .. }              => "history",              read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
+    Conflicts { stale, .. }            => "conflicts",            read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
+    SetAttributes { .. }               => "set-attributes",       Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
+    SetAttributesIf { .. }             => "set-attributes-if",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
+    PlanUndo { .. }                    => "plan-undo",            Seat,         Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Brief;
+    Undo { .. }                        => "undo",                 Seat,         Daemon,    Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
+    // Backups.
+    SecretKeys                         => "secret-keys",          Quorum,       View,      Admin,  Whole,  Any,    Reads,   Secrets,  Never,   Brief;
+    PastChanges { .. }                 => "past-changes",         Nothing,      Snapshot,  Admin,  Whole,  Asked,  Reads,   Secrets,  Never,   Brief;
+    Documents { stale }                => "documents",            read(*stale), Snapshot,  Admin,  Whole,  Any,    Reads,   Secrets,  Never,   Brief;
+    RestoreSettings { .. }             => "restore-settings",     Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    // Nodes and groups.
+    ListNodes { stale, .. }            => "list-nodes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
+    Expand { stale, .. }               => "expand",               read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
+    FindNodes { stale, .. }            => "find-nodes",           read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
+    Overview                           => "overview",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    DefineNodes { .. }                 => "define-nodes",         Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    RemoveNodes { .. }                 => "remove-nodes",         Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    RenameNode { .. }                  => "rename-node",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Import(_)                          => "import",               Seat,         Daemon,    Admin,  Site,   Any,    Writes,  Open,     Flag,    Bulk;
+    ImportParsed { .. }                => "import",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Bulk;
+    GroupAttributes { stale }          => "group-attributes",     read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
+    ListGroups { stale }               => "list-groups",          read(*stale), Snapshot,  Anyone, Site,   Any,    Reads,   Open,     Never,   Brief;
+    DefineGroups { .. }                => "define-groups",        Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    RemoveGroups { .. }                => "remove-groups",        Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    RenameGroup { .. }                 => "rename-group",         Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    // Managers and actions.
+    Managers { .. }                    => "managers",             Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Move { .. }                        => "move",                 Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
+    PlanBalance { .. }                 => "plan-balance",         Seat,         Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    HandOver { .. }                    => "hand-over",            Seat,         SKIP,      Admin,  Site,   Any,    Manages, Open,     Never,   Long;
+    Actions                            => "actions",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Filtered, Never,   Brief;
+    Run { .. }                         => "run",                  Seat,         WAIT,      Admin,  Site,   Any,    Acts,    Open,     Never,   Long;
+    RunSoFar { .. }                    => "run-so-far",           Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Poll;
+    ShareAction { .. }                 => "share-action",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    ShareHook { .. }                   => "share-hook",           Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Monitor { .. }                     => "monitor",              Seat,         SKIP,      Admin,  Site,   Any,    Notes,   Open,     Never,   Brief;
+    Machines { .. }                    => "machines",             Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Filtered, Never,   Brief;
+    Changing { .. }                    => "changing",             Nothing,      SKIP,      Admin,  Whole,  Asked,  Reads,   Filtered, Never,   Brief;
+    Reserve { .. }                     => "reserve",              Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    Release { .. }                     => "release",              Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    Running { .. }                     => "running",              Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Brief;
+    Log { .. }                         => "log",                  Nothing,      SKIP,      Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
+    WhatIf { .. }                      => "what-if",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    Console(ask) if ask.typed.is_empty()
+                                       => "console",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Poll;
+    Console(_)                         => "console",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Acts,    Open,     Never,   Poll;
+    ConsoleLog { .. }                  => "console-log",          Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Configuration                      => "configuration",        Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Private,  Never,   Brief;
+    // OS deployment.
+    Renames                            => "renames",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    Profiles                           => "profiles",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    AddProfile { .. }                  => "add-profile",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    RemoveProfile { .. }               => "remove-profile",       Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Deploy { .. }                      => "deploy",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
+    CancelDeployment { .. }            => "cancel-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    Deployments { .. }                 => "deployments",          Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    BootVersion                        => "boot-version",         Nothing,      View,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    BootNodes { .. }                   => "boot-nodes",           Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
+    BootSettings { ticket: None, .. }  => "boot-settings",        Nothing,      View,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
+    BootSettings { .. }                => "boot-settings",        Quorum,       WAIT,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
+    StartInstallation { .. }           => "start-installation",   Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    ReportInstallation { .. }          => "report-installation",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    RegisterBootServer { .. }          => "register-boot-server", Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    // Discovery.
+    Discover                           => "discover",             Nothing,      Daemon,    Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
+    Sightings                          => "sightings",            Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    ForgetSightings                    => "forget-sightings",     Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Brief;
+    ReportSightings { .. }             => "report-sightings",     Nothing,      Daemon,    Admin,  Whole,  Any,    Notes,   Open,     Never,   Brief;
+    Scan { .. }                        => "scan",                 Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Long;
+    Adopt { .. }                       => "adopt",                Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
+    Claim { .. }                       => "claim",                Seat,         NODES,     Admin,  Site,   Own,    Writes,  Open,     Plan,    Brief;
+    // The remote API.
+    CreateToken { .. }                 => "create-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    Tokens                             => "tokens",               Nothing,      Snapshot,  Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
+    RevokeToken { .. }                 => "revoke-token",         Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    CheckToken(_)                      => "check-token",          Quorum,       Snapshot,  Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
+    Endpoint                           => "endpoint",             Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
+
+    @nested
+    Request::At { question, .. } => Row {
+        name: "at", needs: Nothing, served_by: SKIP, quorum: QuorumOf::Whole, member: Concerns::Any, dry_run: DryRun::Never,
+        ..row(question)
+    };
+    Request::May { question } => Row {
+        name: "may", needs: Nothing, served_by: View, asker: Asker::Admin, quorum: row(question).quorum, member: Concerns::Any,
+        effect: Effect::Reads, response: Reveals::Open, dry_run: DryRun::Never, load: Load::Brief,
+    };
+    Request::Preview { question } => Row {
+        name: "preview", needs: Seat, served_by: WAIT, asker: Asker::Admin, member: Concerns::Any, dry_run: DryRun::Never,
+        ..row(question)
+    };
+}
+
+/// The nodes or groups that a write names, whether they exist or not.
+#[derive(Clone, Copy, Debug)]
+pub enum Named<'a> {
+    /// None.
+    Nothing,
+    /// The nodes of a noderange.
+    Range(&'a str),
+    /// One node.
+    Node(&'a NodeName),
+    /// The old and the new name of a node.
+    Rename(&'a NodeName, &'a NodeName),
+    /// The nodes that machines are adopted as.
+    Machines(&'a [Adoption]),
+    /// Groups, whose assignments may name nodes.
+    Groups,
+}
+
+impl<'a> Named<'a> {
+    const fn target(target: &'a Target) -> Self {
+        match target {
+            Target::Nodes(nodes) => Self::Range(nodes.as_str()),
+            Target::Group(_) => Self::Groups,
         }
     }
+}
 
-    /// Returns the request's name as in its JSON form, for logs and metrics.
-    pub const fn kind(&self) -> &'static str {
-        self.row().0
-    }
+/// References to the fields that have the same meaning in every request, either shared or mutable ones.
+pub(crate) struct Fields<'a, Flag, List, Question> {
+    pub(crate) dry_run: Option<Flag>,
+    pub(crate) named: Named<'a>,
+    pub(crate) assignments: Option<List>,
+    /// Names and patterns of attributes.
+    pub(crate) names: Option<List>,
+    pub(crate) question: Option<Question>,
+}
 
-    /// Returns what the request needs.
-    pub const fn needs(&self) -> Needs {
-        self.row().1
-    }
+/// Returns the [`Fields`] of a shared or mutable reference to a request.
+macro_rules! fields {
+    ($request:expr) => {{
+        use Request::*;
 
-    /// Returns what serves the request.
-    pub const fn served_by(&self) -> ServedBy {
-        self.row().2
-    }
-
-    /// Returns whether a partitioned site serves this request for its own nodes, although it needs quorum.
-    pub fn works_at_site(&self) -> bool {
-        if let Self::Preview { question } | Self::May { question } = self {
-            return question.works_at_site();
+        let none = Fields { dry_run: None, named: Named::Nothing, assignments: None, names: None, question: None };
+        match $request {
+            At { question, .. } | May { question } | Preview { question } => {
+                Fields { question: Some(question), ..none }
+            }
+            Attributes { names, .. }
+            | AttributesAt { names, .. }
+            | Reveal { names, .. }
+            | History { names, .. }
+            | PlanUndo { names, .. }
+            | FindNodes { names, .. } => Fields { names: Some(names), ..none },
+            SetAttributes { target, assignments, clear, dry_run, .. }
+            | SetAttributesIf { target, assignments, clear, dry_run, .. } => Fields {
+                dry_run: Some(dry_run),
+                named: Named::target(target),
+                assignments: Some(assignments),
+                names: Some(clear),
+                ..none
+            },
+            DefineNodes { nodes, assignments } => {
+                Fields { named: Named::Range(nodes.as_str()), assignments: Some(assignments), ..none }
+            }
+            DefineGroups { assignments, .. } => Fields { named: Named::Groups, assignments: Some(assignments), ..none },
+            Claim { node, assignments } => Fields { named: Named::Node(node), assignments: Some(assignments), ..none },
+            RemoveNodes { nodes, dry_run, .. } | Move { nodes, dry_run, .. } | Deploy { nodes, dry_run, .. } => {
+                Fields { dry_run: Some(dry_run), named: Named::Range(nodes.as_str()), ..none }
+            }
+            Reserve { nodes, .. } | Release { nodes, .. } | CancelDeployment { nodes } => {
+                Fields { named: Named::Range(nodes.as_str()), ..none }
+            }
+            RenameNode { node, to } => Fields { named: Named::Rename(node, to), ..none },
+            StartInstallation { node, .. } | ReportInstallation { node, .. } => {
+                Fields { named: Named::Node(node), ..none }
+            }
+            Adopt { machines, dry_run, .. } => {
+                Fields { dry_run: Some(dry_run), named: Named::Machines(machines.as_slice()), ..none }
+            }
+            Delete { dry_run, .. }
+            | AddSite { dry_run, .. }
+            | EndSite { dry_run, .. }
+            | ShareAction { dry_run, .. }
+            | RestoreSettings { dry_run, .. }
+            | Undo { dry_run, .. }
+            | RemoveGroups { dry_run, .. }
+            | Import(self::Import { dry_run, .. })
+            | ImportParsed { dry_run, .. } => Fields { dry_run: Some(dry_run), ..none },
+            Show
+            | Status
+            | Members { .. }
+            | View
+            | Quorum { .. }
+            | Converge
+            | CatchUp
+            | Ping { .. }
+            | Events { .. }
+            | Invite { .. }
+            | Invites
+            | RevokeInvite { .. }
+            | Join { .. }
+            | Init { .. }
+            | Gencert { .. }
+            | Leave
+            | SetRole { .. }
+            | SetTiming { .. }
+            | RenameMember { .. }
+            | SetAddresses { .. }
+            | Drain { .. }
+            | Voters { .. }
+            | Rights { .. }
+            | Grant { .. }
+            | Revoke { .. }
+            | Conflicts { .. }
+            | SecretKeys
+            | PastChanges { .. }
+            | Documents { .. }
+            | ListNodes { .. }
+            | Expand { .. }
+            | Overview
+            | GroupAttributes { .. }
+            | ListGroups { .. }
+            | RenameGroup { .. }
+            | Managers { .. }
+            | PlanBalance { .. }
+            | HandOver { .. }
+            | Actions
+            | Run { .. }
+            | RunSoFar { .. }
+            | ShareHook { .. }
+            | Monitor { .. }
+            | Changing { .. }
+            | Running { .. }
+            | Log { .. }
+            | WhatIf { .. }
+            | Console(_)
+            | ConsoleLog { .. }
+            | Configuration
+            | Renames
+            | Profiles
+            | AddProfile { .. }
+            | RemoveProfile { .. }
+            | Deployments { .. }
+            | BootVersion
+            | BootNodes { .. }
+            | BootSettings { .. }
+            | RegisterBootServer { .. }
+            | Discover
+            | Sightings
+            | ForgetSightings
+            | ReportSightings { .. }
+            | Scan { .. }
+            | CreateToken { .. }
+            | Tokens
+            | RevokeToken { .. }
+            | CheckToken(_)
+            | Endpoint
+            | Machines { .. } => none,
         }
-        matches!(
-            self,
-            Self::CatchUp
-                | Self::Attributes { .. }
-                | Self::AttributesAt { .. }
-                | Self::Reveal { .. }
-                | Self::History { .. }
-                | Self::Conflicts { .. }
-                | Self::ListNodes { .. }
-                | Self::Expand { .. }
-                | Self::FindNodes { .. }
-                | Self::GroupAttributes { .. }
-                | Self::ListGroups { .. }
-                | Self::SetAttributes { .. }
-                | Self::SetAttributesIf { .. }
-                | Self::PlanUndo { .. }
-                | Self::Undo { .. }
-                | Self::DefineNodes { .. }
-                | Self::Import(_)
-                | Self::ImportParsed { .. }
-                | Self::Move { .. }
-                | Self::HandOver { .. }
-                | Self::Run { .. }
-                | Self::Monitor { .. }
-                | Self::Reserve { .. }
-                | Self::Release { .. }
-                | Self::Deploy { .. }
-                | Self::CancelDeployment { .. }
-                | Self::BootSettings { .. }
-                | Self::StartInstallation { .. }
-                | Self::ReportInstallation { .. }
-                | Self::Adopt { .. }
-                | Self::Claim { .. }
-                | Self::CheckToken(_)
-        )
-    }
+    }};
+}
 
-    /// Returns whether a member answers this request for another one: it concerns the member itself, and changes nothing
-    /// that is stored.
-    pub const fn is_about_member(&self) -> bool {
-        matches!(
-            self,
-            Self::Show
-                | Self::Status
-                | Self::Members { .. }
-                | Self::View
-                | Self::Quorum { .. }
-                | Self::Ping { .. }
-                | Self::Events { .. }
-                | Self::Invites
-                | Self::Rights { .. }
-                | Self::Actions
-                | Self::Managers { .. }
-                | Self::Machines { .. }
-                | Self::Changing { .. }
-                | Self::Configuration
-                | Self::Console(_)
-                | Self::ConsoleLog { .. }
-                | Self::PastChanges { .. }
-                | Self::Sightings
-                | Self::ForgetSightings
-                | Self::Scan { .. }
-                | Self::Endpoint
-        )
-    }
+pub(crate) const fn fields(request: &Request) -> Fields<'_, &bool, &Vec<String>, &Box<Request>> {
+    fields!(request)
+}
 
-    /// Returns whether it changes the member that receives it, so that no other member may answer in its place.
-    pub const fn changes_its_member(&self) -> bool {
-        matches!(
-            self,
-            Self::Leave | Self::Join { .. } | Self::Gencert { .. } | Self::SetAddresses { .. } | Self::Claim { .. }
-        )
-    }
-
-    /// Returns whether it may be sent again although its outcome is unknown, because it changes neither data nor machines.
-    pub fn is_repeatable(&self) -> bool {
-        match self {
-            Self::At { question, .. } => question.is_repeatable(),
-            Self::Console(ask) => ask.typed.is_empty(),
-            Self::Import(import) => import.dry_run,
-            Self::Undo { dry_run, .. } => *dry_run,
-            Self::Run { .. } | Self::HandOver { .. } | Self::RevokeInvite { .. } => false,
-            _ => self.is_dry_run() || !self.is_write() && !self.changes_its_member(),
-        }
-    }
-
-    /// Returns whether the request is one of many that follow an action, which is logged itself.
-    pub fn follows_action(&self) -> bool {
-        match self {
-            Self::At { question, .. } => question.follows_action(),
-            _ => matches!(self, Self::Console(_) | Self::RunSoFar { .. }),
-        }
-    }
-
-    /// Returns whether the request changes what is stored. Actions do not count.
-    pub fn is_write(&self) -> bool {
-        self.needs() == Needs::Seat
-            && !self.is_read_only()
-            && !matches!(self, Self::Run { .. } | Self::Monitor { .. } | Self::HandOver { .. } | Self::PlanUndo { .. })
-    }
-
-    /// Returns whether the status socket answers this request, which every user may open.
-    pub fn is_read_only(&self) -> bool {
-        match self {
-            Self::At { question, .. } => question.is_read_only(),
-            _ => self.row().3 == Asker::Anyone,
-        }
-    }
+pub(crate) const fn fields_mut(request: &mut Request) -> Fields<'_, &mut bool, &mut Vec<String>, &mut Box<Request>> {
+    fields!(request)
 }

@@ -130,6 +130,8 @@ pub(super) struct Context<'a, 'io> {
     pub(super) typed: Vec<String>,
     /// The member to which requests are relayed, as in `collective @mgt2 events`.
     relayed_to: Option<MemberName>,
+    /// The change that further requests undo.
+    pub(super) undoes: Option<String>,
     pub(super) header: bool,
     pub(super) colored: bool,
     pub(super) destination: Destination,
@@ -170,6 +172,7 @@ impl<'a, 'io> Context<'a, 'io> {
             command: String::new(),
             typed: Vec::new(),
             relayed_to: None,
+            undoes: None,
             header: !global.no_header,
             colored: match color {
                 Color::Always => true,
@@ -270,6 +273,9 @@ impl<'a, 'io> Context<'a, 'io> {
             return Err(refuse(ErrorCode::Internal, "the connection to the daemon was not initialized", ""));
         };
         client.set_precondition(precondition);
+        if let Some(change) = &self.undoes {
+            client.set_undoes(change);
+        }
         match runtime.block_on(client.request(request, limit)) {
             Ok(Response::Error(Refused { error })) => Err(Failure::Refused(error)),
             Ok(response) => Ok(response),

@@ -33,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::remote::Remote;
 use crate::transport::{
     ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
-    SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, USER_HEADER, USERS_SOCKET,
+    SERVER_PREFIX, SOCKET_PATH_BYTES_MAX, STATUS_SOCKET, UNDOES_HEADER, USER_HEADER, USERS_SOCKET,
 };
 
 /// How long an idle connection is reused. The daemon closes it after 10 s, and a request must not cross that moment: its
@@ -173,6 +173,7 @@ pub struct Client {
     /// The person for whom root asks.
     user: Option<HeaderValue>,
     precondition: Option<HeaderValue>,
+    undoes: Option<HeaderValue>,
     /// The connection between two requests; `None` after a request that failed or was cancelled.
     connection: Option<Connection>,
 }
@@ -227,6 +228,7 @@ impl Client {
             command: None,
             user: None,
             precondition: None,
+            undoes: None,
             connection: Some(connection),
         })
     }
@@ -244,6 +246,13 @@ impl Client {
     /// Sets or clears the precondition of further requests, as an undo plan names it.
     pub fn set_precondition(&mut self, precondition: Option<&str>) {
         self.precondition = precondition.and_then(|text| HeaderValue::from_str(text).ok());
+    }
+
+    /// Marks further requests as the undo of a change, which an undo plan names.
+    pub fn set_undoes(&mut self, change: &str) {
+        self.undoes = HeaderValue::from_str(change).ok();
+        // Members of release 0.4 recognize an undo only by its command.
+        self.set_command(&format!("attrib undo {change}"));
     }
 
     /// Sends a request and waits for the answer. A refusal is an answer, too.
@@ -279,9 +288,12 @@ impl Client {
 
     /// Adds the headers that say who sends a request.
     fn identify(&self, headers: &mut HeaderMap) {
-        for (name, value) in
-            [(COMMAND_HEADER, &self.command), (USER_HEADER, &self.user), (PRECONDITION_HEADER, &self.precondition)]
-        {
+        for (name, value) in [
+            (COMMAND_HEADER, &self.command),
+            (USER_HEADER, &self.user),
+            (PRECONDITION_HEADER, &self.precondition),
+            (UNDOES_HEADER, &self.undoes),
+        ] {
             headers.extend(value.clone().map(|value| (HeaderName::from_static(name), value)));
         }
         let authorization = self.remote.as_ref().and_then(Remote::authorization);
@@ -464,6 +476,7 @@ mod tests {
             command: None,
             user: None,
             precondition: None,
+            undoes: None,
             connection: None,
             remote: None,
         };

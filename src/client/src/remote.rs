@@ -160,6 +160,7 @@ impl Client {
             command: None,
             user: None,
             precondition: None,
+            undoes: None,
             connection,
         })
     }

@@ -12,6 +12,8 @@ pub const DEADLINE_HEADER: &str = "collective-deadline-ms";
 pub const COMMAND_HEADER: &str = "collective-command";
 /// The header with the person for whom root asks, as sudo names it.
 pub const USER_HEADER: &str = "collective-user";
+/// The header with the label of the change that a request undoes.
+pub const UNDOES_HEADER: &str = "collective-undoes";
 /// The header with the precondition of an undo plan.
 pub const PRECONDITION_HEADER: &str = "collective-precondition";
 /// The header that announces a restore, so that the request may be larger than other imports.

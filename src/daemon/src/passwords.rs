@@ -10,18 +10,6 @@ use super::machine::{Machine, random};
 /// How many rounds of hashing it may take to compare a password with the stored hash: about a second.
 const ROUNDS_MAX: u64 = 2_000_000;
 
-/// Returns the assignments of a request.
-fn assignments(request: &Request) -> &[String] {
-    match request {
-        Request::SetAttributes { assignments, .. }
-        | Request::SetAttributesIf { assignments, .. }
-        | Request::DefineNodes { assignments, .. }
-        | Request::Claim { assignments, .. }
-        | Request::DefineGroups { assignments, .. } => assignments,
-        _ => &[],
-    }
-}
-
 /// Returns an assignment's name and value, if that is a password in clear.
 fn clear_password(assignment: &str) -> Option<(&str, &str)> {
     assignment.split_once('=').filter(|(name, value)| passwords::is_clear(name, value))
@@ -29,35 +17,27 @@ fn clear_password(assignment: &str) -> Option<(&str, &str)> {
 
 /// Returns whether a request sets such passwords.
 pub(super) fn are_clear_in(request: &Request) -> bool {
-    assignments(request).iter().any(|assignment| clear_password(assignment).is_some())
+    request.assignments().iter().any(|assignment| clear_password(assignment).is_some())
 }
 
 /// Replaces the passwords by hashes. If all nodes have a hash of the same password already, that one is kept, so that a
 /// repeated command changes nothing.
 pub(super) fn hash_in(mut request: Request, stored: &Stored, machine: &dyn Machine) -> anyhow::Result<Request> {
-    let target = if let Request::SetAttributes { target, .. } | Request::SetAttributesIf { target, .. } = &request {
-        Some(target.clone())
-    } else {
-        None
-    };
-    let hashed = |assignment: &String| -> anyhow::Result<String> {
-        let Some((name, value)) = clear_password(assignment) else { return Ok(assignment.clone()) };
+    let target =
+        if let Request::SetAttributes { target, .. } | Request::SetAttributesIf { target, .. } = request.previewed() {
+            Some(target.clone())
+        } else {
+            None
+        };
+    for assignment in request.assignments_mut() {
+        let Some((name, value)) = clear_password(assignment) else { continue };
         let kept = target.as_ref().and_then(|target| stored.common_hash(target, schema::canonical(name)));
         let is_same = |hash: &String| passwords::rounds(hash) <= ROUNDS_MAX && passwords::is_of(hash, value);
         let hash = match kept.filter(is_same) {
             Some(hash) => hash,
             None => passwords::hash(name, value, &random(machine)?),
         };
-        Ok(format!("{name}={hash}"))
-    };
-    let new = assignments(&request).iter().map(hashed).collect::<anyhow::Result<Vec<_>>>()?;
-    if let Request::SetAttributes { assignments, .. }
-    | Request::SetAttributesIf { assignments, .. }
-    | Request::DefineNodes { assignments, .. }
-    | Request::Claim { assignments, .. }
-    | Request::DefineGroups { assignments, .. } = &mut request
-    {
-        *assignments = new;
+        *assignment = format!("{name}={hash}");
     }
     Ok(request)
 }

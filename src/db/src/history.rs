@@ -463,13 +463,7 @@ mod tests {
     fn a_change_says_on_whose_behalf_it_was_written() {
         let (mut documents, mut other) = (Documents::new(), Documents::new());
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
-        let ann = Requester {
-            user: "ann".to_owned(),
-            command: "attrib undo".to_owned(),
-            request: Some(7),
-            limited: None,
-            precondition: None,
-        };
+        let ann = Requester { request: Some(7), ..Requester::new("ann", "attrib undo") };
         let write = |documents: &mut Documents, member: u8, value: &str, by: Option<&Requester>| {
             let put = Put { entity: node.clone(), attribute: "custom.a".into(), value: Some(value.to_owned()) };
             let batch = documents.cut(vec![put]).expect("valid").remove(0).expect("one");
@@ -508,13 +502,7 @@ mod tests {
     fn a_change_that_clears_all_that_is_stored_says_it_once() {
         let mut documents = Documents::new();
         let node = Entity::Node(NodeName::new("n1").expect("a name"));
-        let ann = Requester {
-            user: "ann".to_owned(),
-            command: "node define".to_owned(),
-            request: None,
-            limited: None,
-            precondition: None,
-        };
+        let ann = Requester::new("ann", "node define");
         let write = |documents: &mut Documents, values: Vec<(String, Option<&str>)>| {
             let put = |(attribute, value): (String, Option<&str>)| Put {
                 entity: node.clone(),

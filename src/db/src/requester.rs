@@ -13,6 +13,9 @@ use super::decode::{Op, Parsed};
 use super::internal_keys::REQUESTER;
 use super::precondition::Precondition;
 
+/// The command of an undo, which the label of the undone change follows. It is the stored form of [`Requester::undoes`].
+const UNDO_COMMAND: &str = "attrib undo ";
+
 /// The user who requested a change, and the command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Requester {
@@ -27,9 +30,24 @@ pub struct Requester {
     pub limited: Option<Arc<Person>>,
     /// What the user has read, if the request must fail once that has changed. It is not stored.
     pub precondition: Option<Arc<Precondition>>,
+    /// The label of the change that the request undoes.
+    pub undoes: Option<String>,
 }
 
 impl Requester {
+    /// Creates the requester of an administrator's command, as the history stores it or a client names it.
+    pub fn new(user: impl Into<String>, command: impl Into<String>) -> Self {
+        let command = command.into();
+        let undoes = command.strip_prefix(UNDO_COMMAND).map(str::to_owned);
+        Self { user: user.into(), command, request: None, limited: None, precondition: None, undoes }
+    }
+
+    /// Marks the request as an undo of a change, so that the next undo goes further back.
+    pub fn set_undoes(&mut self, change: &str) {
+        self.command = format!("{UNDO_COMMAND}{change}");
+        self.undoes = Some(change.to_owned());
+    }
+
     /// Returns the value of [`REQUESTER`]. `change` differs for every change of a document.
     pub(super) fn text(&self, change: u64) -> String {
         let Self { user, command, request, .. } = self;
@@ -50,13 +68,7 @@ impl Requester {
     /// Parses the value of [`REQUESTER`].
     fn parse(value: &str) -> Option<Self> {
         let mut parts = value.splitn(3, '\t').skip(1);
-        Some(Self {
-            user: parts.next()?.to_owned(),
-            command: parts.next()?.to_owned(),
-            request: Self::request_in(value),
-            limited: None,
-            precondition: None,
-        })
+        Some(Self { request: Self::request_in(value), ..Self::new(parts.next()?, parts.next()?) })
     }
 
     /// Returns the number of the request in the value of [`REQUESTER`].

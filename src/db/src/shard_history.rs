@@ -376,13 +376,7 @@ pub(super) mod tests {
         }
 
         fn write(&mut self, author: usize, request: u64, chance: &mut Chance) {
-            let by = Requester {
-                user: "ann".to_owned(),
-                command: "attrib".to_owned(),
-                request: Some(request),
-                limited: None,
-                precondition: None,
-            };
+            let by = Requester { request: Some(request), ..Requester::new("ann", "attrib") };
             let put = |number| {
                 let value = (chance.below(4) > 0).then(|| format!("{request}-{number}"));
                 Put::setting(format!("custom.{}", (request + number) % 5), value)

@@ -66,9 +66,7 @@ enum Stage {
 impl ChangeLog {
     /// Prepares the line of a request, if that may change something. Actions have audit records of their own.
     pub(super) fn on_request(&mut self, cx: &Context, id: RequestId, request: &Request, by: &Requester) {
-        let is_order =
-            matches!(request, Request::HandOver { .. } | Request::RevokeInvite { .. } | Request::SetAddresses { .. });
-        if is_order || request.is_write() {
+        if request.is_change() {
             self.open.insert(id, (draft(cx, request, by), Stage::Asked));
         }
     }

@@ -130,7 +130,7 @@ impl Planner {
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, "check the history, then try again"));
         }
         let is_write = matches!(request.served_by(), ServedBy::Command(ReadBarrier::Locked(_)));
-        if !is_write && !request.is_dry_run() {
+        if !is_write && !matches!(request, Request::Preview { .. }) {
             return self.resolve(&request).map(|resolved| Plan::Execute(request, resolved));
         }
         let holds_nodes_lock =
@@ -186,12 +186,7 @@ impl Planner {
             self.note_sites(&mut plan);
         }
         if plan.dry_run {
-            let PlannedWrite { puts, message, notes, .. } = plan;
-            let changes: Vec<_> = puts.iter().filter_map(describe).collect();
-            let message = if changes.is_empty() && !is_import { "nothing would change".to_owned() } else { message };
-            let changed = Some(!changes.is_empty());
-            let done = Done { message, notes, changes, dry_run: true, changed, ..Done::default() };
-            return Ok(Plan::Reply(Response::Done(done)));
+            return Ok(Plan::Reply(Response::Done(self.report_dry_run(plan, is_import))));
         }
         let stored = plan.stored_as.as_ref().unwrap_or(&plan.puts);
         if let Some(request) = may_remove {
@@ -213,6 +208,29 @@ impl Planner {
         Ok(Plan::Write(write))
     }
 
+    /// Returns the response to a dry run.
+    fn report_dry_run(&self, plan: PlannedWrite, is_import: bool) -> Done {
+        let mut changes: Vec<_> = plan.puts.iter().filter_map(describe).collect();
+        let mut message = plan.message.clone();
+        // An import has its own words for this, and its internal values only remember the file.
+        if changes.is_empty() && !is_import {
+            if self.would_change(&plan) {
+                // Internal values, such as reservations, have no description of their own.
+                changes.push(message.clone());
+            } else {
+                "nothing would change".clone_into(&mut message);
+            }
+        }
+        let changed = Some(!changes.is_empty());
+        Done { message, notes: plan.notes, changes, dry_run: true, changed, ..Done::default() }
+    }
+
+    fn would_change(&self, plan: &PlannedWrite) -> bool {
+        let differs = |put: &Put| self.values.get(&put.entity, &put.attribute) != put.value.as_deref();
+        // The rename of a member changes the roster, even if no value mentions it.
+        !plan.is_precaution && (plan.stored_as.is_some() || plan.puts.iter().any(differs))
+    }
+
     /// Returns the step that writes puts, and then plans a request again.
     fn write_first(&self, puts: Vec<Put>, time: LogicalTime, request: Request) -> Result<Plan, Refusal> {
         let batches = self.values.cut(puts, WriteOptions { time, ..WriteOptions::default() });
@@ -228,6 +246,11 @@ impl Planner {
             plan.unchanged.clear();
         }
         self.prepare(plan)
+    }
+
+    /// Returns whether the request is a step of an undo.
+    pub(super) fn is_undo(&self) -> bool {
+        self.requester.as_ref().is_some_and(|by| by.undoes.is_some())
     }
 
     /// Resolves the noderange of a request that writes no values.
@@ -265,12 +288,8 @@ impl Planner {
 
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
     fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
-        let PlannedWrite {
-            puts, stored_as, redefined, unchanged, message, mut notes, wait, output, is_precaution, ..
-        } = plan;
-        let differs = |put: &Put| self.values.get(&put.entity, &put.attribute) != put.value.as_deref();
-        // The rename of a member changes the roster, even if no value mentions it.
-        let changed = Some(!is_precaution && (stored_as.is_some() || puts.iter().any(differs)));
+        let changed = Some(self.would_change(&plan));
+        let PlannedWrite { puts, stored_as, redefined, unchanged, message, mut notes, wait, output, .. } = plan;
         let request = self.requester.as_ref().and_then(|by| by.request);
         let change = if puts.is_empty() { None } else { request.map(|request| command_label(self.actor, request)) };
         let undo = change.as_ref().and_then(|change| undo_of(&puts, change, &mut notes));
@@ -377,15 +396,8 @@ fn undo_of(puts: &[Put], change: &str, notes: &mut Vec<String>) -> Option<(Strin
 
 /// Returns whether a request writes secrets.
 fn sets_secrets(request: &Request) -> bool {
-    match request {
-        Request::SetAttributes { assignments, .. }
-        | Request::SetAttributesIf { assignments, .. }
-        | Request::DefineNodes { assignments, .. }
-        | Request::Claim { assignments, .. }
-        | Request::DefineGroups { assignments, .. } => assignments.iter().any(|text| sets_secret(text)),
-        Request::ImportParsed { inventory, .. } => {
-            inventory.assignments.values().flatten().any(|(attribute, _)| schema::is_sealed(attribute.as_str()))
-        }
-        _ => false,
+    if let Request::ImportParsed { inventory, .. } = request {
+        return inventory.assignments.values().flatten().any(|(attribute, _)| schema::is_sealed(attribute.as_str()));
     }
+    request.assignments().iter().any(|text| sets_secret(text))
 }

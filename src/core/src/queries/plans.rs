@@ -33,8 +33,7 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::data::manager_records::put_record;
 use crate::ownership::candidates::DRAIN_NOW;
 use crate::queries::boot;
-use crate::queries::lookups::history::UNDO;
-use crate::queries::lookups::{owners, place, some_of};
+use crate::queries::lookups::{owners, place, some_of, unserved};
 use crate::queries::planner::Planner;
 use crate::queries::refusals::{member_named, refuse_attribute};
 use crate::queries::rights::review::{ReviewContext, review};
@@ -82,44 +81,13 @@ impl Planner {
         if let Request::ImportParsed { inventory, dry_run } = request {
             return self.plan_import(*inventory, dry_run);
         }
-        let (planned, dry_run) = match &request {
-            Request::SetAttributesIf { conditions, target, assignments, clear, wait, dry_run, yes } => {
-                let planned = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, *dry_run))?;
-                self.check_conditions(target, conditions)?;
-                (Ok(PlannedWrite { wait: *wait, ..planned }), *dry_run)
-            }
-            Request::SetAttributes { target, assignments, clear, wait, dry_run, yes } => {
-                let planned = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, *dry_run));
-                (planned.map(|plan| PlannedWrite { wait: *wait, ..plan }), *dry_run)
-            }
-            Request::RemoveNodes { nodes, dry_run, yes } => {
-                (self.plan_remove_nodes(nodes, RequestOptions::new(*yes, *dry_run)), *dry_run)
-            }
-            Request::RemoveGroups { groups, dry_run } => {
-                (self.plan_remove_groups(groups, RequestOptions::new(true, *dry_run)), *dry_run)
-            }
-            Request::Move { nodes, to, dry_run } => {
-                (self.plan_move(nodes, to, RequestOptions::new(true, *dry_run)), *dry_run)
-            }
-            Request::RestoreSettings { settings, dry_run } => {
-                (self.plan_restore_settings(settings, *dry_run), *dry_run)
-            }
-            Request::Deploy { dry_run, .. } => (self.plan_deployment(&request), *dry_run),
-            Request::Adopt { machines, replace, dry_run } => {
-                (self.plan_adoption(machines, *replace, *dry_run), *dry_run)
-            }
-            Request::Preview { question } => match question.to_dry_run() {
-                Request::Preview { .. } => (self.plan_at_once(question), true),
-                dry_run => return self.plan(dry_run),
-            },
-            other => (self.plan_at_once(other), false),
-        };
-        let mut plan = PlannedWrite { dry_run, ..planned? };
+        let dry_run = request.is_dry_run();
+        let request = request.previewed();
+        let mut plan = PlannedWrite { dry_run, ..self.plan_values(request, dry_run)? };
         if matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::RemoveGroups { .. }) {
             plan.notes.extend(self.notes_on_rights(&plan.puts));
         }
-        let is_undo = self.requester.as_ref().is_some_and(|by| by.command.starts_with(UNDO));
-        self.complete(&mut plan, if is_undo { ValueSource::Past } else { ValueSource::Typed })?;
+        self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
         self.with_secrets(plan)
     }
 
@@ -172,14 +140,29 @@ impl Planner {
         Ok(plan)
     }
 
-    /// Computes the writes of requests that do not support a dry run.
-    fn plan_at_once(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
+    /// Computes the values that a request sets.
+    fn plan_values(&self, request: &Request, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         match request {
+            Request::SetAttributes { target, assignments, clear, wait, yes, .. }
+            | Request::SetAttributesIf { target, assignments, clear, wait, yes, .. } => {
+                let plan = self.plan_set(target, assignments, clear, RequestOptions::new(*yes, dry_run))?;
+                if let Request::SetAttributesIf { conditions, .. } = request {
+                    self.check_conditions(target, conditions)?;
+                }
+                Ok(PlannedWrite { wait: *wait, ..plan })
+            }
+            Request::RemoveNodes { nodes, yes, .. } => {
+                self.plan_remove_nodes(nodes, RequestOptions::new(*yes, dry_run))
+            }
+            Request::RemoveGroups { groups, .. } => self.plan_remove_groups(groups, RequestOptions::new(true, dry_run)),
+            Request::Move { nodes, to, .. } => self.plan_move(nodes, to, RequestOptions::new(true, dry_run)),
+            Request::RestoreSettings { settings, .. } => self.plan_restore_settings(settings, dry_run),
+            Request::Adopt { machines, replace, .. } => self.plan_adoption(machines, *replace, dry_run),
             Request::DefineNodes { nodes, assignments } => self.plan_define(nodes, assignments, true),
             Request::DefineGroups { groups, assignments } => self.plan_define(groups, assignments, false),
             Request::RenameNode { node, to } => self.plan_rename(node, to),
             Request::RenameGroup { group, to } => self.plan_rename_group(group, to),
-            Request::ShareAction { action, definition, dry_run: false } => self.plan_share(action, definition.as_ref()),
+            Request::ShareAction { action, definition, .. } => self.plan_share(action, definition.as_ref()),
             Request::ShareHook { hook, script } => self.plan_share_hook(hook, script.as_ref()),
             Request::Grant { to, rights, nodes } => self.plan_grant(to, rights, nodes.as_deref()),
             Request::Revoke { from, rights, nodes } => self.plan_revoke(from, rights, nodes.as_deref()),
@@ -192,7 +175,14 @@ impl Planner {
                 self.plan_token(name, rights, nodes.as_deref(), *ttl_ms)
             }
             Request::RevokeToken { name } => self.plan_token_revocation(name),
-            other => self.plan_deployment(other),
+            Request::AddProfile { .. }
+            | Request::RemoveProfile { .. }
+            | Request::Deploy { .. }
+            | Request::CancelDeployment { .. }
+            | Request::StartInstallation { .. }
+            | Request::ReportInstallation { .. }
+            | Request::RegisterBootServer { .. } => self.plan_deployment(request),
+            _ => Err(unserved()),
         }
     }
 

@@ -10,10 +10,10 @@ use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::Counts;
 use super::caller::{Caller, RequestOrigin};
 use super::limits::Kind;
 use super::tokens::{Logins, REVOCATION_DELAY};
-use super::{Counts, request_limits};
 use crate::memory;
 
 /// How long event streams share one lookup of the latest event.
@@ -164,13 +164,14 @@ impl Api {
             )
             .into();
         }
-        if let Err(refusal) = request_limits::check(&request) {
-            return refusal.into();
-        }
+        let request = match request.validate() {
+            Ok(request) => request,
+            Err(refusal) => return refusal.into(),
+        };
         caller.log(&request);
         let limited = match caller.known_person() {
-            // Anybody may send these, but reservations are filtered by the user's rights.
-            _ if request.is_read_only() && !matches!(request, Request::Machines { .. }) => None,
+            // Anybody may send these, and sees the same.
+            _ if request.is_read_only() && !request.is_filtered() => None,
             // Each keystroke on a console is a request, and must not wait for the list of rights.
             Some(person) if request.follows_action() => Some(person),
             _ => match self.limits_of(caller).await {
@@ -185,7 +186,7 @@ impl Api {
         let deadline = caller.deadline;
         let (is_write, began) = (request.is_write(), Instant::now());
         let is_revocation = matches!(request, Request::RevokeToken { .. });
-        let is_change = is_write || request.changes_its_member() || matches!(request, Request::RevokeInvite { .. });
+        let is_change = request.is_change();
         let mut answer =
             timeout(deadline + GRACE, self.handler.request(request, by, deadline)).await.unwrap_or_else(|_| {
                 let outcome = if is_write { "; the change may still take effect" } else { "" };

@@ -9,7 +9,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use collective_api::{ErrorCode, Grantee, Needs, Person, Refusal, Request, TOKEN_USER_PREFIX};
 use collective_client::people::{Account, login_user};
-use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, PRECONDITION_HEADER, USER_HEADER};
+use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER};
 use collective_db::{Precondition, Requester};
 use collective_types::time::Instant;
 use nix::unistd::{Uid, User};
@@ -129,6 +129,8 @@ pub(super) struct Caller {
     /// Whether it has named that time. Such a client disconnects only when it gives up.
     pub(super) waits: bool,
     precondition: Option<String>,
+    /// The change that it undoes.
+    undoes: Option<String>,
     /// The command, as the client names it.
     command: Option<String>,
     /// The person for whom it asks, if it is root.
@@ -149,6 +151,7 @@ impl Caller {
             bearer: None,
             waits: deadline.is_some(),
             precondition: header(PRECONDITION_HEADER).map(str::to_owned),
+            undoes: header(UNDOES_HEADER).map(plain),
             deadline: deadline.map_or(DEADLINE_DEFAULT, Duration::from_millis).min(DEADLINE_MAX),
             command: header(COMMAND_HEADER).map(plain).filter(|command| !command.is_empty()),
         }
@@ -228,10 +231,11 @@ impl Caller {
         let invalid = || Refusal::new(ErrorCode::Usage, format!("invalid header {PRECONDITION_HEADER}"), "");
         let parse = |text| Precondition::parse(text).map(Arc::new).ok_or_else(invalid);
         let precondition = self.precondition.as_deref().map(parse).transpose()?;
-        Ok(RequestOrigin {
-            requester: Some(Requester { user, command, request: None, limited, precondition }),
-            ..origin
-        })
+        let mut requester = Requester { limited, precondition, ..Requester::new(user, command) };
+        if let Some(change) = &self.undoes {
+            requester.set_undoes(change);
+        }
+        Ok(RequestOrigin { requester: Some(requester), ..origin })
     }
 }
 

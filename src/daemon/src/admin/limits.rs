@@ -70,10 +70,7 @@ impl Kind {
             Request::At { question, .. } => Self::of(question),
             Request::Run { action, .. } if action == CONSOLE_ACTION => Some(Self::Console),
             Request::Console(ask) if ask.wait_ms > 0 => Some(Self::ConsoleOutput),
-            Request::Run { .. } | Request::HandOver { .. } | Request::Converge | Request::Scan { .. } => {
-                Some(Self::Action)
-            }
-            _ => None,
+            _ => request.is_long_running().then_some(Self::Action),
         }
     }
 

@@ -14,7 +14,6 @@ mod fast_path;
 mod json_stream;
 mod limits;
 mod metrics;
-mod request_limits;
 mod routes;
 mod scrape_targets;
 pub mod server;

@@ -1,5 +1,6 @@
 //! The routes of the API, and the limits on the size of requests.
 
+use std::fmt::Display;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
@@ -11,12 +12,13 @@ use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::{get, post, put};
 use axum::{Extension, Router, middleware};
 use bytes::Bytes;
-use collective_api::{ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, Status};
+use collective_api::{
+    ErrorCode, EventKind, LoggedEvent, Refusal, Refused, Request, Response, Standing, Status, WARNING_PREFIX,
+};
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_core::core::Answer;
-use futures_util::stream;
-use serde::Deserialize;
-use serde_json::Map;
+use futures_util::{StreamExt, stream};
+use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::api::{Access, Api, Handler};
@@ -96,10 +98,13 @@ fn api_routes() -> Router<Api> {
         .route("/v1/prometheus/targets", get(scrape_targets::targets))
         .route(&format!("{BOOT_RELAY_ROUTE}/{{address}}/status"), get(boot_relay::status))
         .route(&format!("{BOOT_RELAY_ROUTE}/{{address}}/files/{{hash}}"), put(boot_relay::upload));
-    for (path, build) in VIEWS {
-        let view = move |api: State<Api>, caller: Caller, filter: Result<Query<Filter>, QueryRejection>| async move {
+    for (path, parameters, build) in VIEWS {
+        let view = move |api: State<Api>, caller: Caller, uri: Uri, filter: Result<Query<Filter>, QueryRejection>| async move {
+            let ignored = query_parameters(&uri).into_iter().filter(|name| !parameters.contains(&name.as_str()));
+            let warnings =
+                ignored.map(|name| format!("{WARNING_PREFIX}{path} ignores the query parameter {name:?}")).collect();
             match read_filter(filter).and_then(build) {
-                Ok(request) => answer(api.ask(request, &caller).await),
+                Ok(request) => answer_with_warnings(api.ask(request, &caller).await, warnings),
                 Err(refusal) => answer(refusal),
             }
         };
@@ -111,18 +116,20 @@ fn api_routes() -> Router<Api> {
 /// Creates a request from the parameters of a query.
 type BuildRequest = fn(Filter) -> Result<Request, Refusal>;
 
-/// The GET routes and the requests that they send.
-const VIEWS: [(&str, BuildRequest); 10] = [
-    ("/v1/show", |_| Ok(Request::Show)),
-    ("/v1/status", |_| Ok(Request::Status)),
-    ("/v1/members", |filter| Ok(Request::Members { expression: filter.expression })),
-    ("/v1/view", |_| Ok(Request::View)),
-    ("/v1/quorum", |filter| Ok(Request::Quorum { without: filter.without })),
-    ("/v1/managers", |filter| Ok(Request::Managers { why: on(&filter.why), nodes: filter.nodes })),
-    ("/v1/nodes", |filter| Ok(Request::ListNodes { stale: on(&filter.stale), nodes: filter.nodes })),
-    ("/v1/groups", |filter| Ok(Request::ListGroups { stale: on(&filter.stale) })),
-    ("/v1/invites", |_| Ok(Request::Invites)),
-    ("/v1/events", |filter| filter.events()),
+/// The GET routes, their query parameters, and the requests that they send.
+const VIEWS: [(&str, &[&str], BuildRequest); 10] = [
+    ("/v1/show", &[], |_| Ok(Request::Show)),
+    ("/v1/status", &[], |_| Ok(Request::Status)),
+    ("/v1/members", &["expression"], |filter| Ok(Request::Members { expression: filter.expression })),
+    ("/v1/view", &[], |_| Ok(Request::View)),
+    ("/v1/quorum", &["without"], |filter| Ok(Request::Quorum { without: filter.without })),
+    ("/v1/managers", &["nodes", "why"], |filter| Ok(Request::Managers { why: on(&filter.why), nodes: filter.nodes })),
+    ("/v1/nodes", &["nodes", "stale"], |filter| {
+        Ok(Request::ListNodes { stale: on(&filter.stale), nodes: filter.nodes })
+    }),
+    ("/v1/groups", &["stale"], |filter| Ok(Request::ListGroups { stale: on(&filter.stale) })),
+    ("/v1/invites", &[], |_| Ok(Request::Invites)),
+    ("/v1/events", &["after", "kind", "limit"], |filter| filter.events()),
 ];
 
 /// The parameters of a query.
@@ -168,6 +175,12 @@ fn read_filter(filter: Result<Query<Filter>, QueryRejection>) -> Result<Filter, 
     filter.map(|Query(filter)| filter).map_err(|error| Refusal::new(ErrorCode::Usage, error.body_text(), ""))
 }
 
+/// Returns the names of the query parameters of a URL.
+fn query_parameters(uri: &Uri) -> Vec<String> {
+    let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).unwrap_or_default();
+    pairs.into_iter().map(|(name, _)| name).collect()
+}
+
 /// `POST /v1/requests`: handles any request.
 async fn requests(
     State(api): State<Api>,
@@ -185,9 +198,8 @@ async fn requests(
     } else {
         IMPORT_BYTES_MAX
     };
-    let name = uri.path().strip_prefix(REQUESTS_ROUTE).and_then(|rest| rest.strip_prefix('/')).map(str::to_owned);
-    let request = match read_request(body, name, limit).await {
-        Ok(request) => request,
+    let ParsedRequest { request, warnings } = match read_request(body, uri, limit).await {
+        Ok(parsed) => parsed,
         Err(refusal) => {
             let mut response = answer(refusal);
             // The unread rest of the body must not be taken for the next request.
@@ -205,46 +217,76 @@ async fn requests(
         // has polled the sockets, and the web server then drops the request of a closed connection.
         let _ = tokio::spawn(tokio::task::yield_now()).await;
     }
-    answer(api.ask(request, &caller).await)
+    answer_with_warnings(api.ask(request, &caller).await, warnings)
+}
+
+/// A request, with the warnings about its unknown keys.
+struct ParsedRequest {
+    request: Request,
+    warnings: Vec<String>,
 }
 
 /// Reads a request within limits of size and time.
-async fn read_request(body: Body, name: Option<String>, limit: u64) -> Result<Request, Refusal> {
+async fn read_request(body: Body, uri: Uri, limit: u64) -> Result<ParsedRequest, Refusal> {
     let bytes = read_body(body, limit).await?;
     if bytes.len() as u64 <= REQUEST_BYTES_MAX {
-        return parse_request(&bytes, name);
+        return parse_request(bytes, &uri);
     }
     // Parsing a large request takes seconds, during which this thread must serve other clients.
-    let parsed = tokio::task::spawn_blocking(move || parse_request(&bytes, name)).await;
+    let parsed = tokio::task::spawn_blocking(move || parse_request(bytes, &uri)).await;
     parsed.unwrap_or_else(|error| {
         Err(Refusal::new(ErrorCode::Internal, error.to_string(), "nothing was changed; use another name or expression"))
     })
 }
 
 /// Parses a request whose name is in its route, or else in its body.
-fn parse_request(bytes: &[u8], name: Option<String>) -> Result<Request, Refusal> {
-    let request = match name {
-        None => serde_json::from_slice(bytes),
-        Some(name) => {
-            serde_json::from_slice(if bytes.is_empty() { b"{}" } else { bytes }).and_then(|mut keys: Map<_, _>| {
-                keys.insert("request".to_owned(), name.into());
-                serde_json::from_value(keys.into())
-            })
-        }
-    };
-    let request: Request = request.map_err(|error| {
-        let hint = "POST /v1/requests expects a JSON document such as {\"request\":\"status\"}";
-        Refusal::new(ErrorCode::Usage, format!("invalid request: {error}"), hint)
-    })?;
+fn parse_request(mut bytes: Vec<u8>, uri: &Uri) -> Result<ParsedRequest, Refusal> {
+    let length = bytes.len() as u64;
+    if let Some(name) = uri.path().strip_prefix(REQUESTS_ROUTE).and_then(|rest| rest.strip_prefix('/')) {
+        insert_name(&mut bytes, name)?;
+    }
+    let request: Request = serde_json::from_slice(&bytes).map_err(invalid_request)?;
     let limit = match &request {
         Request::Import(import) if import.format.reading().is_restore() => DATABASE_BYTES_MAX,
-        Request::Import(_) => IMPORT_BYTES_MAX,
+        _ if request.is_bulk() => IMPORT_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     };
-    if bytes.len() as u64 > limit {
+    if length > limit {
         return Err(too_large(limit));
     }
-    Ok(request)
+    let warnings = request.check_keys(&bytes, &query_parameters(uri))?;
+    Ok(ParsedRequest { request, warnings })
+}
+
+/// Adds the name from the route to a body. Parsing the body as text then also finds keys that occur twice.
+fn insert_name(body: &mut Vec<u8>, name: &str) -> Result<(), Refusal> {
+    #[derive(Deserialize)]
+    struct Name {
+        request: Option<String>,
+    }
+
+    if body.is_empty() {
+        body.extend(b"{}");
+    }
+    match serde_json::from_slice::<Name>(body).map_err(invalid_request)?.request {
+        None => insert_key(body, "request", &name),
+        Some(other) if other != name => return Err(invalid_request("the route and the key `request` differ")),
+        Some(_) => {}
+    }
+    Ok(())
+}
+
+/// Inserts a first key into the text of a JSON object. Other texts stay as they are.
+fn insert_key(object: &mut Vec<u8>, key: &str, value: &impl Serialize) {
+    let Some(rest) = object.trim_ascii_start().strip_prefix(b"{") else { return };
+    let separator = if rest.trim_ascii_start().starts_with(b"}") { "" } else { "," };
+    let start = object.len() - rest.len();
+    object.splice(start..start, format!("\"{key}\":{}{separator}", serde_json::json!(value)).into_bytes());
+}
+
+fn invalid_request(cause: impl Display) -> Refusal {
+    let hint = "POST /v1/requests expects a JSON document such as {\"request\":\"status\"}";
+    Refusal::new(ErrorCode::Usage, format!("invalid request: {cause}"), hint)
 }
 
 /// Collects a body of at most `limit` bytes, from a client that sends fast enough.
@@ -294,11 +336,31 @@ pub(super) fn answer(answer: impl Into<Answer>) -> HttpResponse {
     (status_of(&response), headers, body).into_response()
 }
 
+/// Like [`answer`], with warnings: among the notes of a response that has them, or else under the key `warnings`.
+fn answer_with_warnings(mut outcome: Answer, mut warnings: Vec<String>) -> HttpResponse {
+    if let Answer::Whole(Response::Done(done)) = &mut outcome {
+        done.notes.append(&mut warnings);
+    }
+    if warnings.is_empty() {
+        return answer(outcome);
+    }
+    answer(outcome).map(|body| {
+        Body::from_stream(body.into_data_stream().enumerate().map(move |(index, piece)| match piece {
+            Ok(first) if index == 0 => {
+                let mut first = first.to_vec();
+                insert_key(&mut first, "warnings", &warnings);
+                Ok(Bytes::from(first))
+            }
+            other => other,
+        }))
+    })
+}
+
 /// Answers a request for an unknown route, and lists the known ones.
 async fn unknown_route(uri: Uri) -> HttpResponse {
     let mut routes = vec!["/", "POST /v1/requests", "/v1/events/stream", "/livez", "/readyz?verbose", "/metrics"];
     routes.extend(["/v1/openapi.json", "/v1/prometheus/targets"]);
-    routes.extend(VIEWS.iter().map(|(path, _)| *path));
+    routes.extend(VIEWS.iter().map(|(path, ..)| *path));
     let message = format!("route {} not found", uri.path().chars().take(200).collect::<String>());
     answer(Refusal::new(ErrorCode::NotFound, message, format!("routes: {}", routes.join(" "))))
 }

@@ -202,13 +202,7 @@ impl Gatherer {
         let took = began.elapsed().min(LIST_WITHIN / 4);
         for adoption in machines.iter().filter_map(|machine| self.stored.automatic_adoption(machine)) {
             let node = adoption.node.clone();
-            let by = Requester {
-                user: POLICY.to_owned(),
-                command: "discover adopt".to_owned(),
-                request: None,
-                limited: None,
-                precondition: None,
-            };
+            let by = Requester::new(POLICY, "discover adopt");
             let request = Request::Adopt { machines: vec![adoption], replace: false, dry_run: false };
             let response =
                 self.ask(request, RequestOrigin { requester: Some(by), ..RequestOrigin::default() }, ADOPT_WITHIN);

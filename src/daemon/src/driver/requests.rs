@@ -79,34 +79,12 @@ impl Driver {
                     Err(refusal) => drop(answer.send(refusal.into())),
                 });
             }
-            Request::ShareAction { ref action, definition: Some(ref text), dry_run } => {
-                match self.jobs.check(action, text) {
-                    Err(reason) => {
-                        let refusal =
-                            Refusal::new(ErrorCode::BadData, reason, "for the file format: collective help actions");
-                        let _ = answer.send(refusal.into());
-                    }
-                    Ok(()) if dry_run => {
-                        let _ = answer.send(Response::done(format!("the definition of {action} is valid")).into());
-                    }
-                    Ok(()) => self.pass_on(PendingRequest { request, by, within, answer }),
+            request if matches!(request.previewed(), Request::ShareAction { .. } | Request::ShareHook { .. }) => {
+                match self.check_shared(&request) {
+                    Some(response) => drop(answer.send(response.into())),
+                    None => self.pass_on(PendingRequest { request, by, within, answer }),
                 }
             }
-            Request::ShareHook { ref hook, script: Some(ref text) } => match check_script(hook, text) {
-                Err(reason) => {
-                    drop(
-                        answer.send(
-                            Refusal::new(
-                                ErrorCode::BadData,
-                                reason,
-                                "nothing was changed; correct the script and try again",
-                            )
-                            .into(),
-                        ),
-                    );
-                }
-                Ok(()) => self.pass_on(PendingRequest { request, by, within, answer }),
-            },
             Request::Actions => drop(answer.send(Response::Actions(self.jobs.actions()).into())),
             Request::Configuration => {
                 let done = Done { changes: self.configuration_in_force(), ..Done::default() };
@@ -135,6 +113,27 @@ impl Driver {
                 }
             }
             request => self.pass_on(PendingRequest { request, by, within, answer }),
+        }
+    }
+
+    /// Checks the text of a shared action or hook. Returns the response, unless the core has to store or preview it.
+    fn check_shared(&self, request: &Request) -> Option<Response> {
+        let (checked, hint) = match request.previewed() {
+            Request::ShareAction { action, definition: Some(text), .. } => {
+                (self.jobs.check(action, text), "for the file format: collective help actions")
+            }
+            Request::ShareHook { hook, script: Some(text) } => {
+                (check_script(hook, text), "nothing was changed; correct the script and try again")
+            }
+            _ => return None,
+        };
+        match (checked, request) {
+            (Err(reason), _) => Some(Refusal::new(ErrorCode::BadData, reason, hint).into()),
+            (Ok(()), Request::ShareAction { action, dry_run: true, .. }) => {
+                let message = format!("the definition of {action} is valid");
+                Some(Response::Done(Done { message, dry_run: true, ..Done::default() }))
+            }
+            (Ok(()), _) => None,
         }
     }
 
@@ -262,6 +261,7 @@ impl Driver {
         tokio::task::spawn_blocking(move || match moment.takeback(&change, nodes.as_deref()) {
             Ok(inventory) => {
                 if let Some(requester) = &mut asked.by.requester {
+                    requester.set_undoes(&change);
                     requester.precondition = Some(Arc::new(moment.precondition_for(&inventory)));
                 }
                 let request = Request::ImportParsed { inventory: Box::new(inventory), dry_run };

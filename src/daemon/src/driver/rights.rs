@@ -24,10 +24,10 @@ impl Driver {
         // Administrators can read the local copy from the disk anyway. Others keep their last known rights for looking.
         let may_be_stale = match (needs_rights, request.needs()) {
             (false, needs) => needs == Needs::Nothing || is_isolated,
-            (true, _) => is_isolated && only_looks(request),
+            (true, _) => is_isolated && request.accepts_stale_rights(),
         };
         let is_undo = matches!(request, Request::PlanUndo { .. } | Request::Undo { .. });
-        match (needs_rights || reads_secrets(request) || is_undo, may_be_stale) {
+        match (needs_rights || request.reads_secrets() || is_undo, may_be_stale) {
             (true, false) => self.catch_up_first(asked),
             (true, true) => self.check_rights(asked),
             (false, _) => self.on_authorized(asked, Vec::new()),
@@ -54,7 +54,7 @@ impl Driver {
 
     /// Serves a request that is allowed. `nodes` are those whose secrets it reads.
     pub(super) fn on_authorized(&mut self, mut asked: PendingRequest, nodes: Vec<NodeName>) {
-        if reads_secrets(&asked.request) {
+        if asked.request.reads_secrets() {
             let uid = asked.by.peer.uid;
             let user = || asked.by.requester.as_ref().map_or_else(|| "somebody".to_owned(), |by| by.user.clone());
             let by = uid.map_or_else(user, |uid| format!("the user with the id {uid}"));
@@ -102,26 +102,4 @@ impl Driver {
 /// Returns the user who sent a request; `None` for an administrator.
 fn limited(asked: &PendingRequest) -> Option<&Person> {
     asked.by.requester.as_ref()?.limited.as_deref()
-}
-
-/// Returns whether the response to a request may contain secrets, in clear text or encrypted.
-fn reads_secrets(request: &Request) -> bool {
-    matches!(
-        request,
-        Request::Reveal { .. } | Request::SecretKeys | Request::Documents { .. } | Request::PastChanges { .. }
-    )
-}
-
-/// Returns whether a member without quorum at most shows something for a request, and no secret. It refuses actions that
-/// change a node.
-fn only_looks(request: &Request) -> bool {
-    match request {
-        Request::At { question, .. } => only_looks(question),
-        Request::Join { .. }
-        | Request::Gencert { .. }
-        | Request::SetAddresses { .. }
-        | Request::RevokeInvite { .. }
-        | Request::Configuration => false,
-        _ => !reads_secrets(request),
-    }
 }

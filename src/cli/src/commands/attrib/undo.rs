@@ -51,7 +51,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         if !matches!(plan.requests[..], [Request::SetAttributes { .. }]) {
             cx.print_text(&Text::of_lines([plan.message]))?;
         }
-        for request in plan.requests.iter().filter_map(tried) {
+        // The message of the plan already describes definitions and renames, on which later steps may depend.
+        for request in plan.requests.iter().map(Request::to_dry_run).filter(|dry_run| dry_run.question().is_none()) {
             cx.change(&request, HISTORY_TIMEOUT)?;
         }
         return Ok(0);
@@ -82,7 +83,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
         }
     }
     // The next undo reads in the history which changes were undone.
-    cx.set_command(&format!("{} {}", cx.command, plan.undoes));
+    cx.undoes = Some(plan.undoes.clone());
     let mut is_idle = true;
     for (step, request) in plan.requests.iter().cloned().enumerate() {
         let request = match request {
@@ -143,17 +144,4 @@ fn author(undone: &Undone) -> String {
 /// Returns what a change did, who made it, and when.
 fn in_words(undone: &Undone) -> String {
     format!("{}, {}, {}", undone.what, author(undone), Clock::new().words_for(&undone.written_at))
-}
-
-/// Returns a request that only says what it would change; none if there is no such form.
-fn tried(request: &Request) -> Option<Request> {
-    let mut tried = request.clone();
-    match &mut tried {
-        Request::SetAttributes { dry_run, .. }
-        | Request::Undo { dry_run, .. }
-        | Request::RemoveNodes { dry_run, .. }
-        | Request::RemoveGroups { dry_run, .. } => *dry_run = true,
-        _ => return None,
-    }
-    Some(tried)
 }

@@ -26,13 +26,7 @@ impl Lone {
         // Each request has its own number.
         self.wake_after(Duration::from_millis(1));
         let id = self.now.as_nanos();
-        let requester = Some(Requester {
-            user: "ann".to_owned(),
-            command: command.to_owned(),
-            request: None,
-            limited: None,
-            precondition: None,
-        });
+        let requester = Some(Requester::new("ann", command));
         let entropy = Box::new([0; 40]);
         self.handle(Event::Request { id: RequestId(id), request, requester, within_ms: 10_000, entropy });
         while self.replies.is_empty() || !self.saves.is_empty() {

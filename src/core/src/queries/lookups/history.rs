@@ -29,9 +29,6 @@ pub(super) struct Entry {
     pub(super) edit: Option<ListEdit>,
 }
 
-/// The command that undoes a change. The label of the change follows.
-pub(crate) const UNDO: &str = "attrib undo ";
-
 /// A node that was added to the group or removed from it.
 pub(super) struct MovedNode {
     /// The change of the entry that lists this node.
@@ -250,7 +247,7 @@ impl EntityHistory {
     /// nodes.
     fn add_nodes(&mut self, group: &GroupName, of_nodes: Vec<Writing>, now: &Values) {
         // Defining a node changes no group, unless that undoes its removal.
-        let is_undo = |writing: &Writing| writing.requester.as_ref().is_some_and(|by| by.command.starts_with(UNDO));
+        let is_undo = |writing: &Writing| writing.requester.as_ref().is_some_and(|by| by.undoes.is_some());
         let presence = of_nodes.iter().filter(|writing| writing.attribute == PRESENT);
         let (defined, removed): (Vec<_>, Vec<_>) = presence.partition(|writing| writing.value.is_some());
         let places = |writings: Vec<&Writing>| -> BTreeSet<_> {

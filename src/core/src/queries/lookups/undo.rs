@@ -15,7 +15,7 @@ use collective_nodes::secrets::{self, sealed_with};
 use collective_types::name::{GroupName, NodeName};
 
 use self::summary::UndoSummary;
-use crate::queries::lookups::history::{EntityHistory, Entry, MovedNode, UNDO, full_label, label, label_of, lists};
+use crate::queries::lookups::history::{EntityHistory, Entry, MovedNode, full_label, label, label_of, lists};
 use crate::queries::lookups::snapshot::Chosen;
 use crate::queries::lookups::{fold, owner_of};
 use crate::queries::plans::names::spelt_names;
@@ -123,7 +123,7 @@ impl Reverted {
         for Entry { writing, .. } in entries.iter().rev().filter(|entry| entry.writing.is_in_force) {
             let attribute = writing.attribute.as_str();
             // An undo of a group's change is an ordinary change of its nodes.
-            let undoes = writing.requester.as_ref().and_then(|by| by.command.strip_prefix(UNDO));
+            let undoes = writing.requester.as_ref().and_then(|by| by.undoes.as_deref());
             let undoes = undoes.filter(|change| known.contains(*change) || is_earlier(change));
             let nodes: BTreeSet<_> = match &writing.value {
                 Some(nodes) if attribute == NODES => spelt_names(nodes).into_iter().flatten().collect(),

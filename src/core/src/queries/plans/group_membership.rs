@@ -7,7 +7,6 @@ use collective_db::{Entity, MOVED, PRESENT, Put};
 use collective_nodes::attributes::{GROUPS, Source, list_text, listed};
 use collective_types::name::GroupName;
 
-use crate::queries::lookups::history::UNDO;
 use crate::queries::planner::Planner;
 
 impl Planner {
@@ -41,7 +40,7 @@ impl Planner {
     /// Removes nodes from the groups that are defined again. Another member may have put them into the old group while it
     /// was being removed. An undo brings back the old group itself, which keeps those nodes.
     pub(super) fn empty_new_groups(&self, puts: &mut Vec<Put>) {
-        if self.requester.as_ref().is_some_and(|by| by.command.starts_with(UNDO)) {
+        if self.is_undo() {
             return;
         }
         let stored = &self.values;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Lock, Refusal, Request, Target};
+use collective_api::{ErrorCode, Lock, Named, Refusal, Request};
 use collective_db::internal_keys::{IMPORT_PREFIX, MOVED};
 use collective_db::{Entity, PRESENT, Put, RENAMED_FROM};
 use collective_nodes::attributes::{self, Assignment, NODES};
@@ -51,37 +51,21 @@ impl Planner {
     /// # Errors
     /// A refusal if a partitioned site finds no node for a noderange, which may select nodes outside by now.
     pub(crate) fn named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
-        let text = match request {
-            Request::SetAttributes { target: Target::Nodes(nodes), .. }
-            | Request::SetAttributesIf { target: Target::Nodes(nodes), .. }
-            | Request::DefineNodes { nodes, .. }
-            | Request::RemoveNodes { nodes, .. }
-            | Request::Move { nodes, .. }
-            | Request::Reserve { nodes, .. }
-            | Request::Release { nodes, .. }
-            | Request::Deploy { nodes, .. }
-            | Request::CancelDeployment { nodes } => nodes,
-            Request::RenameNode { node, to } => return Ok(vec![node.clone(), to.clone()]),
-            Request::Claim { node, .. }
-            | Request::StartInstallation { node, .. }
-            | Request::ReportInstallation { node, .. } => return Ok(vec![node.clone()]),
-            Request::Adopt { machines, .. } => {
-                return Ok(machines.iter().map(|machine| machine.node.clone()).collect());
-            }
-            _ => return Ok(Vec::new()),
-        };
-        self.named_in(text)
+        match request.named() {
+            Named::Nothing | Named::Groups => Ok(Vec::new()),
+            Named::Range(nodes) => self.named_in(nodes),
+            Named::Node(node) => Ok(vec![node.clone()]),
+            Named::Rename(node, to) => Ok(vec![node.clone(), to.clone()]),
+            Named::Machines(machines) => Ok(machines.iter().map(|machine| machine.node.clone()).collect()),
+        }
     }
 
     /// Like [`Self::named_by`], for the nodes that a request adds to groups or removes from them.
     pub(crate) fn members_named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
-        let (Request::SetAttributes { target: Target::Group(_), assignments, .. }
-        | Request::SetAttributesIf { target: Target::Group(_), assignments, .. }
-        | Request::DefineGroups { assignments, .. }) = request
-        else {
+        if !matches!(request.named(), Named::Groups) {
             return Ok(Vec::new());
-        };
-        let parsed = assignments.iter().filter_map(|text| attributes::parse_assignment(text).ok());
+        }
+        let parsed = request.assignments().iter().filter_map(|text| attributes::parse_assignment(text).ok());
         let mut names = Vec::new();
         for assignment in parsed.filter(|assignment| assignment.attribute() == NODES) {
             names.extend(match assignment {

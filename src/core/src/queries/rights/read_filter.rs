@@ -31,23 +31,14 @@ pub struct ReadFilter {
 impl CoreView<'_> {
     /// Returns the filter for the response to a request; `None` if that needs no filtering.
     pub fn read_filter(&self, person: &Person, request: &Request) -> Option<ReadFilter> {
-        match request {
-            Request::At { question, .. } => self.read_filter(person, question),
-            Request::Actions
-            | Request::AttributesAt { target: Target::Nodes(_), .. }
-            | Request::Changing { .. }
-            | Request::Discover
-            | Request::History { .. }
-            | Request::Log { .. }
-            | Request::Machines { .. }
-            | Request::Tokens
-            | Request::PlanUndo { .. } => Some(ReadFilter {
-                person: person.clone(),
-                values: self.data.documents.values().clone(),
-                request: request.clone(),
-            }),
-            _ => None,
+        if let Request::At { question, .. } = request {
+            return self.read_filter(person, question);
         }
+        request.is_filtered().then(|| ReadFilter {
+            person: person.clone(),
+            values: self.data.documents.values().clone(),
+            request: request.clone(),
+        })
     }
 }
 
@@ -96,7 +87,7 @@ impl ReadFilter {
     fn keep_visible(&self, held: &Held<'_>, response: &mut Response) -> Result<(), Refusal> {
         let visible = Visible::new(held, &self.values);
         match (&self.request, response) {
-            (Request::AttributesAt { at_ms, .. }, Response::Attributes(found)) => {
+            (Request::AttributesAt { target: Target::Nodes(_), at_ms, .. }, Response::Attributes(found)) => {
                 let time = time_text(WallTime(*at_ms));
                 found.nodes.retain(|entity| visible.has_at(&entity.node, &time));
             }

@@ -32,13 +32,8 @@ impl Member {
     /// attribute, and the name of a group begins with `@`.
     fn write(&mut self, actor: u8, command: Option<&str>, lines: &[&str]) -> Vec<NewChange> {
         self.request += 1;
-        let requester = command.map(|command| Requester {
-            user: "ann".to_owned(),
-            command: command.to_owned(),
-            request: Some(self.request),
-            limited: None,
-            precondition: None,
-        });
+        let requester =
+            command.map(|command| Requester { request: Some(self.request), ..Requester::new("ann", command) });
         let put = |line: &&str| {
             let [name, attribute, value] = line.splitn(3, ' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
             let value = (value != "-").then(|| value.to_owned());

@@ -1,0 +1,191 @@
+//! Finds the keys of a request that parsing has ignored, so that no request is executed half understood.
+//!
+//! A request with an effect is refused if its sender probably relies on such a key. Other keys only cause a warning, so
+//! that clients may send more than this release knows. The known keys come from the OpenAPI description.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use collective_nodes::schema::nearest;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use crate::{ErrorCode, Refusal, Request, WARNING_PREFIX, openapi};
+
+/// The maximum number of different unknown keys in a request.
+const UNKNOWN_KEYS_MAX: usize = 100;
+/// How many characters of an unknown key are examined and shown.
+const KEY_CHARS_MAX: usize = 64;
+/// Options of the command line and headers that restrict a change, and are not the names of keys.
+const OTHER_NAMES: [&str; 4] = ["check", "if", "timeout", "deadline_ms"];
+const DRY_RUN: &str = "dry_run";
+
+static KNOWN: LazyLock<KnownKeys> = LazyLock::new(|| KnownKeys::of(&openapi()));
+
+struct KnownKeys {
+    /// The body of each request, by its name.
+    bodies: BTreeMap<String, Shape>,
+    /// The [`stem`] of every key and request name in the API.
+    stems: BTreeSet<String>,
+}
+
+/// The keys that a JSON value may have.
+#[derive(Default)]
+struct Shape {
+    /// The keys of a structure.
+    keys: BTreeMap<String, Shape>,
+    /// The items of a list, or the values of a map, if those have keys.
+    items: Option<Box<Shape>>,
+}
+
+impl KnownKeys {
+    fn of(description: &Value) -> Self {
+        let mut known = Self { bodies: BTreeMap::new(), stems: OTHER_NAMES.map(stem).into() };
+        for (path, operations) in description["paths"].as_object().into_iter().flatten() {
+            let Some(name) = path.strip_prefix("/v1/requests/") else { continue };
+            let body = &operations["post"]["requestBody"]["content"]["application/json"]["schema"];
+            known.bodies.insert(name.to_owned(), Shape::of(body, description));
+            known.stems.insert(stem(name));
+        }
+        known.add_stems(&description["components"]["schemas"]);
+        known
+    }
+
+    fn add_stems(&mut self, schema: &Value) {
+        match schema {
+            Value::Array(items) => items.iter().for_each(|item| self.add_stems(item)),
+            Value::Object(entries) => {
+                if let Some(Value::Object(properties)) = entries.get("properties") {
+                    self.stems.extend(properties.keys().map(|key| stem(key)));
+                }
+                entries.values().for_each(|value| self.add_stems(value));
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Shape {
+    fn of(schema: &Value, description: &Value) -> Self {
+        if let Some(reference) = schema["$ref"].as_str() {
+            let target = description.pointer(reference.trim_start_matches('#'));
+            return Self::of(target.unwrap_or(&Value::Null), description);
+        }
+        let mut shape = Self::default();
+        for (key, property) in schema["properties"].as_object().into_iter().flatten() {
+            shape.keys.insert(key.clone(), Self::of(property, description));
+        }
+        for alternative in ["anyOf", "oneOf"].iter().filter_map(|union| schema[union].as_array()).flatten() {
+            let mut other = Self::of(alternative, description);
+            shape.keys.append(&mut other.keys);
+            shape.items = shape.items.or(other.items);
+        }
+        if let Some(items) = schema.get("items").or_else(|| schema.get("additionalProperties")) {
+            let items = Self::of(items, description);
+            shape.items = items.has_keys().then(|| Box::new(items));
+        }
+        shape
+    }
+
+    fn has_keys(&self) -> bool {
+        !self.keys.is_empty() || self.items.is_some()
+    }
+}
+
+/// Returns a key without what differs between spellings: letter case, separators and the plural.
+fn stem(key: &str) -> String {
+    let letters: String = key.chars().filter(|letter| letter.is_alphanumeric()).take(KEY_CHARS_MAX).collect();
+    letters.to_lowercase().trim_end_matches('s').to_owned()
+}
+
+/// Returns the entries of a JSON object without parsing their values; none for other values.
+fn entries(json: &[u8]) -> BTreeMap<String, &RawValue> {
+    serde_json::from_slice(json).unwrap_or_default()
+}
+
+/// The search for the unknown keys of one request.
+struct Search<'a> {
+    request: &'a Request,
+    warnings: &'a mut BTreeSet<String>,
+}
+
+impl Search<'_> {
+    fn in_body(&mut self, json: &[u8]) -> Result<(), Refusal> {
+        let Some(shape) = KNOWN.bodies.get(self.request.kind()) else { return Ok(()) };
+        for (key, value) in entries(json) {
+            let value = value.get().as_bytes();
+            match (key.as_str(), self.request.question()) {
+                ("request", _) => {}
+                ("question", Some(request)) => Search { request, warnings: self.warnings }.in_body(value)?,
+                _ => self.in_entry(shape, &key, value)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn in_entry(&mut self, object: &Shape, key: &str, value: &[u8]) -> Result<(), Refusal> {
+        match object.keys.get(key) {
+            Some(shape) => self.in_value(shape, value),
+            None => self.on_unknown("key", key, object),
+        }
+    }
+
+    fn in_value(&mut self, shape: &Shape, json: &[u8]) -> Result<(), Refusal> {
+        if let Some(item) = &shape.items {
+            let list: Vec<&RawValue> = serde_json::from_slice(json).unwrap_or_default();
+            for value in list.into_iter().chain(entries(json).into_values()) {
+                self.in_value(item, value.get().as_bytes())?;
+            }
+        } else if shape.has_keys() {
+            for (key, value) in entries(json) {
+                self.in_entry(shape, &key, value.get().as_bytes())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses an ignored key or query parameter, or warns about it. `object` has the keys that are valid in its place.
+    fn on_unknown(&mut self, what: &str, key: &str, object: &Shape) -> Result<(), Refusal> {
+        let name = self.request.kind();
+        let shown: String = key.chars().take(KEY_CHARS_MAX).collect();
+        let own: BTreeMap<String, &str> = object.keys.keys().map(|own| (stem(own), own.as_str())).collect();
+        let stem = stem(key);
+        let meant = nearest(&stem, own.keys().map(String::as_str)).map(|near| own[near]);
+        // Ignoring a dry run does the most harm, so its typos count for every request.
+        let is_dry_run = nearest(&stem, [self::stem(DRY_RUN).as_str()]).is_some();
+        if self.request.has_effect() && (meant.is_some() || is_dry_run || KNOWN.stems.contains(&stem)) {
+            let hint = match meant {
+                Some(meant) => format!("did you mean the key `{meant}` in the body?"),
+                None if own.is_empty() => "remove it".to_owned(),
+                None => format!("the valid keys are: {}", own.into_values().collect::<Vec<_>>().join(", ")),
+            };
+            let message = format!("`{name}` does not support the {what} {shown:?}; nothing was done");
+            return Err(Refusal::new(ErrorCode::Usage, message, hint));
+        }
+        self.warnings.insert(format!("{WARNING_PREFIX}`{name}` ignores the unknown {what} {shown:?}"));
+        if self.warnings.len() > UNKNOWN_KEYS_MAX {
+            let message = format!("the request has more than {UNKNOWN_KEYS_MAX} unknown keys; nothing was done");
+            return Err(Refusal::new(ErrorCode::Usage, message, "the valid keys are in /v1/openapi.json"));
+        }
+        Ok(())
+    }
+}
+
+impl Request {
+    /// Returns a warning for each key that was ignored when this request was parsed from `json`. `parameters` are the names
+    /// of the query parameters in its URL, which no request reads.
+    ///
+    /// # Errors
+    /// A refusal if the request has an effect, and an ignored key means something elsewhere in the API or is a typo.
+    pub fn check_keys(&self, json: &[u8], parameters: &[String]) -> Result<Vec<String>, Refusal> {
+        let mut warnings = BTreeSet::new();
+        let mut search = Search { request: self, warnings: &mut warnings };
+        search.in_body(json)?;
+        if let Some(body) = KNOWN.bodies.get(self.kind()) {
+            for parameter in parameters {
+                search.on_unknown("query parameter", parameter, body)?;
+            }
+        }
+        Ok(warnings.into_iter().collect())
+    }
+}

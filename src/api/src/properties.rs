@@ -1,0 +1,181 @@
+//! The properties of a request, as `table.rs` describes them.
+
+use crate::table::{Asker, Concerns, DryRun, Effect, Load, Named, QuorumOf, Reveals, fields, fields_mut, row};
+use crate::{ErrorCode, Needs, Refusal, Request, ServedBy};
+
+/// The maximum number of attribute names and patterns in a request. Each is matched against every attribute of every node.
+const NAMES_MAX: usize = 1_000;
+/// The maximum length of one of them in bytes. It is twice that of the longest attribute name.
+const NAME_BYTES_MAX: usize = 256;
+
+impl Request {
+    /// Returns the request's name as in its JSON form, for logs and metrics.
+    pub const fn kind(&self) -> &'static str {
+        row(self).name
+    }
+
+    /// Returns what the request needs.
+    pub const fn needs(&self) -> Needs {
+        row(self).needs
+    }
+
+    /// Returns what serves the request.
+    pub const fn served_by(&self) -> ServedBy {
+        row(self).served_by
+    }
+
+    /// Returns whether the status socket answers this request, which every user may open.
+    pub const fn is_read_only(&self) -> bool {
+        matches!(row(self).asker, Asker::Anyone)
+    }
+
+    /// Returns whether a partitioned site serves this request for its own nodes, although it needs quorum.
+    pub const fn works_at_site(&self) -> bool {
+        matches!(row(self).quorum, QuorumOf::Site)
+    }
+
+    /// Returns whether a member answers this request for another one: it concerns the member itself, and changes nothing
+    /// that is stored.
+    pub const fn is_about_member(&self) -> bool {
+        matches!(row(self).member, Concerns::Asked)
+    }
+
+    /// Returns whether it changes the member that receives it, so that no other member may answer in its place.
+    pub const fn changes_its_member(&self) -> bool {
+        matches!(row(self).member, Concerns::Own)
+    }
+
+    /// Returns whether the request has any effect, or is the dry run of one that has.
+    pub const fn has_effect(&self) -> bool {
+        !matches!(row(self).effect, Effect::Reads)
+    }
+
+    /// Returns whether the request changes what is stored. Actions do not count.
+    pub const fn is_write(&self) -> bool {
+        matches!(row(self).effect, Effect::Writes)
+    }
+
+    /// Returns whether the request changes data or members. The audit log records it as a change.
+    pub const fn is_change(&self) -> bool {
+        matches!(row(self).effect, Effect::Writes | Effect::Manages)
+    }
+
+    /// Returns whether it may be sent again although its outcome is unknown, because it changes neither data nor nodes.
+    pub const fn is_repeatable(&self) -> bool {
+        matches!(row(self).effect, Effect::Reads | Effect::Notes) || self.is_dry_run()
+    }
+
+    /// Returns whether the response must be filtered by the rights of its user.
+    pub const fn is_filtered(&self) -> bool {
+        matches!(row(self).response, Reveals::Filtered)
+    }
+
+    /// Returns whether the response may contain secrets, in clear text or encrypted.
+    pub const fn reads_secrets(&self) -> bool {
+        matches!(row(self).response, Reveals::Secrets)
+    }
+
+    /// Returns whether a member without quorum may authorize the request by the last rights that it knows.
+    pub const fn accepts_stale_rights(&self) -> bool {
+        let row = row(self);
+        // Such a member refuses writes, and actions that change a node, anyway.
+        matches!(row.response, Reveals::Open | Reveals::Filtered) && !matches!(row.effect, Effect::Manages)
+    }
+
+    /// Returns whether the request is one of many that follow an action, which is logged itself.
+    pub const fn follows_action(&self) -> bool {
+        matches!(row(self).load, Load::Poll)
+    }
+
+    /// Returns whether the request may occupy its connection for minutes.
+    pub const fn is_long_running(&self) -> bool {
+        matches!(row(self).load, Load::Long)
+    }
+
+    /// Returns whether the body may exceed the size limit of ordinary requests.
+    pub const fn is_bulk(&self) -> bool {
+        matches!(row(self).load, Load::Bulk)
+    }
+
+    /// Returns the request that this one relays, previews or asks about.
+    pub fn question(&self) -> Option<&Self> {
+        fields(self).question.map(AsRef::as_ref)
+    }
+
+    /// Returns the write that a preview plans, or else the request itself.
+    pub fn previewed(&self) -> &Self {
+        if let Self::Preview { question } = self { question } else { self }
+    }
+
+    /// Returns the nodes that a write or its preview names.
+    pub fn named(&self) -> Named<'_> {
+        fields(self.previewed()).named
+    }
+
+    /// Returns the assignments of a write or its preview, as typed.
+    pub fn assignments(&self) -> &[String] {
+        fields(self.previewed()).assignments.map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the same assignments, to be changed in place.
+    pub fn assignments_mut(&mut self) -> &mut [String] {
+        match self {
+            Self::Preview { question } => question.assignments_mut(),
+            _ => fields_mut(self).assignments.map_or(&mut [], Vec::as_mut_slice),
+        }
+    }
+
+    /// Returns whether this form of a write request stores nothing.
+    pub const fn is_dry_run(&self) -> bool {
+        matches!(self, Self::Preview { .. }) || matches!(fields(self).dry_run, Some(true))
+    }
+
+    /// Returns the form of a write request that stores nothing.
+    #[must_use]
+    pub fn to_dry_run(&self) -> Self {
+        self.clone().into_dry_run()
+    }
+
+    fn into_dry_run(mut self) -> Self {
+        if matches!(row(&self).dry_run, DryRun::Flag)
+            && let Some(flag) = fields_mut(&mut self).dry_run
+        {
+            *flag = true;
+            return self;
+        }
+        Self::Preview { question: Box::new(self) }
+    }
+
+    /// Checks the request of a client against the limits that need no data, and returns the form in which it is served.
+    ///
+    /// # Errors
+    /// A refusal if it has too many attribute names, or is the preview of a request without a dry run.
+    pub fn validate(self) -> Result<Self, Refusal> {
+        self.check_names()?;
+        let Self::Preview { question } = self else { return Ok(self) };
+        if matches!(row(&question).dry_run, DryRun::Never) {
+            let message = format!("`{}` has no preview; nothing was done", question.kind());
+            return Err(Refusal::new(ErrorCode::Usage, message, "to check only the rights for it, use `may`"));
+        }
+        Ok(question.into_dry_run())
+    }
+
+    fn check_names(&self) -> Result<(), Refusal> {
+        if let Some(question) = self.question() {
+            return question.check_names();
+        }
+        let Some(names) = fields(self).names else { return Ok(()) };
+        let message = if names.len() > NAMES_MAX {
+            format!("too many attribute names and patterns ({}): the limit is {NAMES_MAX}", names.len())
+        } else if names.iter().any(|name| name.len() > NAME_BYTES_MAX) {
+            format!("an attribute name or pattern is longer than {NAME_BYTES_MAX} bytes")
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::new(
+            ErrorCode::BadData,
+            message,
+            "select many attributes with a short pattern, such as 'custom.*'",
+        ))
+    }
+}
