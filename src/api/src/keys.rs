@@ -18,7 +18,6 @@ const UNKNOWN_KEYS_MAX: usize = 100;
 const KEY_CHARS_MAX: usize = 64;
 /// Options of the command line and headers that restrict a change, and are not the names of keys.
 const OTHER_NAMES: [&str; 4] = ["check", "if", "timeout", "deadline_ms"];
-const DRY_RUN: &str = "dry_run";
 
 static KNOWN: LazyLock<KnownKeys> = LazyLock::new(|| KnownKeys::of(&openapi()));
 
@@ -92,10 +91,14 @@ impl Shape {
     }
 }
 
-/// Returns a key without what differs between spellings: letter case, separators and the plural.
+/// Returns a key in lowercase and without separators.
+fn letters(key: &str) -> String {
+    key.chars().filter(|letter| letter.is_alphanumeric()).take(KEY_CHARS_MAX).collect::<String>().to_lowercase()
+}
+
+/// Returns the [`letters`] of a key without a plural ending, which all its spellings have in common.
 fn stem(key: &str) -> String {
-    let letters: String = key.chars().filter(|letter| letter.is_alphanumeric()).take(KEY_CHARS_MAX).collect();
-    letters.to_lowercase().trim_end_matches('s').to_owned()
+    letters(key).trim_end_matches('s').to_owned()
 }
 
 /// Returns the entries of a JSON object without parsing their values; none for other values.
@@ -148,12 +151,11 @@ impl Search<'_> {
     fn on_unknown(&mut self, what: &str, key: &str, object: &Shape) -> Result<(), Refusal> {
         let name = self.request.kind();
         let shown: String = key.chars().take(KEY_CHARS_MAX).collect();
-        let own: BTreeMap<String, &str> = object.keys.keys().map(|own| (stem(own), own.as_str())).collect();
-        let stem = stem(key);
-        let meant = nearest(&stem, own.keys().map(String::as_str)).map(|near| own[near]);
+        let own: BTreeMap<String, &str> = object.keys.keys().map(|own| (letters(own), own.as_str())).collect();
+        let meant = nearest(&letters(key), own.keys().map(String::as_str)).map(|near| own[near]);
         // Ignoring a dry run does the most harm, so its typos count for every request.
-        let is_dry_run = nearest(&stem, [self::stem(DRY_RUN).as_str()]).is_some();
-        if self.request.has_effect() && (meant.is_some() || is_dry_run || KNOWN.stems.contains(&stem)) {
+        let is_dry_run = nearest(&letters(key), ["dryrun"]).is_some();
+        if self.request.has_effect() && (meant.is_some() || is_dry_run || KNOWN.stems.contains(&stem(key))) {
             let hint = match meant {
                 Some(meant) => format!("did you mean the key `{meant}` in the body?"),
                 None if own.is_empty() => "remove it".to_owned(),

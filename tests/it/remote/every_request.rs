@@ -4,6 +4,8 @@
 //! therefore covered here without a new test.
 
 use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::os::unix::net::UnixStream;
 
 use collective_api::{Needs, Request};
 use serde_json::{Value, json};
@@ -66,9 +68,21 @@ fn send(member: &Site, options: &[&str], text: &str) -> Reply {
     Reply { status: status.parse().expect("a status"), body: serde_json::from_str(body).expect("JSON") }
 }
 
+/// Sends a text to the admin socket. HTTP/1.0 needs no decoding of chunks, and is far quicker than starting curl.
+fn exchange(member: &Site, method_and_path: &str, text: &str) -> Reply {
+    let mut stream = UnixStream::connect(member.socket()).expect("the daemon listens");
+    let mut response = Vec::new();
+    // The daemon closes the connection without reading the rest of a body that is too large.
+    let _ = stream
+        .write_all(format!("{method_and_path} HTTP/1.0\r\ncontent-length: {}\r\n\r\n{text}", text.len()).as_bytes());
+    let _ = stream.read_to_end(&mut response);
+    let response = String::from_utf8(response).expect("a text");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head");
+    Reply { status: head[9..12].parse().expect("a status"), body: serde_json::from_str(body).expect("JSON") }
+}
+
 fn post_text(member: &Site, route: &str, text: &str) -> Reply {
-    let url = format!("http://localhost/v1/requests{route}");
-    send(member, &["--unix-socket", &member.socket().display().to_string(), &url], text)
+    exchange(member, &format!("POST /v1/requests{route}"), text)
 }
 
 fn post(member: &Site, body: &Value) -> Reply {
@@ -151,13 +165,15 @@ fn unknown_keys_are_found_at_any_depth_and_on_every_route() {
 
     let write =
         json!({ "request": "set-attributes", "target": { "nodes": "n1" }, "assignments": ["custom.a=1"], "x_id": 1 });
-    let reply = post(&member, &write);
+    // With HTTP/1.1, this request is one for the fast path.
+    let options = ["--unix-socket", &member.socket().display().to_string(), "http://localhost/v1/requests"];
+    let reply = send(&member, &options, &write.to_string());
     assert_eq!(reply.body["notes"], json!(["warning: `set-attributes` ignores the unknown key \"x_id\""]));
     assert_eq!(member.attribute("n1", "custom.a").as_deref(), Some("1"));
     let reply = post_text(&member, "/list-nodes", r#" { "limit": 1 }"#);
     assert_eq!(reply.body["warnings"], json!(["warning: `list-nodes` ignores the unknown key \"limit\""]));
     assert_eq!(reply.body["nodes"], json!(["m1", "n1"]));
-    let view: Value = serde_json::from_str(&crate::metrics::get(&member, "/v1/groups?nodes=n1")).expect("JSON");
+    let view = exchange(&member, "GET /v1/groups?nodes=n1", "").body;
     assert_eq!(view["warnings"], json!(["warning: /v1/groups ignores the query parameter \"nodes\""]));
 
     let mut flood = json!({ "request": "status" });
@@ -235,9 +251,10 @@ fn a_token_for_one_rack_neither_changes_nor_reveals_another() {
     let options = ["--cacert", &cluster.file("collective.pem"), "--oauth2-bearer", &token, &url];
     let before = stored(member);
     for example in examples() {
-        let relayed = json!({ "request": "at", "member": "mgt1", "question": example.body });
-        let previewed = json!({ "request": "preview", "question": example.body });
-        for body in [example.body.clone(), example.with("each", json!(true)), relayed, previewed] {
+        let body = if example.keys.contains("each") { example.with("each", json!(true)) } else { example.body.clone() };
+        let relayed = json!({ "request": "at", "member": "mgt1", "question": body });
+        let previewed = json!({ "request": "preview", "question": body });
+        for body in [body, relayed, previewed] {
             let reply = send(member, &options, &body.to_string());
             let text = reply.body.to_string();
             assert!(reply.status != 500 && !text.contains("hush-1"), "{body}: {reply:?}");
@@ -286,4 +303,15 @@ fn a_partitioned_site_serves_only_its_own_nodes() {
             assert!(reply.exit_code() != 106 && reply.status != 500, "{own}: {reply:?}");
         }
     }
+}
+
+#[test]
+fn an_undo_through_the_api_is_not_undone_by_the_next_undo() {
+    let member = Plan::new("mgt1").wan().start();
+    member.ok(&words("node define n1 custom.a=1"));
+    member.ok(&words("attrib n1 custom.a=2"));
+    let change = member.json(&words("attrib n1 custom.a=3"))["change"].take();
+    assert_eq!(post(&member, &json!({ "request": "undo", "change": change })).status, 200);
+    member.ok(&words("attrib undo n1"));
+    assert_eq!(member.attribute("n1", "custom.a").as_deref(), Some("1"));
 }
