@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
-"""Upgrades three real members from release 0.3, one at a time, while clients write, rename and edit group lists on all.
+"""Upgrades three real members from the last release, one at a time, while clients write, rename and edit group lists on all.
 
-usage: OLD=DIRECTORY BIN=target/release tests/upgrade.py
+usage: OLD=DIRECTORY [UNSUPPORTED=DIRECTORY] BIN=target/release tests/upgrade.py
 
-OLD contains the programs of the earlier release. Every acknowledged change must survive, its backup must restore, and it
-must reject the migrated database.
+OLD contains the programs of the last release. Every acknowledged change must survive, also the rollback of a member, its backup
+must restore, and joining must work in both directions. UNSUPPORTED contains the programs of release 0.3. Its members must be
+refused with upgrade advice, and their data must survive when they are upgraded.
 """
 
 import itertools
@@ -14,12 +15,14 @@ import subprocess
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 
 OLD = Path(os.environ["OLD"]).resolve()
 NEW = Path(os.environ.get("BIN", "target/release")).resolve()
+UNSUPPORTED = Path(os.environ["UNSUPPORTED"]).resolve() if "UNSUPPORTED" in os.environ else None
 # How many nodes each client may rename.
 RENAMES_MAX = 300
 
@@ -47,11 +50,12 @@ class Member:
         flags = ["--name", self.name, "--listen", f"127.0.0.1:{self.port}", "--config", f"{self.home}/empty.toml"]
         return [f"{programs}/collectived", *flags, "--state-dir", f"{self.home}/state", "--runtime-dir", f"{self.home}/run"]
 
-    def start(self, programs: Path) -> None:
+    def start(self, programs: Path, ready: str = "wait --quorum") -> None:
+        """Starts the daemon, and waits until the command `ready` succeeds."""
         self.programs = programs
         with open(self.home / "log", "a") as log:
             self.daemon = subprocess.Popen(self.command(programs), stderr=log)
-        wait_until(f"{self.name} has quorum", lambda: self.run("wait --quorum").returncode == 0)
+        wait_until(f"`{ready}` succeeds on {self.name}", lambda: self.run(ready).returncode == 0)
 
     def stop(self, crash: bool = False) -> None:
         if self.daemon:
@@ -107,12 +111,29 @@ def wait_for_more(counts: list[list[int]]) -> None:
     wait_until("the clients make progress", lambda: all(len(c) >= goal for c, goal in zip(counts, goals, strict=True)))
 
 
-def set_up(members: list[Member]) -> None:
+@contextmanager
+def laboratory(count: int) -> Iterator[list[Member]]:
+    """Provides members that are not started yet, and ends them afterwards."""
+    with tempfile.TemporaryDirectory() as directory:
+        members = [Member(Path(directory), f"mgt{number}") for number in range(1, count + 1)]
+        try:
+            yield members
+        finally:
+            for member in members:
+                member.stop(crash=True)
+
+
+def join(joiner: Member, inviter: Member) -> subprocess.CompletedProcess[str]:
+    return joiner.run("join -i " + inviter.expect(f"-q invite {joiner.name}"))
+
+
+def set_up(members: list[Member], programs: Path) -> None:
     first = members[0]
     for member in members:
-        member.start(OLD)
+        member.start(programs)
     for member in members[1:]:
-        member.expect("join -i " + first.expect(f"-q invite {member.name}"))
+        joined = join(member, first)
+        assert joined.returncode == 0, joined
     first.expect("wait --voters 3 --quorum")
     first.expect(f"node define n[1-{RENAMES_MAX}]")
     first.expect("node define before bmcpass=hush")
@@ -124,23 +145,34 @@ def set_up(members: list[Member]) -> None:
         first.expect(f"node define {member.name}-old[1-{RENAMES_MAX}] groups=of-{member.name}")
 
 
+def verify_set_up(member: Member) -> None:
+    assert "hush" in member.expect("attrib kept bmcpass --reveal")
+    assert "repair" in member.expect("reserve")
+    assert "61002" in member.expect("rights")
+
+
+def verify_backup(backup: Path, spare: Member, groups: str) -> None:
+    """Restores a backup on a new member of this release."""
+    spare.start(NEW)
+    spare.expect(f"restore {backup} --yes")
+    assert spare.expect("attrib everything groups") == groups
+
+
 def upgrade(members: list[Member], clients: list[Client]) -> None:
-    wait_for_more([client.renames for client in clients])
-    for member in members:
-        # One member is upgraded after a crash, with changes in its journal.
-        member.stop(crash=member is members[1])
-        member.start(NEW)
-        wait_for_more([client.writes for client in clients] + [client.edits for client in clients])
-        if member is not members[-1]:
-            member.expect("node rename kept other", 76)
-            member.expect("site add north --members mgt1 --nodes kept --yes", 76)
-    wait_for_more([client.renames for client in clients])
+    first, second, third = members
+    progress = [changes for client in clients for changes in (client.writes, client.edits, client.renames)]
+    wait_for_more(progress)
+    # The first member is rolled back once. The second is upgraded after a crash, with changes in its journal.
+    for member, programs in [(first, NEW), (first, OLD), (first, NEW), (second, NEW), (third, NEW)]:
+        member.stop(crash=member is second)
+        member.start(programs)
+        wait_for_more(progress)
 
 
-def check(lab: Path, members: list[Member], spare: Member) -> None:
+def check_rolling_upgrade(members: list[Member], spare: Member) -> None:
     first = members[0]
-    set_up(members)
-    first.expect(f"backup {lab}/backup.tar")
+    set_up(members, OLD)
+    first.expect(f"backup {first.home}/backup.tar")
     backed_up = first.expect("attrib everything groups")
 
     clients, finished = [Client(member) for member in members], threading.Event()
@@ -156,32 +188,78 @@ def check(lab: Path, members: list[Member], spare: Member) -> None:
         member.expect("wait --converged --managed")
         for client in clients:
             client.verify(member)
-        assert "hush" in member.expect("attrib kept bmcpass --reveal")
-        assert "repair" in member.expect("reserve")
-        assert "61002" in member.expect("rights")
+        verify_set_up(member)
     for client in clients:
         print(f"{client.name}: {len(client.writes)} writes, {len(client.edits)} list edits, {len(client.renames)} renames kept")
+    verify_backup(first.home / "backup.tar", spare, backed_up)
 
-    spare.start(NEW)
-    spare.expect(f"restore {lab}/backup.tar --yes")
-    assert spare.expect("attrib everything groups") == backed_up
+
+def check_joining(founder: Member, joiner: Member, programs: tuple[Path, Path]) -> None:
+    """Lets one release join a single member of the other. One of the last release has not migrated its documents yet."""
+    founder.start(programs[0])
+    founder.expect("node define n1 bmcpass=hush")
+    joiner.start(programs[1])
+    joined = join(joiner, founder)
+    assert joined.returncode == 0, joined
+    joiner.expect("node rename n1 web")
+    founder.expect("wait --converged")
+    for member in founder, joiner:
+        assert "hush" in member.expect("attrib web bmcpass --reveal")
+
+
+def check_refused_joining(founder: Member, joiner: Member, programs: tuple[Path, Path]) -> None:
+    founder.start(programs[0])
+    joiner.start(programs[1])
+    refused = join(joiner, founder)
+    assert refused.returncode == 76 and "upgrade it to 0.4" in refused.stderr, refused
+
+
+def check_skipped_release(members: list[Member], spare: Member, programs: Path) -> None:
+    first, second, third = members
+    set_up(members, programs)
+    first.expect(f"backup {first.home}/backup.tar")
+    groups = first.expect("attrib everything groups")
+    first.expect("wait --converged")
 
     first.stop()
-    downgraded = subprocess.run(first.command(OLD), capture_output=True, text=True, timeout=60, check=False)
-    assert downgraded.returncode != 0 and "version" in downgraded.stderr, downgraded
-    first.start(NEW)
-    clients[0].verify(first)
+    first.start(NEW, ready="show")
+    wait_until("the others are refused", lambda: first.run("check").stdout.count("upgrade it to 0.4") >= 2)
+    second.expect("attrib n1 custom.old=kept")
+
+    # A majority of this release works without the last member, but cannot migrate.
+    second.stop()
+    second.start(NEW)
+    wait_until("the third member is refused", lambda: "mgt3 runs release 0.3" in second.run("check").stdout)
+    wait_until("writes work", lambda: second.run("attrib n1 custom.new=kept").returncode == 0)
+    second.expect("node rename kept other", 76)
+
+    for member in members:
+        member.stop(crash=member is third)
+    for member in members:
+        member.start(NEW, ready="show")
+    third.expect("wait --quorum --converged --managed")
+    third.expect("node rename kept other")
+    third.expect("node rename other kept")
+    for member in members:
+        member.expect("wait --converged")
+        verify_set_up(member)
+        assert member.expect("attrib everything groups") == groups
+        assert member.expect("attrib n1 custom").count("kept") == 2
+    verify_backup(first.home / "backup.tar", spare, groups)
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as directory:
-        lab = Path(directory)
-        members = [Member(lab, f"mgt{number}") for number in range(1, 5)]
-        try:
-            check(lab, members[:3], members[3])
-        finally:
-            for member in members:
-                member.stop(crash=True)
+    with laboratory(4) as members:
+        check_rolling_upgrade(members[:3], members[3])
+    for programs in (OLD, NEW), (NEW, OLD):
+        with laboratory(2) as (founder, joiner):
+            check_joining(founder, joiner, programs)
+    if UNSUPPORTED:
+        for programs in (UNSUPPORTED, NEW), (NEW, UNSUPPORTED):
+            with laboratory(2) as (founder, joiner):
+                check_refused_joining(founder, joiner, programs)
+        with laboratory(4) as members:
+            check_skipped_release(members[:3], members[3], UNSUPPORTED)
 
 
 if __name__ == "__main__":

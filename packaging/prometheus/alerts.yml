@@ -112,7 +112,7 @@ groups:
           summary: The disk of {{ $labels.instance }} is nearly full
           action: Make room on the disk of /var/lib/collective there
       - alert: CollectiveActionsFail
-        # The series for "ok" may be missing: members of release 0.3 export it only after the first success.
+        # The series for "ok" may be missing, so the rule must not depend on it.
         expr: >-
           sum by (job, action) (increase(collective_actions_total{result="failed"}[15m])) > 10
           unless sum by (job, action) (increase(collective_actions_total{result="failed"}[15m]))

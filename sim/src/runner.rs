@@ -113,8 +113,7 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
         within: Duration,
         longer: Duration,
     ) -> impl Future<Output = Option<Response>> + Send;
-    /// Lets a member join through another one with a token, under its own name or, like the first release, under that
-    /// in the token.
+    /// Lets a member join through another one with a token.
     ///
     /// # Errors
     /// Returns why it did not join.
@@ -123,7 +122,6 @@ pub(crate) trait Platform: Clone + Send + Sync + 'static {
         joiner: usize,
         via: usize,
         token: String,
-        has_own_name: bool,
     ) -> impl Future<Output = Result<(), String>> + Send;
     /// Recovers the collective with the members in `keep`, using the shipped code (R11). The process must not be
     /// running.
@@ -294,7 +292,7 @@ impl<P: Platform> Runner<P> {
     /// # Errors
     /// Returns why it did not join.
     pub(crate) async fn join(&self, joiner: usize, via: usize, token: String) -> Result<(), String> {
-        P::join(self, joiner, via, token, true).await
+        P::join(self, joiner, via, token).await
     }
 
     /// Sends a daemon the request with which it joins.

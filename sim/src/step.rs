@@ -224,11 +224,11 @@ pub(crate) enum What {
         #[serde(default)]
         dies: bool,
     },
-    /// Invites spare sites with a single token, and lets them join at the same time. Each asks for its own name or,
-    /// like the first release, for the name in the token.
+    /// Invites spare sites with a single token, and lets them join at the same time.
     InviteAll {
         #[serde(with = "As::<Group>")]
         members: Vec<usize>,
+        /// Has no effect: every joiner asks for its own name.
         #[serde(default = "yes", rename = "own-names")]
         own_names: bool,
     },

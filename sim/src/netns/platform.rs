@@ -185,7 +185,7 @@ impl Platform for Namespaces {
         asked.ok()
     }
 
-    async fn join(runner: &Runner<Self>, joiner: usize, via: usize, token: String, _: bool) -> Result<(), String> {
+    async fn join(runner: &Runner<Self>, joiner: usize, via: usize, token: String) -> Result<(), String> {
         let socket = runner.0.0.machine(joiner).socket();
         let answers = async {
             while Client::connect(&socket).await.is_err() {

@@ -198,7 +198,7 @@ impl Platform for Simulated {
         timeout(within + longer, answered).await.ok()?.ok().map(Answer::whole)
     }
 
-    async fn join(runner: &Runner<Self>, joiner: usize, _: usize, token: String, _: bool) -> Result<(), String> {
+    async fn join(runner: &Runner<Self>, joiner: usize, _: usize, token: String) -> Result<(), String> {
         runner.request_join(joiner, None, token).await
     }
 

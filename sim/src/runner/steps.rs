@@ -92,7 +92,7 @@ impl<P: Platform> Runner<P> {
         let within = match what {
             What::Write { again } => return self.write(via, 0, again).await.unwrap_or(Outcome::Unknown),
             What::Invite { member, dies } => return self.let_in(member, via, dies).await,
-            What::InviteAll { members, own_names } => return self.let_all_in(&members, via, own_names).await,
+            What::InviteAll { members, .. } => return self.let_all_in(&members, via).await,
             What::Renumber { told } => return self.renumber_all(via, &told).await,
             What::Recover { keep } => return self.go_on_with(via, &named(&keep)).await,
             What::Foresee { lose } => return self.foresee(via, &lose).await,
@@ -163,7 +163,7 @@ impl<P: Platform> Runner<P> {
     }
 
     /// Lets several members join with one token at the same time.
-    async fn let_all_in(&self, joiners: &[usize], via: usize, own_names: bool) -> Outcome {
+    async fn let_all_in(&self, joiners: &[usize], via: usize) -> Outcome {
         joiners.iter().for_each(|joiner| self.boot(*joiner));
         self.sleep(LOOK).await;
         let Ok(name) = MemberName::new("site") else { return Outcome::Unknown };
@@ -173,7 +173,7 @@ impl<P: Platform> Runner<P> {
         };
         let join = |joiner: &usize| {
             let (runner, joiner, token) = (self.clone(), *joiner, invited.token.0.clone());
-            tokio::spawn(async move { P::join(&runner, joiner, via, token, own_names).await })
+            tokio::spawn(async move { P::join(&runner, joiner, via, token).await })
         };
         let racing: Vec<_> = joiners.iter().map(join).collect();
         for joiner in racing {

@@ -58,13 +58,12 @@ impl World {
         (joiner, via): (usize, usize),
         key: Fingerprint,
         token: &InviteToken,
-        has_own_name: bool,
     ) -> oneshot::Receiver<Result<(), String>> {
         let (outcome, joined) = oneshot::channel();
         self.joins_made = self.joins_made.next();
         let (id, token) = (self.joins_made, token.clone());
-        let name = if has_own_name { self.sites[joiner].name.clone() } else { token.name.clone() };
-        let invited = has_own_name.then(|| token.name.clone());
+        let name = self.sites[joiner].name.clone();
+        let invited = Some(token.name.clone());
         let hello = JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: token.id, name: name.clone(), invited };
         let hello = self.encoded(joiner, &hello);
         self.joins.insert(id, Join { joiner, via, key, token, name, outcome });

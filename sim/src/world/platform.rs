@@ -154,20 +154,14 @@ impl Platform for Cores {
 
     /// A joiner that is cut off tries again with the same token and key. If the token was already used, the host repeats
     /// its welcome.
-    async fn join(
-        runner: &Runner<Self>,
-        joiner: usize,
-        via: usize,
-        token: String,
-        has_own_name: bool,
-    ) -> Result<(), String> {
+    async fn join(runner: &Runner<Self>, joiner: usize, via: usize, token: String) -> Result<(), String> {
         let token = InviteToken::parse(&token).map_err(|error| error.to_string())?;
         let (key, end) = {
             let mut world = runner.lock();
             (world.new_key(), world.time + JOIN_WITHIN.as_nanos() as u64)
         };
         loop {
-            let joined = runner.lock().join((joiner, via), key, &token, has_own_name);
+            let joined = runner.lock().join((joiner, via), key, &token);
             let joined = tokio::select! {
                 biased;
                 joined = joined => joined.unwrap_or_else(|_| Err("the run is over".to_owned())),

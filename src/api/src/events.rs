@@ -93,9 +93,11 @@ impl EventKind {
     /// The kinds about networks.
     pub const OF_NETWORKS: [Self; 2] = [Self::NetworkDown, Self::NetworkUp];
 
-    /// How many of [`Self::ALL`] the releases before 0.3 can read.
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "every supported release reads all kinds")]
     pub const EARLIER: usize = 17;
-    /// How many of them release 0.3 can read.
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "every supported release reads all kinds")]
     pub const IN_0_3: usize = 20;
 
     /// Returns whether it tells of another member. All members see that, and one of them runs the hooks.

@@ -70,8 +70,7 @@ pub(crate) fn for_each_member(
     Ok(0)
 }
 
-/// Returns the warning that the number of votes is even: now, or once these members have left for good. A member of an
-/// older release gives none.
+/// Returns the warning that the number of votes is even: now, or once these members have left for good.
 pub(crate) fn even_votes(cx: &mut Context<'_, '_>, without: Option<String>) -> Option<String> {
     let report = cx.call_optional(call::Quorum { without }, ANSWER_TIMEOUT)?;
     report.even_votes.map(|finding| format!("{}. {}", finding.message, finding.hint))

@@ -11,7 +11,7 @@ use crate::render::shortened;
 
 /// Notes which nodes nobody can take over from a member, before it gives them up.
 pub(crate) fn note_stranded(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), Failure> {
-    // A member of an older release cannot tell.
+    // The note is only advice, so the command goes on without it.
     let Ok(mut forecast) = cx.call(call::WhatIf { lose: vec![name.clone()] }, ANSWER_TIMEOUT) else { return Ok(()) };
     // No site loses its quorum: a draining member keeps its vote, and one that leaves ends its site first.
     forecast.stranded.retain(|group| group.site.is_none());

@@ -71,6 +71,8 @@ pub(crate) struct Context {
     pub(crate) relayed: BTreeSet<(MemberId, MemberId)>,
     /// Why members cannot be reached or understood, for display.
     pub(crate) trouble: BTreeMap<MemberId, String>,
+    /// The members whose latest link was refused because of their release, each with upgrade advice.
+    pub(crate) incompatible: BTreeMap<MemberId, String>,
     /// The requesters of requests that are not answered yet.
     pub(crate) requesters: BTreeMap<RequestId, Requester>,
     /// Changes that may affect which member manages which node.
@@ -85,10 +87,6 @@ pub(crate) struct Link {
     pub(crate) fingerprint: Fingerprint,
     /// The peer's address.
     pub(crate) address: SocketAddr,
-    /// Whether the peer runs [an earlier release](collective_types::release::is_earlier).
-    pub(crate) is_earlier: bool,
-    /// Whether the peer [reads document format 2](collective_types::release::reads_format_2).
-    pub(crate) reads_format_2: bool,
 }
 
 /// Changes since the last update that may affect which member manages which node.
@@ -359,11 +357,6 @@ impl Context {
             .map(|member| member.name.clone())
             .or_else(|| self.roster.removed(id).map(|removed| removed.name.clone()))
             .unwrap_or_else(|| self.name.clone().unwrap_or_else(unknown_member))
-    }
-
-    /// Returns whether a linked member runs [an earlier release](collective_types::release::is_earlier).
-    pub(crate) fn is_earlier(&self, member: MemberId) -> bool {
-        self.links.get(&member).is_some_and(|link| link.is_earlier)
     }
 
     /// Returns who asks, as `user@member`. Without a user, it is the member itself.

@@ -167,6 +167,7 @@ impl Core {
                 relays: BTreeMap::new(),
                 relayed: Default::default(),
                 trouble: BTreeMap::new(),
+                incompatible: BTreeMap::new(),
                 requesters: BTreeMap::new(),
                 changed: Changed { all: true, ..Changed::default() },
                 out: Outbox::default(),
@@ -205,8 +206,11 @@ impl Core {
             Event::LinkDown { peer, reason } => self.on_link_down(peer, reason),
             Event::Removed { notice } => self.on_removed(notice),
             Event::Received { peer, message } => {
-                // A frame may still arrive from a key that is no longer on the roster. It is ignored.
-                if let Some(from) = self.cx.roster.by_fingerprint(peer).map(|member| member.id) {
+                // A frame may still arrive from a key that is no longer on the roster, or on a link that was refused.
+                // It is ignored.
+                if let Some(from) = self.cx.roster.by_fingerprint(peer).map(|member| member.id)
+                    && !self.cx.incompatible.contains_key(&from)
+                {
                     if self.peers.on_frame(&mut self.cx, from, &message) {
                         self.batch.mark_all_dirty();
                     }
@@ -269,14 +273,7 @@ impl Core {
             Event::JoinProof { id, proof, peer, exporter, address } => {
                 self.membership.read_invites(&self.cx, &self.data);
                 let from = JoinConnection { peer, exporter, address };
-                self.membership.on_join_proof(
-                    &mut self.cx,
-                    &mut self.peers,
-                    (&self.leases, &self.data),
-                    id,
-                    proof,
-                    from,
-                );
+                self.membership.on_join_proof(&mut self.cx, &mut self.peers, &self.leases, id, proof, from);
             }
             Event::JobDone { id, result } => {
                 if let Some(result) = self.questions.on_job_done(&mut self.cx, id, result) {

@@ -196,20 +196,8 @@ impl JoinPlan {
         }
     }
 
-    /// Asks under this member's own name, or under the token's if an older release knows only that one.
-    async fn ask_to_enter(&self, net: &Net, identity: &Identity) -> Result<Enrolled, Refusal> {
-        let invited = &self.token.name;
-        let mut knows_both = true;
-        match self.ask_as(&self.own, net, identity, &mut knows_both).await {
-            Err(refusal) if refusal.code == ErrorCode::ProofFailed && !knows_both && self.own != *invited => {
-                self.ask_as(invited, net, identity, &mut knows_both).await
-            }
-            answer => answer,
-        }
-    }
-
-    /// Connects to the server that was named. Among the addresses in the token, the inviter is preferred: whatever its
-    /// release, it knows the invitation.
+    /// Connects to the server that was named. Among the addresses in the token, the inviter is preferred: it is sure
+    /// to know the invitation.
     async fn connect(&self, net: &Net, identity: &Identity) -> Result<JoinClient, JoinError> {
         if self.are_of_token {
             match net.join(&self.places, Some(self.token.inviter), identity).await {
@@ -220,25 +208,18 @@ impl JoinPlan {
         net.join(&self.places, None, identity).await
     }
 
-    async fn ask_as(
-        &self,
-        name: &MemberName,
-        net: &Net,
-        identity: &Identity,
-        knows_both: &mut bool,
-    ) -> Result<Enrolled, Refusal> {
+    async fn ask_to_enter(&self, net: &Net, identity: &Identity) -> Result<Enrolled, Refusal> {
         let refused = |error: JoinError| refuse(&error, &self.places);
         let mut client = self.connect(net, identity).await.map_err(refused)?;
-        let (name, invited) = (name.clone(), Some(self.token.name.clone()));
+        let (name, invited) = (self.own.clone(), Some(self.token.name.clone()));
         let hello =
             JoinHello { wire_min: WIRE_MIN, wire_max: WIRE_MAX, id: self.token.id, name: name.clone(), invited };
         client.send(&minicbor::to_vec(&hello).unwrap_or_default()).await.map_err(refused)?;
         let (cluster, role) = match read(&client.recv(CHALLENGE_PATIENCE).await.map_err(refused)?)? {
-            JoinAnswer::Challenge { cluster, role, knows_both: known, voucher, .. } => {
+            JoinAnswer::Challenge { cluster, role, voucher, .. } => {
                 if !self.token.trusts(cluster, client.server(), voucher) {
-                    return Err(not_trusted(&self.places, voucher.is_some()));
+                    return Err(not_trusted(&self.places));
                 }
-                *knows_both = known == Some(true);
                 (cluster, role)
             }
             JoinAnswer::Refused { code, message } => return Err(turned_away(code, message)),
@@ -299,13 +280,12 @@ fn read(frame: &[u8]) -> Result<JoinAnswer, Refusal> {
 }
 
 /// Returns the refusal for a server that is not the inviter and has not shown that it knows the invitation.
-fn not_trusted(places: &[String], has_tried: bool) -> Refusal {
-    let why = if has_tried {
-        "does not know this invitation: it was revoked, or created in another collective or by an older release"
-    } else {
-        "runs an older release, which only accepts tokens that it created itself"
-    };
-    let message = format!("the member at {} {why}", places.join(" or "));
+fn not_trusted(places: &[String]) -> Refusal {
+    let message = format!(
+        "the member at {} does not know this invitation: it was revoked, or created in another collective or by an older \
+         release",
+        places.join(" or ")
+    );
     let hint = "join through the member that created the token, or create a token on the other one: collective invite \
          NAME";
     Refusal::new(ErrorCode::ProofFailed, message, hint)

@@ -12,9 +12,6 @@ use collective_types::name::GroupName;
 use super::internal_keys::{EDITS, FORMAT, FORMERLY, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO};
 use super::{Entity, Put, Values};
 
-/// For how many groups a note of edits keeps the last edit.
-const EDITS_KEPT: usize = 64;
-
 /// The last edit of each group in a list: its number, and whether the node joined the group.
 type Edits = BTreeMap<GroupName, (u64, bool)>;
 
@@ -45,30 +42,18 @@ impl Values {
                     groups.push(group);
                 }
             }
-            puts.extend([put(&node, GROUPS, list_text(&groups)), put(&node, EDITS, Some(note_of(&edits)))]);
+            puts.extend([put(&node, GROUPS, list_text(&groups)), put(&node, EDITS, None)]);
         }
         puts
     }
 
-    /// Returns the notes from which members of release 0.3 learn which groups these puts add and remove.
-    pub fn notes_of_edits(&self, puts: &[Put]) -> Vec<Put> {
-        let defined_or_removed: BTreeSet<_> =
-            puts.iter().filter(|put| &*put.attribute == PRESENT).map(|put| &put.entity).collect();
-        let lists = puts.iter().filter(|put| &*put.attribute == GROUPS && !defined_or_removed.contains(&put.entity));
-        let note = |Put { entity, value, .. }: &Put| {
-            let [before, after] = [self.get(entity, GROUPS), value.as_deref()]
-                .map(|list| BTreeSet::from_iter(listed(list.unwrap_or_default())));
-            let mut edits = self.edits(entity);
-            let number = last_edit(&edits) + 1;
-            edits.extend(
-                before.symmetric_difference(&after).map(|group| (group.clone(), (number, after.contains(group)))),
-            );
-            put(entity, EDITS, Some(note_of(&edits)))
-        };
-        lists.map(note).collect()
+    #[doc(hidden)]
+    #[deprecated(since = "0.5.0", note = "no supported release reads such notes")]
+    pub fn notes_of_edits(&self, _puts: &[Put]) -> Vec<Put> {
+        Vec::new()
     }
 
-    /// Returns whether a member of release 0.3 is renaming this node or group, or has done so.
+    /// Returns whether a member of release 0.3 has renamed this node or group, or was doing so.
     pub fn is_renamed_by_copy(&self, entity: &Entity) -> bool {
         self.rename_flags().any(|(_, names)| names.first() == Some(&entity.name()))
             || (self.get(entity, PRESENT).is_none() && !self.all(entity, RENAMED_TO).is_empty())
@@ -81,6 +66,7 @@ impl Values {
         flags.map(|(name, value)| (name, value.split(' ').skip(1).collect()))
     }
 
+    /// Parses the values of [`EDITS`], such as `2,2 -gpu,1 +rack1`.
     fn edits(&self, node: &Entity) -> Edits {
         let parse = |text: &str| {
             let (number, edit) = text.split_once(' ')?;
@@ -150,18 +136,4 @@ impl Values {
 
 fn put(entity: &Entity, attribute: &str, value: Option<String>) -> Put {
     Put { entity: entity.clone(), attribute: attribute.into(), value }
-}
-
-fn last_edit(edits: &Edits) -> u64 {
-    edits.values().map(|(number, _)| *number).max().unwrap_or_default()
-}
-
-/// Formats a value of [`EDITS`], such as `2,2 -gpu,1 +rack1`.
-fn note_of(edits: &Edits) -> String {
-    let mut latest: Vec<_> = edits.iter().collect();
-    latest.sort_by_key(|(_, (number, _))| std::cmp::Reverse(*number));
-    let entries = latest.into_iter().take(EDITS_KEPT);
-    let entries = entries
-        .map(|(group, (number, has_joined))| format!(",{number} {}{group}", if *has_joined { '+' } else { '-' }));
-    std::iter::once(last_edit(edits).to_string()).chain(entries).collect()
 }

@@ -17,7 +17,7 @@ pub struct Kind {
     prefix: &'static str,
     /// What one of them is called.
     pub word: &'static str,
-    /// Whether a member of an earlier release would ignore them.
+    /// Whether release 0.3 introduced them. A restore does not depend on it.
     pub is_new: bool,
     /// Whether one that is there gets the value of the backup.
     pub replaces: bool,

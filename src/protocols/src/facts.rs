@@ -37,7 +37,7 @@ pub struct Facts {
     pub uses_networks: bool,
     /// Its software version.
     pub software: String,
-    /// The public key with which data keys are sealed for it; none for a member of a release without secrets.
+    /// The public key with which data keys are sealed for it.
     pub public_key: Option<PublicKey>,
     /// The oldest and the newest wire version it speaks.
     pub wire: (u16, u16),
@@ -198,7 +198,7 @@ pub struct PeerRecord {
     /// Names and addresses that an administrator set, with their ports.
     #[cbor(n(4), skip_if = "Vec::is_empty")]
     pub given: Vec<String>,
-    /// Whether it can merge a document without its history, as it last said. It may be away for long.
+    /// Whether it can merge a document without its history. Only release 0.4 maintains and reads this.
     #[cbor(n(5), default, skip_if = "is_false")]
     pub merges_snapshots: bool,
 }

@@ -123,10 +123,10 @@ pub enum Message {
     /// The response to a remote request.
     #[n(7)]
     RemoteResponse(#[n(0)] RemoteResponse),
-    /// Announces that the sender waits for a write lock. Not sent to releases before 0.4.
+    /// Announces that the sender waits for a write lock.
     #[n(8)]
     LockQueue(#[n(0)] LockQueue),
-    /// A step of a remote call between two members without a link. Not sent to releases before 0.4.
+    /// A step of a remote call between two members without a link.
     #[n(9)]
     Relay(#[n(0)] Relay),
     /// Requests or grants the shared lock of a site.
@@ -204,7 +204,7 @@ pub enum RemoteCommand {
         /// How long the sender waits, in milliseconds.
         #[n(3)]
         within_ms: u64,
-        /// The user who asked the sender; none from a member of an older release.
+        /// The user who asked the sender; none if it acts on its own.
         #[n(4)]
         user: Option<String>,
         /// True if the action runs in spite of reservations.

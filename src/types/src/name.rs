@@ -11,7 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-/// The maximum length of a member or group name, and of a node name that the first release can read, in bytes.
+/// The maximum length of a member or group name, in bytes.
 pub const NAME_BYTES_MAX: usize = 63;
 /// The maximum length of a node name, in bytes: that of a host name.
 pub const NODE_NAME_BYTES_MAX: usize = 253;

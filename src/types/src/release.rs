@@ -1,18 +1,30 @@
-//! Detects from its version string whether another member runs an older release that lacks newer features.
+//! Decides from its version string whether another member's release can work together with this one.
 
-/// Returns whether a member runs a release before 0.3. Those note no edits of lists, know no reservations, monitors of
-/// single nodes, services or shared hooks, and begin actions without asking again.
-pub fn is_earlier(software: &str) -> bool {
-    ["0.1.", "0.2."].iter().any(|release| software.starts_with(release))
+/// The releases that neither take the write lock nor read document format 2.
+const UNSUPPORTED: [&str; 3] = ["0.1.", "0.2.", "0.3."];
+
+/// Returns whether a member that runs this release may be linked or admitted.
+pub fn is_supported(software: &str) -> bool {
+    !UNSUPPORTED.iter().any(|release| software.starts_with(release))
 }
 
-/// Returns whether a member can follow a change of the timing. Releases before 0.4 read parts of it only at their start,
-/// and compute another hash for a roster with a former timing.
-pub fn follows_timing(software: &str) -> bool {
-    !is_earlier(software) && !software.starts_with("0.3.")
+/// Returns why a member is refused, with upgrade advice; `None` if its release is supported.
+pub fn incompatibility(name: &str, software: &str) -> Option<String> {
+    (!is_supported(software))
+        .then(|| format!("{name} runs release {software}, which is no longer supported; upgrade it to 0.4 or later"))
 }
 
-/// Returns whether a member reads document format 2, takes the write lock and answers the read barrier.
-pub fn reads_format_2(software: &str) -> bool {
-    follows_timing(software)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_before_0_4_are_unsupported() {
+        for software in ["0.1.0", "0.2.7", "0.3.0", "0.3.1-rc1"] {
+            assert!(!is_supported(software), "{software}");
+        }
+        for software in ["0.4.0", "0.5.0", "0.10.0", "0.31.0", "1.0.3"] {
+            assert_eq!(incompatibility("mgt2", software), None);
+        }
+    }
 }

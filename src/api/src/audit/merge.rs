@@ -56,13 +56,6 @@ impl Log {
         let Some(gathered) = self.gathered.take() else { return Response::Log(self) };
         let Gathered { query, answers, unknown, .. } = *gathered;
         let (mut lines, mut more_ms, mut dropped_ms) = (Vec::new(), None, None);
-        for (_, texts) in
-            answers.iter().filter(|(member, texts)| self.earlier.contains(member) && texts.len() >= query.last)
-        {
-            // It does not say whether it has more.
-            let first = texts.first().and_then(|text| serde_json::from_str::<AuditRecord>(text).ok());
-            more_ms = more_ms.max(first.map(|line| line.at_ms()));
-        }
         // Most lines come from several members.
         let texts: BTreeSet<&String> = answers.iter().flat_map(|(_, texts)| texts).collect();
         for line in texts.into_iter().filter_map(|text| serde_json::from_str(text).ok()) {

@@ -82,9 +82,7 @@ fn show(cx: &mut Context<'_, '_>, action: &str) -> Result<u8, Failure> {
         check_permission(cx, Request::ShareAction { action: action.to_owned(), definition: None, dry_run: true })?;
         text
     } else {
-        let older =
-            || missing(format!("{action} is not shared, and this member's older release can only show shared actions"));
-        let text = sources.shipped.remove(action).ok_or_else(older)?;
+        let text = sources.shipped.remove(action).ok_or_else(|| missing(format!("action {action} not found")))?;
         cx.note(&format!(
             "{action} is built in; to customize it, save this output as {file}, then run: collective action add \
              {file}"

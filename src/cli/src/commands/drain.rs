@@ -76,7 +76,7 @@ fn note_last_of_site(cx: &mut Context<'_, '_>, name: &MemberName) -> Result<(), 
     ))
 }
 
-/// Returns the running actions of a member. A member that is down or runs an older release reports none.
+/// Returns the running actions of a member. A member that is down reports none.
 fn running_on(cx: &mut Context<'_, '_>, name: &str) -> Result<Vec<String>, Failure> {
     match cx.call(call::Running { member: member(name)? }, ANSWER_TIMEOUT) {
         Ok(ran) => Ok(ran.results.into_iter().flat_map(|result| result.output).collect()),

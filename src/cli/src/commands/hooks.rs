@@ -131,10 +131,6 @@ fn list(cx: &mut Context<'_, '_>, config: Option<PathBuf>) -> Result<u8, Failure
         _ => Actions::default(),
     };
     let Actions { hooks_dir, shared_hooks: shared, sources, .. } = running;
-    if sources.is_none() && cx.is_remote() {
-        let message = "that member runs an older release, which cannot list its hooks remotely";
-        return Err(refuse(ErrorCode::VersionMismatch, message, "run this on that member: collective hooks list"));
-    }
     // The daemon may have been told another directory than the configuration says.
     let directory = match hooks_dir {
         Some(directory) => directory,

@@ -92,7 +92,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &LogArgs) -> Result<u8, Failur
     let request = call::Log { nodes: args.noderange.clone(), since_ms, last, filter: filter.clone() };
     let mut log = cx.call(request, LOG_TIMEOUT)?;
     log.cut.entries = keep_latest(&mut log.entries, args.limit);
-    let Some(lines) = &mut log.lines else { return print_earlier(cx, log, args) };
+    let lines = log.lines.get_or_insert_default();
     if let Some(nodes) = &args.noderange
         && args.grep.is_empty()
         && !args.failed
@@ -127,17 +127,6 @@ fn keep_latest<T>(items: &mut Vec<T>, limit: usize) -> usize {
     items.drain(..items.len().saturating_sub(limit)).count()
 }
 
-/// Prints the answer of a daemon that was not restarted since its upgrade. It knows only actions, and no filters.
-fn print_earlier(cx: &mut Context<'_, '_>, log: Log, args: &LogArgs) -> Result<u8, Failure> {
-    let (message, hint) = ("this member's daemon runs an older release", "systemctl restart collectived");
-    if args.summary || args.failed || args.until.is_some() || args.user.is_some() || !args.grep.is_empty() {
-        return Err(refuse(ErrorCode::VersionMismatch, format!("{message}, which cannot filter the log"), hint));
-    }
-    cx.print(&Response::Log(log), Form::Plain)?;
-    cx.note(&format!("! {message}, which only reports its latest actions; {hint}"))?;
-    Ok(0)
-}
-
 /// Returns a note for each reason why something may be missing, with the way to see it.
 fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String> {
     let mut notes = Vec::new();
@@ -164,12 +153,6 @@ fn missing(format: Format, clock: &Clock, log: &Log, limit: usize) -> Vec<String
         notes.push(format!(
             "! incomplete: no response from {}; records stored only there are missing",
             names(&log.silent)
-        ));
-    }
-    if !log.earlier.is_empty() {
-        let names = names(&log.earlier);
-        notes.push(format!(
-            "! changes made through {names} may be missing (older release); see: collective attrib history NODE"
         ));
     }
     notes

@@ -109,8 +109,6 @@ fn exchange_first(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
         Err(Failure::Refused(late)) if late.code == ErrorCode::TimedOut => {
             cx.note(&format!("{}; the plan may not reflect the latest changes", late.message))
         }
-        // A daemon of an older release cannot do it.
-        Err(Failure::Refused(unknown)) if unknown.code == ErrorCode::Usage => Ok(()),
         answer => answer.map(drop),
     }
 }
@@ -261,24 +259,16 @@ impl Work {
                     Some(error) if error.code == ErrorCode::Failure && !self.is_last_try => {
                         self.refused.push((result.node, from.clone(), to.clone()));
                     }
-                    Some(error) => self.stays(result.node, from, error),
+                    Some(error) => self.stays(result.node, error),
                 }
             }
         }
         wait_for_managers(cx, leaving)
     }
 
-    fn stays(&mut self, node: NodeName, from: &MemberName, error: Refusal) {
-        let error = match error.code {
-            // A node that is busy is no trouble.
-            ErrorCode::Failure => error,
-            ErrorCode::NotFound => {
-                let message = format!("{from} runs an older release, which cannot hand over individual nodes");
-                let error = Refusal::new(ErrorCode::VersionMismatch, message, "upgrade that member, then try again");
-                self.trouble.get_or_insert(error).clone()
-            }
-            _ => self.trouble.get_or_insert(error).clone(),
-        };
+    fn stays(&mut self, node: NodeName, error: Refusal) {
+        // A node that is busy is no trouble.
+        let error = if error.code == ErrorCode::Failure { error } else { self.trouble.get_or_insert(error).clone() };
         self.stayed.entry(error.message).or_default().push(node);
     }
 

@@ -67,12 +67,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WaitArgs) -> Result<u8, Failu
                 }
                 return Ok(0);
             }
-            Ok((status, None)) => {
+            Ok((_, None)) => {
                 // It is asked for a short time first, so that the wait can say what it waits for.
                 let left = limit.saturating_sub(start.elapsed()).max(WAIT_INTERVAL);
                 let patience = REPORT_AFTER.saturating_sub(start.elapsed()).max(CONVERGE_MIN);
                 cx.timeout = Some(if is_reported { left } else { left.min(patience) });
-                match exchange(cx, &status)? {
+                match exchange(cx)? {
                     None => {
                         is_exchanged = true;
                         continue;
@@ -148,13 +148,9 @@ fn no_quorum(status: &Status) -> String {
 
 /// Lets the daemon exchange all data with the other live members. Returns what is missing if that takes longer than
 /// `--timeout`.
-fn exchange(cx: &mut Context<'_, '_>, status: &Status) -> Result<Option<String>, Failure> {
+fn exchange(cx: &mut Context<'_, '_>) -> Result<Option<String>, Failure> {
     match cx.request(&Request::Converge, ANSWER_TIMEOUT) {
         Ok(_) => Ok(None),
-        // A daemon of an older release only knows whether all documents are equal.
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage => {
-            Ok((!status.data.converged).then(|| "the data has not converged".to_owned()))
-        }
         Err(Failure::Refused(refusal)) if is_transient(&refusal) || refusal.code == ErrorCode::NoQuorum => {
             Ok(Some(refusal.message))
         }

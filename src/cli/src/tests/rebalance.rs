@@ -139,22 +139,6 @@ collective: it has no manager
 }
 
 #[test]
-fn a_manager_of_an_older_release_is_named() {
-    let unknown = |_: &str| Some(Refusal::new(ErrorCode::NotFound, "action \"--hand-over\" not found", ""));
-    let answer = daemon(2, unknown).run("collective rebalance");
-    assert_eq!(answer.code, 76, "{answer:?}");
-    assert_data_eq!(
-        &answer.err,
-        str![[r#"
-2 nodes did not move: n[1-2]: mgt1 runs an older release, which cannot hand over individual nodes
-collective: mgt1 runs an older release, which cannot hand over individual nodes
-hint: upgrade that member, then try again
-
-"#]]
-    );
-}
-
-#[test]
 fn many_nodes_move_only_after_a_confirmation() {
     let daemon = daemon(501, |_| None);
     for (line, code) in [("", 107), ("-m 500", 107), ("--dry-run", 0), ("-y", 0), ("-m 501", 0)] {

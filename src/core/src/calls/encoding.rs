@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use collective_api::{AuditQuery, EventKind, LIST_ACTIONS, Request};
+use collective_api::{AuditQuery, LIST_ACTIONS, Request};
 use collective_protocols::message::RemoteCommand;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::millis;
@@ -19,7 +19,6 @@ const MAY_BEGIN: &str = "--may-begin";
 const PROBE: &str = "--probe";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
-const READ_RECEIPTS: &str = "--receipts";
 const READ_LOG: &str = "--log";
 const STOP: &str = "--stop";
 /// The argument of [`HAND_OVER`], after the next manager, that waits for the actions under way.
@@ -120,31 +119,15 @@ impl ActionRequest {
 }
 
 impl MemberQuery {
-    /// Limits a query for events to the first kinds, which a member of an earlier release can read in the response.
-    pub(crate) fn limit_event_kinds(&mut self, readable: usize) {
-        if let Self::Request(request) = self
-            && let Request::Events { kinds, .. } = &mut **request
-            && kinds.is_empty()
-        {
-            kinds.extend(&EventKind::ALL[..readable]);
-        }
-    }
-
-    /// Returns the question in words that a member knows. `is_earlier` says that it runs an earlier release.
-    pub(super) fn command(&self, to: &MemberName, is_earlier: bool, within: Duration) -> RemoteCommand {
+    /// Returns the command that puts the question to a member.
+    pub(super) fn command(&self, to: &MemberName, within: Duration) -> RemoteCommand {
         let (word, arguments) = match self {
             Self::Echo => return RemoteCommand::Echo,
             Self::Request(question) => (ANSWER, serde_json::to_string(question).into_iter().collect()),
             Self::Receipts(query) => {
                 let mut query = query.clone();
                 query.names.take_if(|names| names.iter().map(|name| name.len() + 3).sum::<usize>() > NAMES_BYTES_MAX);
-                if is_earlier {
-                    let numbers = [query.since_ms.to_string(), query.last.to_string()];
-                    let nodes = query.names.into_iter().flatten().filter(|name| NodeName::new(name).is_ok());
-                    (READ_RECEIPTS, numbers.into_iter().chain(nodes).collect())
-                } else {
-                    (READ_LOG, serde_json::to_string(&query).into_iter().collect())
-                }
+                (READ_LOG, serde_json::to_string(&query).into_iter().collect())
             }
             Self::Running => (LIST_RUNNING, Vec::new()),
         };
@@ -216,11 +199,6 @@ fn question_of(word: &str, arguments: &[String]) -> Option<MemberQuery> {
             let request = serde_json::from_str(text).ok().filter(Request::is_about_member)?;
             Some(MemberQuery::Request(Box::new(request)))
         }
-        (READ_RECEIPTS, [since, last, nodes @ ..]) => {
-            let names = (!nodes.is_empty()).then(|| nodes.iter().cloned().collect());
-            let (since_ms, last) = (since.parse().ok()?, last.parse().ok()?);
-            Some(MemberQuery::Receipts(AuditQuery { names, since_ms, last, ..AuditQuery::default() }))
-        }
         (READ_LOG, [text, ..]) => serde_json::from_str(text).ok().map(MemberQuery::Receipts),
         (LIST_RUNNING, _) => Some(MemberQuery::Running),
         _ => None,
@@ -234,7 +212,7 @@ mod tests {
     const WITHIN: Duration = Duration::from_secs(3);
 
     #[test]
-    fn orders_have_the_words_that_members_of_the_first_release_know() {
+    fn calls_have_the_words_that_other_releases_know() {
         let to = MemberName::new("mgt2").expect("a name");
         let nodes = vec![NodeName::new("n1").expect("a name")];
         let begin = |task| {
@@ -242,8 +220,9 @@ mod tests {
             let order = ActionRequest { nodes: nodes.clone(), task, within: WITHIN, by };
             (order.clone().into_command(), RemoteCall::Begin(order))
         };
-        let ask = |question: MemberQuery| (question.command(&to, true, WITHIN), RemoteCall::Ask(question, WITHIN));
+        let ask = |question: MemberQuery| (question.command(&to, WITHIN), RemoteCall::Ask(question, WITHIN));
         let query = AuditQuery { names: Some(["n1".to_owned()].into()), since_ms: 5, last: 9, ..AuditQuery::default() };
+        let query_text = serde_json::to_string(&query).expect("JSON");
         let lines = vec!["{}".to_owned()];
         for ((command, order), words) in [
             (begin(Task::Run { action: "power".to_owned(), arguments: vec!["off".to_owned()] }), "n1 power off"),
@@ -252,7 +231,7 @@ mod tests {
             (begin(Task::HandOver { to: to.clone(), when_idle: true }), "n1 --hand-over mgt2 when-idle"),
             (ask(MemberQuery::Running), "mgt2 --running"),
             (ask(MemberQuery::Request(Box::new(Request::Actions))), r#"mgt2 --answer {"request":"actions"}"#),
-            (ask(MemberQuery::Receipts(query)), "mgt2 --receipts 5 9 n1"),
+            (ask(MemberQuery::Receipts(query)), &format!("mgt2 --log {query_text}")),
             ((keep(&to, lines.clone(), WITHIN), RemoteCall::Keep(lines, WITHIN)), "mgt2 --keep {}"),
             ((may_begin(7, nodes.clone()), RemoteCall::MayBegin(7, nodes.clone())), "n1 --may-begin 7"),
             ((stop(7, nodes.first().cloned()), RemoteCall::Stop(7)), "n1 --stop 7"),

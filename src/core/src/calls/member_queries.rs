@@ -63,7 +63,7 @@ impl MemberQueries {
             {
                 self.jobs.insert(begin_own_job(cx, work, until), Asker::Request(request));
             } else {
-                let what = question.command(&cx.name_of(*member), cx.is_earlier(*member), time_for_call(cx, until));
+                let what = question.command(&cx.name_of(*member), time_for_call(cx, until));
                 self.calls.begin(cx, *member, what, request);
             }
         }
@@ -216,7 +216,6 @@ fn log_of(cx: &Context, query: AuditQuery, mut results: Vec<ActionResult>, unkno
     let (mut log, mut answers) = (Log::default(), Vec::new());
     for member in cx.roster.members() {
         let name = member.name.clone();
-        log.earlier.extend(cx.is_earlier(member.id).then(|| name.clone()));
         let mut own = results.iter_mut().filter(|it| it.status == Some(0) && it.node == name.as_node()).peekable();
         if own.peek().is_some() {
             let lines = own.flat_map(|result| std::mem::take(&mut result.output)).collect();

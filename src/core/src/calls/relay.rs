@@ -48,7 +48,7 @@ pub(super) fn send(cx: &mut Context, to: MemberId, frame: CallFrame) {
 /// Handles a message to or from a relay.
 pub(crate) fn on_message(cx: &mut Context, from: MemberId, message: Relay) -> Option<Relayed> {
     match message {
-        Relay::Forward(to, frame) if can_relay(cx, to) => {
+        Relay::Forward(to, frame) if cx.links.contains_key(&to) => {
             cx.relayed.extend([(from, to), (to, from)]);
             cx.send(to, Message::Relay(Relay::Deliver(from, frame)));
         }
@@ -100,10 +100,5 @@ fn lose(cx: &mut Context, member: MemberId, relay: MemberId) -> Option<Relayed> 
 
 /// Returns the first linked voter or member of this site after the one that was tried last.
 fn next_relay(cx: &Context, tried: Option<MemberId>) -> Option<MemberId> {
-    cx.roster.grantors(cx.me).into_iter().find(|member| Some(*member) > tried && can_relay(cx, *member))
-}
-
-/// Returns whether a member is linked and understands [`Relay`].
-fn can_relay(cx: &Context, member: MemberId) -> bool {
-    cx.links.get(&member).is_some_and(|link| link.reads_format_2)
+    cx.roster.grantors(cx.me).into_iter().find(|member| Some(*member) > tried && cx.links.contains_key(member))
 }

@@ -96,6 +96,7 @@ impl Core {
         self.data.resynced.retain(|id| roster.member(*id).is_some());
         self.peers.suspicions.retain(|id, _| roster.member(*id).is_some());
         self.cx.trouble.retain(|id, _| roster.member(*id).is_some());
+        self.cx.incompatible.retain(|id, _| roster.member(*id).is_some());
         self.membership.newcomers.retain(|id, _| roster.member(*id).is_some());
     }
 
@@ -132,8 +133,6 @@ fn notice_of_leave(name: &MemberName) -> String {
 }
 
 /// Splits a removal notice into the sender's roster version and the text for administrators.
-///
-/// Older releases send only the text.
 fn read_notice(notice: String) -> (Option<Version>, String) {
     let parts = notice.strip_prefix("roster ").and_then(|rest| rest.split_once(": "));
     match parts.and_then(|(version, text)| Some((version.parse().ok()?, text.to_owned()))) {

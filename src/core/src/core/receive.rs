@@ -104,12 +104,7 @@ impl Core {
             RemoteCall::Stop(id) => actions.stop_call(cx, from, id),
             RemoteCall::Probe(call) => actions.on_probe(cx, from, id, call),
             RemoteCall::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),
-            RemoteCall::Ask(mut question, within) => {
-                if cx.is_earlier(from) {
-                    question.limit_event_kinds(EventKind::EARLIER);
-                } else if cx.links.get(&from).is_some_and(|link| !link.reads_format_2) {
-                    question.limit_event_kinds(EventKind::IN_0_3);
-                }
+            RemoteCall::Ask(question, within) => {
                 questions.on_question(cx, (from, id), (question, within), |cx| actions.running(cx));
             }
             RemoteCall::Continue(id) => {
@@ -134,32 +129,17 @@ impl Core {
         else {
             return;
         };
-        if !hello.speaks_ours() || hello.cluster != self.cx.roster.cluster {
-            let name = self.cx.name_of(id);
-            let message = format!(
-                "{name} runs {} and speaks wire versions {} to {}, this member speaks {} to {}; bring both to the same version",
-                hello.software, hello.wire_min, hello.wire_max, WIRE_MIN, WIRE_MAX
-            );
+        if let Some(message) = self.incompatibility(id, &hello) {
             self.cx.trouble.insert(id, message.clone());
-            self.cx.log(EventKind::VersionSkew, About::member(name), message);
+            self.cx.incompatible.insert(id, message.clone());
+            self.cx.log(EventKind::VersionSkew, About::member(self.cx.name_of(id)), message);
             return;
         }
-        let reads_format_2 = release::reads_format_2(&hello.software);
-        if !reads_format_2 && self.data.documents.has_logical_times() {
-            let name = self.cx.name_of(id);
-            let message = format!(
-                "{name} runs {}, which cannot read the database of release 0.4; upgrade {name}",
-                hello.software
-            );
-            self.cx.trouble.insert(id, message.clone());
-            self.cx.log(EventKind::VersionSkew, About::member(name), message);
-            return;
-        }
+        self.cx.incompatible.remove(&id);
         self.cx.trouble.remove(&id);
         self.peers.learn_addresses(&mut self.cx, id, &[address]);
         let behind = hello.version > self.cx.roster.version;
-        let is_earlier = release::is_earlier(&hello.software);
-        self.cx.links.insert(id, Link { fingerprint: peer, address, is_earlier, reads_format_2 });
+        self.cx.links.insert(id, Link { fingerprint: peer, address });
         self.cx.relays.remove(&id);
         self.data.meet(&self.cx, id);
         self.peers.on_contact(&mut self.cx, id);
@@ -178,6 +158,18 @@ impl Core {
         }
     }
 
+    /// Returns why a member that sent this hello cannot be linked.
+    fn incompatibility(&self, id: MemberId, hello: &Hello) -> Option<String> {
+        let name = self.cx.name_of(id);
+        if !hello.speaks_ours() || hello.cluster != self.cx.roster.cluster {
+            return Some(format!(
+                "{name} runs {} and speaks wire versions {} to {}, this member speaks {} to {}; bring both to the same version",
+                hello.software, hello.wire_min, hello.wire_max, WIRE_MIN, WIRE_MAX
+            ));
+        }
+        release::incompatibility(name.as_str(), &hello.software)
+    }
+
     pub(crate) fn on_link_down(&mut self, peer: Fingerprint, reason: String) {
         let Some(id) = self.cx.links.iter().find(|(_, link)| link.fingerprint == peer).map(|(id, _)| *id) else {
             return;
@@ -194,6 +186,10 @@ impl Core {
         else {
             return;
         };
+        // Such a member gets no responses, so it suspects members that are alive.
+        if !release::is_supported(&facts.software) {
+            return;
+        }
         let (stamp, root) = (Stamp { incarnation: facts.incarnation, sequence: 0 }, facts.root);
         self.peers.on_facts(&mut self.cx, id, peer, facts);
         self.leases.remember(id, stamp);

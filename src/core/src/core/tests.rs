@@ -6,9 +6,9 @@ mod batches;
 mod compaction;
 mod hand_over;
 mod maintenance;
+mod releases;
 mod rosters;
 mod secrets;
-mod timing;
 mod tokens;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -82,6 +82,16 @@ impl Lone {
     fn start() -> Self {
         let lone = Self::start_in(roster_of_one());
         assert_eq!(lone.core.parts().standing(), Standing::Seated);
+        lone
+    }
+
+    /// Starts a member whose next write is not preceded by the migration to document format 2.
+    fn start_migrated() -> Self {
+        let mut lone = Self::start();
+        lone.set("unknown", "custom.a=1");
+        lone.finish_saves();
+        assert!(lone.core.parts().documents().values().is_migrated());
+        lone.replies.clear();
         lone
     }
 
@@ -224,7 +234,7 @@ const NODES: usize = 5_000;
 
 #[test]
 fn a_large_write_is_made_in_turns_and_never_far_ahead_of_the_disk() {
-    let mut lone = Lone::start();
+    let mut lone = Lone::start_migrated();
     lone.define(&format!("n[1-{NODES}]"));
     for _ in 0..20 {
         lone.wake_after(Duration::from_millis(1));
@@ -263,7 +273,7 @@ fn a_plain_write_does_not_wait_for_a_large_one() {
 
 #[test]
 fn a_write_whose_time_is_up_says_how_much_of_it_is_stored() {
-    let mut lone = Lone::start();
+    let mut lone = Lone::start_migrated();
     lone.define(&format!("n[1-{NODES}]"));
     lone.finish_save();
     lone.wake_after(Duration::from_secs(10));
@@ -319,7 +329,7 @@ fn a_write_after_an_interrupted_removal_stores_the_whole_node_again() {
 
 #[test]
 fn a_large_write_ends_when_the_lock_is_lost_and_repeating_it_completes_it() {
-    let mut lone = Lone::start();
+    let mut lone = Lone::start_migrated();
     lone.define(&format!("n[1-{NODES}]"));
     // Its own lease ends while it sleeps.
     lone.wake_after(Duration::from_secs(3));
@@ -373,7 +383,7 @@ fn an_inventory_that_is_there_already_changes_nothing() {
 
 #[test]
 fn nothing_of_an_inventory_is_stored_when_its_last_line_is_wrong() {
-    let mut lone = Lone::start();
+    let mut lone = Lone::start_migrated();
     lone.import(&inventory("n1001,racks,nobody"));
     assert!(lone.saves.is_empty());
     let [Response::Error(refused)] = &lone.replies[..] else { panic!("{:?}", lone.replies) };
@@ -587,35 +597,7 @@ fn a_removal_counts_unless_it_is_from_before_a_recovery() {
     };
     assert_eq!(expelled("roster 6.12: mgt1 is gone"), None);
     assert_eq!(expelled("roster 7.1: mgt1 is gone").as_deref(), Some("mgt1 is gone"));
-    assert_eq!(expelled("mgt1 is gone").as_deref(), Some("mgt1 is gone"), "an older release says no more");
-}
-
-#[test]
-fn candidates_that_an_older_member_may_not_read_are_not_written() {
-    let mut lone = Lone::start();
-    lone.define("n1");
-    lone.finish_saves();
-    let unheard = Member {
-        id: MemberId([2; 16]),
-        name: MemberName::new("mgt2").expect("a valid name"),
-        role: Role::Nonvoting,
-        learner: false,
-        fingerprints: vec![Fingerprint([2; 32])],
-    };
-    let add = Change::Add { member: unheard, invite: InviteId([1; 8]), expires: WallTime(u64::MAX), uses_max: 1 };
-    let roster = lone.core.parts().roster().next(&add, WallTime(1_000_000)).expect("it may join");
-    lone.core.adopt(roster);
-    let mut answer = |candidates: &str| {
-        lone.replies.clear();
-        lone.set("n1", &format!("collective.managercandidates={candidates}"));
-        lone.finish_saves();
-        let Some(Response::Error(refused)) = lone.replies.pop() else { return None };
-        Some((refused.error.code, refused.error.message))
-    };
-    assert_eq!(answer("mgt[1-2],-mgt2"), None, "every release reads it");
-    let (code, message) = answer("mgt[1-2]@mgt1").expect("refused");
-    assert_eq!(code, ErrorCode::TryAgain);
-    assert!(message.contains("mgt2") && message.contains("read the candidates mgt[1-2]@mgt1"), "{message}");
+    assert_eq!(expelled("mgt1 is gone").as_deref(), Some("mgt1 is gone"));
 }
 
 #[test]

@@ -62,7 +62,7 @@ impl Core {
             self.update_site_orders();
         }
         self.update_data();
-        self.data.compact(&mut self.cx, &self.peers);
+        self.data.compact(&mut self.cx);
         self.ownership.update_services(&mut self.cx, &mut self.leases, &mut self.data, &mut self.states);
         self.actions.hand_over(&mut self.cx, &self.leases, &mut self.data, &mut self.ownership);
         let parts =
@@ -84,7 +84,7 @@ impl Core {
         let own = self.parts().own();
         self.peers.publish(&mut self.cx, own);
         self.update_data();
-        self.data.compact(&mut self.cx, &self.peers);
+        self.data.compact(&mut self.cx);
         self.schedule_wake();
     }
 

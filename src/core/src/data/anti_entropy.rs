@@ -61,8 +61,6 @@ pub(crate) struct Comparison {
     pub(crate) resync: Resync,
     /// Whether everything was received that the member had when the comparison began.
     pub(crate) is_done: bool,
-    /// The number of the last comparison that was done. It still counts while the next one is under way.
-    pub(crate) last_done: u64,
     /// When the current comparison began.
     pub(crate) began: Instant,
     /// Whether no event reports it: nothing was wrong, a user only asked.
@@ -75,7 +73,7 @@ impl Data {
         self.barrier.forget(peer);
         self.comparisons.round += 1;
         let (resync, _) = Resync::start(self.comparisons.round, &self.documents);
-        let comparison = Comparison { resync, is_done: false, last_done: 0, began: cx.now.boot, is_silent: false };
+        let comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent: false };
         self.comparisons.with.insert(peer, comparison);
     }
 
@@ -97,7 +95,7 @@ impl Data {
         self.comparisons.round += 1;
         let (resync, question) = Resync::start(self.comparisons.round, &self.documents);
         let Some(comparison) = self.comparisons.with.get_mut(&peer) else { return };
-        *comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent, ..*comparison };
+        *comparison = Comparison { resync, is_done: false, began: cx.now.boot, is_silent };
         self.comparisons.comparing.insert(peer);
         cx.send(peer, Message::Sync(question));
     }
@@ -115,14 +113,8 @@ impl Data {
         } else {
             sync::answer(&message, &self.documents)
         };
-        match answers {
-            Ok(answers) => answers.into_iter().for_each(|answer| cx.send(from, Message::Sync(answer))),
-            Err(shard) => {
-                let name = cx.name_of(from);
-                let reason =
-                    format!("{name} runs an older release, which cannot read document {shard}: upgrade {name}");
-                cx.trouble.insert(from, reason);
-            }
+        for answer in answers.unwrap_or_default() {
+            cx.send(from, Message::Sync(answer));
         }
         let outcome = match message {
             SyncMessage::Durable { entries } => {
@@ -243,7 +235,7 @@ impl Data {
             if !comparison.resync.is_done(&self.documents) {
                 continue;
             }
-            (comparison.is_done, comparison.last_done) = (true, comparison.resync.round());
+            comparison.is_done = true;
             self.handover.on_resynced(id, comparison.resync.round(), cx.now.boot);
             self.comparisons.comparing.remove(&id);
             self.resynced.insert(id);

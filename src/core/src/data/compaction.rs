@@ -4,13 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_db::{EncodedSnapshot, ShardId};
 use collective_protocols::record::Record;
-use collective_types::identity::MemberId;
 use collective_types::time::Instant;
 
 use crate::context::Context;
 use crate::data::Data;
 use crate::event::Effect;
-use crate::peers::Peers;
 
 /// For how many leases changes stay in the log at least. A member that lags for a moment then gets them, not a snapshot.
 const LOGGED_FOR: u32 = 4;
@@ -39,9 +37,8 @@ impl Compaction {
 }
 
 impl Data {
-    /// Drops old changes, and begins the next snapshot that is due. Members of earlier releases need those changes, so
-    /// there is no snapshot while one is on the roster.
-    pub(crate) fn compact(&mut self, cx: &mut Context, peers: &Peers) {
+    /// Drops old changes, and begins the next snapshot that is due.
+    pub(crate) fn compact(&mut self, cx: &mut Context) {
         let Compaction { written, stored_at, is_encoding } = &mut self.compaction;
         if *is_encoding {
             return;
@@ -57,8 +54,7 @@ impl Data {
         written.retain(|shard| self.documents.is_snapshot_due(*shard));
         let is_due = |shard: &ShardId| !stored_at.contains_key(shard) || self.documents.is_log_full(*shard);
         let Some(shard) = written.iter().copied().find(is_due) else { return };
-        let merges = |id: MemberId| peers.known.get(&id).is_some_and(|record| record.merges_snapshots);
-        if cx.roster.ids().all(|id| id == cx.me || merges(id)) && cx.out.disk_trouble.is_none() {
+        if cx.out.disk_trouble.is_none() {
             *is_encoding = true;
             cx.out.push(Effect::EncodeSnapshot(Box::new(self.documents.begin_snapshot(shard))));
         }

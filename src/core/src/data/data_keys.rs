@@ -173,14 +173,10 @@ impl Data {
             let names: Vec<_> = lacking.into_iter().map(|voter| cx.name_of(*voter).to_string()).collect();
             let message = format!(
                 "a majority of the voters must be able to decrypt secrets, but these have not responded since this member \
-                 started, or run an older release: {}",
+                 started: {}",
                 names.join(", ")
             );
-            return Err(Refusal::new(
-                ErrorCode::TryAgain,
-                message,
-                "list the members and their versions: collective members -o wide",
-            ));
+            return Err(Refusal::new(ErrorCode::TryAgain, message, "check the members: collective members"));
         }
         let mut secret = Zeroizing::new([0; 32]);
         self.keys.random.fill_bytes(&mut secret[..]);

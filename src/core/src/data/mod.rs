@@ -149,12 +149,7 @@ impl Data {
         self.make_visible(cx, ids);
         for id in ids {
             if let Some(author) = self.author_of(cx, id.actor).filter(|author| *author != cx.me) {
-                let owed = self.owed.entry(author).or_default();
-                owed.push(*id);
-                // Release 0.3 has no read barrier for plain writes. It learns of concurrent ones from this report.
-                if cx.links.get(&author).is_some_and(|link| !link.reads_format_2) {
-                    owed.extend(self.documents.durable_tips(id.shard));
-                }
+                self.owed.entry(author).or_default().push(*id);
             }
         }
     }

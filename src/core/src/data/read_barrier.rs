@@ -5,8 +5,8 @@
 //!   begin ─> Barrier, to each voter ─> Tips: its last changes ─> those are stored here ─(majority)─> passed
 //! ```
 //! One round serves everything that began in the same event batch. A voter names only the documents that have changed
-//! since its previous answer, so a round usually costs one small message each way. With a voter of release 0.3 all
-//! documents are compared instead. For the nodes of a site, its quorum is asked too (R20).
+//! since its previous answer, so a round usually costs one small message each way. For the nodes of a site, its
+//! quorum is asked too (R20).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -65,8 +65,6 @@ struct Progress {
     /// The changes that it has named and that are not stored here yet, each with the last round that it had answered
     /// before it named the change.
     missing: VecDeque<(Round, ChangeId)>,
-    /// For a voter of release 0.3: the last comparison of documents before the round `asked`.
-    compared_before: u64,
 }
 
 impl Progress {
@@ -185,15 +183,9 @@ impl Data {
 
     /// Notes which rounds are passed with each voter.
     pub(crate) fn note_barrier_progress(&mut self) {
-        for (voter, progress) in &mut self.barrier.voters {
+        for progress in self.barrier.voters.values_mut() {
             while progress.missing.front().is_some_and(|(_, id)| self.documents.is_durable(id)) {
                 progress.missing.pop_front();
-            }
-            if progress.compared_before > 0
-                && let Some(comparison) = self.comparisons.with.get(voter)
-                && comparison.last_done > progress.compared_before
-            {
-                progress.answered = progress.asked;
             }
         }
     }
@@ -220,18 +212,11 @@ impl Data {
             self.barrier.retry = Some((stuck, now + wait, wait));
         }
         for voter in asked {
-            let Some(link) = cx.links.get(&voter) else { continue };
-            let is_compared = self.is_compared(voter);
-            let progress =
-                self.barrier.voters.entry(voter).or_insert_with(|| Progress { first: round, ..Progress::default() });
-            if !link.reads_format_2 {
-                // A comparison that is under way ends first: others wait for it.
-                if progress.asked < round && progress.answered == progress.asked && is_compared {
-                    (progress.asked, progress.compared_before) = (round, self.comparisons.round);
-                    self.compare_silently(cx, voter);
-                }
+            if !cx.links.contains_key(&voter) {
                 continue;
             }
+            let progress =
+                self.barrier.voters.entry(voter).or_insert_with(|| Progress { first: round, ..Progress::default() });
             // A voter that is being refilled does not answer. Others are asked again only once an answer is overdue.
             if progress.asked < round || (is_retry && progress.answered < round && wait >= cx.roster.timing.renewal()) {
                 progress.asked = round;

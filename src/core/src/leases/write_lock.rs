@@ -159,7 +159,7 @@ impl WriteLock {
             return;
         }
         self.own = since.map(|since| (since, cx.now.boot));
-        let peers: Vec<_> = cx.links.iter().filter(|(_, link)| link.reads_format_2).map(|(id, _)| *id).collect();
+        let peers: Vec<_> = cx.links.keys().copied().collect();
         for peer in peers {
             cx.send(peer, Message::LockQueue(LockQueue { lock: self.node.clone(), since }));
         }

@@ -196,7 +196,7 @@ impl Membership {
         while let Some(pending) = self.pending_changes.front() {
             if cx.now.boot >= pending.until {
                 if let Some(pending) = self.pending_changes.pop_front() {
-                    self.on_change_late(cx, peers, leases, pending);
+                    self.on_change_late(cx, peers, pending);
                 }
                 continue;
             }
@@ -209,14 +209,7 @@ impl Membership {
             }
             if let Some(name) = self.live_again(cx, peers, leases, pending) {
                 if let Some(pending) = self.pending_changes.pop_front() {
-                    self.on_change_impossible(cx, peers, leases, pending, RosterError::NameInUse(name));
-                }
-                continue;
-            }
-            if let Err(refusal) = self.check_releases(cx, peers, pending) {
-                if let Some(pending) = self.pending_changes.pop_front() {
-                    let outcome = JoinOutcome::Busy(refusal.message.clone());
-                    self.refuse_origin(cx, peers, leases, pending.origin, refusal, outcome);
+                    self.on_change_impossible(cx, peers, pending, RosterError::NameInUse(name));
                 }
                 continue;
             }
@@ -234,27 +227,12 @@ impl Membership {
                 }
                 Err(ProposeError::Roster(error)) => {
                     if let Some(pending) = self.pending_changes.pop_front() {
-                        self.on_change_impossible(cx, peers, leases, pending, error);
+                        self.on_change_impossible(cx, peers, pending, error);
                     }
                 }
                 // This is tried again when the current proposal has ended.
                 Err(_) => return,
             }
-        }
-    }
-
-    /// R16: checks that no member of an older release would meet a change of the timing.
-    ///
-    /// This runs against the roster on which the change is proposed, so a concurrent join cannot bypass it.
-    fn check_releases(&self, cx: &Context, peers: &Peers, pending: &PendingChange) -> Result<(), Refusal> {
-        match (&pending.change, &pending.origin) {
-            (Change::SetTiming { timing }, _) if *timing != cx.roster.timing => timing::check_releases(cx, peers),
-            (_, Origin::Join(id)) if cx.roster.former_timing().is_some() && !self.joiner_follows_timing(*id) => {
-                let message = "the timing profile is being changed, which this host's release does not support; try again \
-                     in 10 s";
-                Err(Refusal::new(ErrorCode::TryAgain, message, ""))
-            }
-            _ => Ok(()),
         }
     }
 
@@ -344,7 +322,7 @@ impl Membership {
                 cx.reply(id, Response::Done(Done { message, notes, ..Done::default() }));
             }
             Origin::Join(id) => {
-                self.on_join_decided(cx, peers, leases, id, JoinOutcome::Decided(Box::new(roster.clone())));
+                self.on_join_decided(cx, peers, id, JoinOutcome::Decided(Box::new(roster.clone())));
             }
             Origin::ReplaceVoter | Origin::Housekeeping => {}
         }
@@ -374,20 +352,13 @@ impl Membership {
                 }
                 origin => {
                     let refusal = leases.no_quorum(cx, peers);
-                    self.refuse_origin(cx, peers, leases, origin, refusal, JoinOutcome::Late);
+                    self.refuse_origin(cx, peers, origin, refusal, JoinOutcome::Late);
                 }
             }
         }
     }
 
-    fn on_change_impossible(
-        &mut self,
-        cx: &mut Context,
-        peers: &mut Peers,
-        leases: &Leases,
-        pending: PendingChange,
-        error: RosterError,
-    ) {
+    fn on_change_impossible(&mut self, cx: &mut Context, peers: &Peers, pending: PendingChange, error: RosterError) {
         self.forget_renaming(&pending);
         if let (Change::SetTiming { timing }, Origin::Request(id, _), RosterError::NoChange) =
             (&pending.change, &pending.origin, &error)
@@ -395,32 +366,31 @@ impl Membership {
             return cx.reply(*id, timing::unchanged(*timing));
         }
         let refusal = refuse_change(&pending.change, &error);
-        self.refuse_origin(cx, peers, leases, pending.origin, refusal, JoinOutcome::Impossible(error));
+        self.refuse_origin(cx, peers, pending.origin, refusal, JoinOutcome::Impossible(error));
     }
 
-    fn on_change_late(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, pending: PendingChange) {
+    fn on_change_late(&mut self, cx: &mut Context, peers: &Peers, pending: PendingChange) {
         self.forget_renaming(&pending);
         let refusal = Refusal::new(
             ErrorCode::TimedOut,
             "the membership change was not committed in time; it may still take effect",
             "check `collective status`, then try again",
         );
-        self.refuse_origin(cx, peers, leases, pending.origin, refusal, JoinOutcome::Late);
+        self.refuse_origin(cx, peers, pending.origin, refusal, JoinOutcome::Late);
     }
 
     /// Reports a failed change to its origin: an administrator gets a refusal, a joiner an outcome.
     fn refuse_origin(
         &mut self,
         cx: &mut Context,
-        peers: &mut Peers,
-        leases: &Leases,
+        peers: &Peers,
         origin: Origin,
         refusal: Refusal,
         outcome: JoinOutcome,
     ) {
         match origin {
             Origin::Request(id, _) => cx.reply(id, refusal),
-            Origin::Join(id) => self.on_join_decided(cx, peers, leases, id, outcome),
+            Origin::Join(id) => self.on_join_decided(cx, peers, id, outcome),
             Origin::ReplaceVoter | Origin::Housekeeping => {}
         }
     }

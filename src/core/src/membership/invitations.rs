@@ -15,7 +15,7 @@ use collective_db::{Entity, Put, ShardId};
 use collective_protocols::invite::{Invite, InviteState, InviteTerms, Invites};
 use collective_protocols::liveness::Liveness;
 use collective_protocols::record::Record;
-use collective_types::identity::{InviteId, MemberId};
+use collective_types::identity::InviteId;
 use collective_types::name::MemberName;
 use collective_types::time::{Instant, time_text};
 use data_encoding::HEXLOWER;
@@ -191,15 +191,15 @@ fn update(invites: &mut Invites, cx: &Context, data: &Data) {
 fn for_token(cx: &Context, peers: &Peers, joiner: &MemberName) -> Vec<SocketAddr> {
     let others = cx.roster.members().filter(|member| member.id != cx.me && member.name != *joiner);
     let alive = others.filter(|member| peers.state_of(member.id) == Some(Liveness::Alive));
-    let is_concurrent = |own: &SocketAddr, id: MemberId, address: &SocketAddr| {
+    let is_concurrent = |own: &SocketAddr, address: &SocketAddr| {
         let mut subnets = peers.networks.own.subnets.iter();
-        peers.uses_networks(id) && subnets.any(|subnet| subnet.contains(own.ip()) && subnet.contains(address.ip()))
+        subnets.any(|subnet| subnet.contains(own.ip()) && subnet.contains(address.ip()))
     };
     let stand_in = alive
-        .flat_map(|member| peers.published_by(cx, member.id).map(|address| (member.id, address)))
-        .find(|(id, address)| cx.addresses.get(1).is_none_or(|second| is_concurrent(second, *id, address)));
+        .flat_map(|member| peers.published_by(cx, member.id))
+        .find(|address| cx.addresses.get(1).is_none_or(|second| is_concurrent(second, address)));
     let mut addresses = cx.addresses.clone();
-    if let Some((_, address)) = stand_in {
+    if let Some(address) = stand_in {
         addresses.insert(addresses.len().min(1), address);
     }
     addresses

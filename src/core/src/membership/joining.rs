@@ -12,12 +12,11 @@ use collective_protocols::invite::{
 use collective_protocols::message::{WIRE_MAX, WIRE_MIN};
 use collective_types::identity::{Fingerprint, InviteId, MemberId};
 use collective_types::name::MemberName;
-use collective_types::release::{follows_timing, reads_format_2};
+use collective_types::release;
 use collective_types::roster::{Change, Role, Roster, RosterError};
 use collective_types::time::Instant;
 
 use crate::context::Context;
-use crate::data::Data;
 use crate::event::{Effect, JoinId};
 use crate::leases::Leases;
 use crate::membership::Membership;
@@ -64,8 +63,6 @@ struct Proven {
     key: Fingerprint,
     /// Its addresses, the best first.
     addresses: Vec<SocketAddr>,
-    /// Its software version.
-    software: String,
 }
 
 /// The outcome of the epoch that would add a joiner.
@@ -73,8 +70,6 @@ struct Proven {
 pub(crate) enum JoinOutcome {
     Decided(Box<Roster>),
     Impossible(RosterError),
-    /// The joiner must try again later, for this reason.
-    Busy(String),
     Late,
 }
 
@@ -98,7 +93,7 @@ impl Membership {
         &mut self,
         cx: &mut Context,
         peers: &mut Peers,
-        (leases, data): (&Leases, &Data),
+        leases: &Leases,
         id: JoinId,
         proof: JoinProof,
         from: JoinConnection,
@@ -130,9 +125,7 @@ impl Membership {
                 return;
             }
         };
-        if data.documents.has_logical_times() && !reads_format_2(&proof.software) {
-            let message =
-                format!("release {} cannot read this collective's database; upgrade to 0.4 or later", proof.software);
+        if let Some(message) = release::incompatibility(transcript.name.as_str(), &proof.software) {
             self.turn_away_as(cx, id, JoinRefusal::Version, message);
             return;
         }
@@ -142,7 +135,7 @@ impl Membership {
         }
         if let Some(joining) = self.joins.get_mut(&id) {
             let addresses = std::iter::once(address).chain(proof.addresses).collect();
-            joining.proven = Some(Proven { invite, key: peer, addresses, software: proof.software });
+            joining.proven = Some(Proven { invite, key: peer, addresses });
             joining.until = cx.now.boot + ENTER_WITHIN;
         }
         self.add_joiner(cx, peers, leases, id);
@@ -151,7 +144,7 @@ impl Membership {
     /// Queues the change that adds a joiner with a proven invitation, unless its name is taken.
     fn add_joiner(&mut self, cx: &mut Context, peers: &mut Peers, leases: &Leases, id: JoinId) {
         let Some(joining) = self.joins.get(&id) else { return };
-        let Some(Proven { invite, key, addresses, .. }) = joining.proven.clone() else { return };
+        let Some(Proven { invite, key, addresses }) = joining.proven.clone() else { return };
         let name = invite.name_for(&cx.roster, &joining.name, joining.invited.as_ref());
         if let Some(namesake) = cx.roster.namesake(&name) {
             self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&namesake.name));
@@ -178,12 +171,6 @@ impl Membership {
         self.want_change(cx, change, Origin::Join(id));
     }
 
-    /// Returns whether a joiner runs a release that follows a change of the timing.
-    pub(super) fn joiner_follows_timing(&self, id: JoinId) -> bool {
-        let proven = self.joins.get(&id).and_then(|joining| joining.proven.as_ref());
-        proven.is_some_and(|proven| follows_timing(&proven.software))
-    }
-
     /// Returns whether a member was admitted a moment ago. It may not have started yet.
     pub(crate) fn is_starting(&self, cx: &Context, id: MemberId) -> bool {
         self.newcomers.get(&id).is_some_and(|since| cx.now.boot < *since + SETTLES_IN)
@@ -197,14 +184,7 @@ impl Membership {
         )
     }
 
-    pub(crate) fn on_join_decided(
-        &mut self,
-        cx: &mut Context,
-        peers: &mut Peers,
-        leases: &Leases,
-        id: JoinId,
-        outcome: JoinOutcome,
-    ) {
+    pub(crate) fn on_join_decided(&mut self, cx: &mut Context, peers: &Peers, id: JoinId, outcome: JoinOutcome) {
         let Some(joining) = self.joins.get(&id) else { return };
         let spent = joining.invite;
         match outcome {
@@ -217,15 +197,10 @@ impl Membership {
                     None => self.refuse_join(cx, id, JoinRefusal::Used),
                 }
             }
-            // Another member took the name in the meantime. A joiner without a name of its own gets the next free one.
-            JoinOutcome::Impossible(RosterError::NameInUse(_)) if joining.invited.is_none() => {
-                self.add_joiner(cx, peers, leases, id);
-            }
             JoinOutcome::Impossible(RosterError::NameInUse(name)) => {
                 self.turn_away_as(cx, id, JoinRefusal::Exists, self.is_taken(&name));
             }
             JoinOutcome::Impossible(error) => self.refuse_join(cx, id, error.into()),
-            JoinOutcome::Busy(message) => self.turn_away_as(cx, id, JoinRefusal::Busy, message),
             JoinOutcome::Late => self.refuse_join(cx, id, JoinRefusal::Undecided),
         }
     }

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use collective_api::{ErrorCode, Refusal, Response};
 use collective_protocols::epoch::may_propose;
-use collective_types::release::follows_timing;
 use collective_types::roster::{Change, Timing};
 
 use crate::context::Context;
@@ -51,37 +50,6 @@ pub(super) fn may_drop_former(cx: &Context, leases: &Leases) -> bool {
     let is_quorate = || leases.is_quorate(cx, cx.now.boot);
     cx.roster.former_timing().is_some()
         && may_propose(cx.me, &cx.roster, &Change::DropFormerTiming, is_quorate(), leases.tenure, cx.now.boot).is_ok()
-}
-
-/// Checks that every member of the roster is known to run a release that follows a change of the timing.
-pub(super) fn check_releases(cx: &Context, peers: &Peers) -> Result<(), Refusal> {
-    let mut unknown = None;
-    for member in cx.roster.members().filter(|member| member.id != cx.me) {
-        let name = &member.name;
-        match peers.facts.get(&member.id).map(|(facts, _)| &facts.software) {
-            Some(software) if follows_timing(software) => {}
-            Some(software) => {
-                return Err(Refusal::new(
-                    ErrorCode::VersionMismatch,
-                    format!(
-                        "{name} runs an older release ({software}), which does not support changing the timing \
-                         profile"
-                    ),
-                    format!("upgrade {name} first; to list the versions: collective members -o wide"),
-                ));
-            }
-            None => unknown = unknown.or(Some(name)),
-        }
-    }
-    let Some(name) = unknown else { return Ok(()) };
-    Err(Refusal::new(
-        ErrorCode::TryAgain,
-        format!(
-            "the release of {name} is unknown because it has been unreachable since this member started; it may \
-             not support changing the timing profile"
-        ),
-        format!("start {name}, or, if it is permanently lost: collective delete {name}"),
-    ))
 }
 
 /// Checks that the network is fast enough for a shorter lease. Without quorum, the change could not be reverted.

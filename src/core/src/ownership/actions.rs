@@ -145,7 +145,7 @@ impl Actions {
         let key = self.open_batch(cx, Asker::Call(from, id), order);
         if let Some(batch) = self.batches.get_mut(&key) {
             batch.queue = batch.open.iter().rev().cloned().collect();
-            batch.permission = Permission::of(cx, from, batch);
+            batch.permission = Permission::of(batch);
         }
     }
 

@@ -78,15 +78,6 @@ impl Peers {
         }
     }
 
-    /// Stores whether a member can merge documents without their history.
-    pub(crate) fn remember_merging(&mut self, cx: &mut Context, id: MemberId, merges_snapshots: bool) {
-        let record = self.known.entry(id).or_default();
-        if record.merges_snapshots != merges_snapshots {
-            record.merges_snapshots = merges_snapshots;
-            self.save_peer(cx, id);
-        }
-    }
-
     /// R9: stores the highest counters of a member, so that a rolled-back or cloned disk is noticed even after a
     /// restart of this member.
     pub(crate) fn remember_stamp(&mut self, cx: &mut Context, id: MemberId, stamp: Stamp) {

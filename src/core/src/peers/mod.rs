@@ -80,7 +80,6 @@ impl Peers {
         let addresses: Vec<_> = linked.into_iter().chain(facts.addresses.iter().copied()).collect();
         self.learn_addresses(cx, id, &addresses);
         self.learn_names(cx, id, &facts.names);
-        self.remember_merging(cx, id, facts.merges_snapshots);
         self.remember_stamp(cx, id, Stamp { incarnation: facts.incarnation, sequence: 0 });
         // A member without a link still gossips, so others can reach it. Dial it right now.
         if linked.is_none() && !facts.leaving {

@@ -177,10 +177,7 @@ impl Peers {
         self.networks.expected.clear();
         for route in links {
             let Some(id) = cx.roster.by_fingerprint(route.peer).map(|member| member.id) else { continue };
-            // An older release sends from one address only.
-            if self.uses_networks(id) {
-                self.networks.expect(id, &route, sign_interval);
-            }
+            self.networks.expect(id, &route, sign_interval);
             self.networks.routes.insert(id, route);
         }
         let networks = &mut self.networks;
@@ -189,10 +186,5 @@ impl Peers {
         for (subnet, members) in networks.expected.clone() {
             networks.update(cx, subnet, &members, sign_interval * HEARD_SIGNS);
         }
-    }
-
-    /// Returns whether a member sends signs of life on every network, by its own word.
-    pub(crate) fn uses_networks(&self, id: MemberId) -> bool {
-        self.facts.get(&id).is_some_and(|(facts, _)| facts.uses_networks)
     }
 }

@@ -67,6 +67,7 @@ impl Peers {
         let facts = Facts {
             addresses: cx.addresses.clone(),
             names: cx.names.clone(),
+            // Release 0.4 makes snapshots and watches networks only if its peers announce these.
             reads_renames: true,
             merges_snapshots: true,
             uses_networks: true,

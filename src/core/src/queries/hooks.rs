@@ -10,7 +10,6 @@ use collective_db::internal_keys::HOOK_PREFIX;
 use collective_db::{Entity, Put};
 use collective_protocols::liveness::Liveness;
 use collective_types::name::{MemberName, NodeName};
-use collective_types::release;
 use collective_types::roster::Member;
 use collective_types::time::Instant;
 
@@ -40,7 +39,7 @@ impl CoreView<'_> {
             member.id == self.cx.me
                 || facts.is_some_and(|facts| match source {
                     Source::Own => facts.files == self.cx.files && facts.files != [0; 8],
-                    Source::Shared => !release::is_earlier(&facts.software),
+                    Source::Shared => true,
                 })
         };
         let is_overdue = now.since(since) >= KNOWN_WITHIN;
@@ -86,9 +85,6 @@ impl Planner {
                 ));
             }
         };
-        if script.is_some() {
-            self.releases.refuse_earlier("shared hooks")?;
-        }
         let put = Put::setting(format!("{HOOK_PREFIX}{hook}"), script.cloned());
         Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
     }

@@ -12,7 +12,6 @@ pub(crate) mod planner;
 pub(crate) mod plans;
 pub(crate) mod read_only_actions;
 pub(crate) mod refusals;
-pub(crate) mod releases;
 pub(crate) mod rights;
 mod shared_actions;
 pub(crate) mod status;

@@ -68,8 +68,8 @@ impl CoreView<'_> {
             return None;
         };
         let values = self.data.documents.values();
-        let is_migration_due = !values.is_migrated() && self.cx.roster.len() > 1 && self.releases().are_current();
-        if is_migration_due
+        // The migration needs the lock.
+        if !values.is_migrated()
             || self.leases.standing != Standing::Seated
             || person.is_some_and(|person| !edits_unconditionally(values, person))
         {
@@ -97,8 +97,7 @@ impl CoreView<'_> {
     /// Returns whether no other member is likely to have written anything that is not here.
     pub(crate) fn is_only_writer(&self) -> bool {
         let Self { cx, data, leases, .. } = self;
-        data.documents.values().is_migrated()
-            && data.foreign_write_at.is_none_or(|at| cx.now.boot.since(at) >= cx.roster.timing.lease() * QUIET_FOR)
+        data.foreign_write_at.is_none_or(|at| cx.now.boot.since(at) >= cx.roster.timing.lease() * QUIET_FOR)
             && leases.lock(Lock::Nodes).first_waiter().is_none()
             && !cx.roster.ids().any(|id| self.is_silent(id) && self.is_live(id))
     }
@@ -129,9 +128,6 @@ impl CoreView<'_> {
             )
         };
         let (node, entity) = (&write.node, write.id());
-        if !values.is_migrated() && values.is_renamed_by_copy(&entity) {
-            return Err(unknown(format!("{node} was renamed on another member at the same time")));
-        }
         let Some(name) = values.node_name(&write.id) else {
             // An action may have used the value before the removal.
             return Err(unknown(format!("another member removed {node} at the same time")));

@@ -28,7 +28,6 @@ use crate::queries::lookups::undo::as_typed;
 use crate::queries::plain_writes::PlainWrite;
 use crate::queries::plans::site_access::{SiteAccess, is_revocation, refuse_alone};
 use crate::queries::plans::{PlannedWrite, describe};
-use crate::queries::releases::Releases;
 use crate::queries::rights::needs::check_rights;
 use crate::view::CoreView;
 
@@ -38,7 +37,8 @@ pub(crate) struct Planner {
     pub(super) values: Values,
     pub(super) roster: Roster,
     pub(super) now: WallTime,
-    pub(super) releases: Releases,
+    /// Why a member is refused because of its release, if any is.
+    incompatibility: Option<String>,
     /// The members that are down.
     pub(super) down: BTreeSet<MemberId>,
     pub(super) me: MemberId,
@@ -85,7 +85,7 @@ impl CoreView<'_> {
             values,
             roster: cx.roster.clone(),
             now: cx.now.wall,
-            releases: self.releases(),
+            incompatibility: cx.incompatible.values().next().cloned(),
             down: cx.roster.ids().filter(|id| !self.is_live(*id)).collect(),
             me: cx.me,
             extras: None,
@@ -135,8 +135,8 @@ impl Planner {
         }
         let holds_nodes_lock =
             !request.is_dry_run() && request.served_by() == ServedBy::Command(ReadBarrier::Locked(Lock::Nodes));
-        if holds_nodes_lock && let Some((puts, time)) = self.migration_before(&request) {
-            return self.write_first(puts, time, request);
+        if holds_nodes_lock && self.is_migration_due(&request)? {
+            return self.write_first(self.values.migration_step(), request);
         }
         if let Request::AddSite { site, members, nodes, dry_run } = &request {
             let (site, done) = self.plan_site(site, members, nodes, *dry_run)?;
@@ -192,7 +192,7 @@ impl Planner {
         if let Some(request) = may_remove {
             let announcements = self.values.announce_removals(stored, &command_label(self.actor, self.id.0));
             if !announcements.is_empty() {
-                return self.write_first(announcements, self.time, request);
+                return self.write_first(announcements, request);
             }
         }
         if holds_nodes_lock {
@@ -233,8 +233,8 @@ impl Planner {
     }
 
     /// Returns the step that writes puts, and then plans a request again.
-    fn write_first(&self, puts: Vec<Put>, time: LogicalTime, request: Request) -> Result<Plan, Refusal> {
-        let batches = self.values.cut(puts, WriteOptions { time, ..WriteOptions::default() });
+    fn write_first(&self, puts: Vec<Put>, request: Request) -> Result<Plan, Refusal> {
+        let batches = self.values.cut(puts, WriteOptions { time: self.time, ..WriteOptions::default() });
         Ok(Plan::Prepare(batches.map_err(|error| refuse_write(&error))?, Subject::Request(request)))
     }
 
@@ -271,20 +271,21 @@ impl Planner {
         })
     }
 
-    /// Returns what must be written before a request, and its logical time: the next step of the migration to document
-    /// format 2, or until then the group lists that members of release 0.3 have not merged.
-    fn migration_before(&self, request: &Request) -> Option<(Vec<Put>, LogicalTime)> {
-        if self.values.is_migrated() {
-            return None;
+    /// Returns whether a step of the migration to document format 2 must be written before a request.
+    ///
+    /// The migration does not begin while a member is refused because of its release. That member may still be linked to
+    /// one of release 0.4, which would pass changes on to it that it misreads.
+    fn is_migration_due(&self, request: &Request) -> Result<bool, Refusal> {
+        match &self.incompatibility {
+            Some(advice) if !self.has_format_2 => match request {
+                // These need the stable IDs of format 2.
+                Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::AddSite { .. } => {
+                    Err(Refusal::new(ErrorCode::VersionMismatch, advice, "for details: collective check"))
+                }
+                _ => Ok(false),
+            },
+            _ => Ok(!self.values.is_migrated()),
         }
-        // A single member keeps format 1 for as long as it can, so that it can still be joined by release 0.3.
-        let is_needed = self.has_format_2
-            || self.roster.len() > 1
-            || matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::AddSite { .. });
-        if is_needed && self.releases.are_current() {
-            return Some((self.values.migration_step(), self.time));
-        }
-        Some((self.values.merged_lists(), LogicalTime::NONE)).filter(|(puts, _)| !puts.is_empty())
     }
 
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
@@ -299,16 +300,11 @@ impl Planner {
         puts.splice(..0, redefined);
         keep_newest_records(&mut puts, |node| self.record(node));
         let options = if self.has_format_2 {
-            let rewrites = !unchanged.is_empty();
-            puts.extend(unchanged);
-            WriteOptions { time: self.time, leaves_tombstones: true, rewrites }
+            WriteOptions { time: self.time, leaves_tombstones: true, rewrites: !unchanged.is_empty() }
         } else {
-            if !self.releases.are_current() {
-                puts.extend(self.values.notes_of_edits(&puts));
-            }
-            puts.extend(unchanged);
             WriteOptions::default()
         };
+        puts.extend(unchanged);
         let batches = self.values.cut(puts, options).map_err(|error| refuse_write(&error))?;
         let response = Done { message, notes, change, changed, ..Done::default() };
         Ok(PreparedWrite { batches, wait, response, output, audited, awaited_sites: BTreeSet::new(), shortfall: None })

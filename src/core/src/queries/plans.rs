@@ -319,7 +319,6 @@ impl Planner {
             .into_iter()
             .map(|(owner, attribute, value)| Put { entity: place(&owner), attribute, value })
             .collect();
-        self.releases.check_readable(&puts)?;
         self.clear_old_attributes(&mut puts);
         self.show_everything(&mut puts);
         self.mark_groups(&mut puts);

@@ -81,6 +81,10 @@ impl Driver {
         let is_late = Instant::now() >= pending.until;
         let response = if let Some(notice) = parts.removed() {
             Refusal::new(ErrorCode::NoQuorum, notice, "for the last known member list: collective show").into()
+        } else if let Some(advice) = parts.incompatible_majority() {
+            // Release 0.3 admits a member exactly as 0.4 does, so only the first link shows the difference.
+            let hint = "upgrade the other members; this member then completes the join automatically";
+            Refusal::new(ErrorCode::VersionMismatch, advice, hint).into()
         } else if is_seated && (!parts.awaits_vote() || is_late) {
             let mut notes = notes_on_name(self.own_name.as_ref(), parts.roster(), parts.id());
             if parts.awaits_vote() {

@@ -19,9 +19,7 @@ fn concurrent_edits_of_a_group_list_are_merged() {
     let (mut here, n1) = (Documents::new(), node("n1"));
     write(&mut here, &[put(&n1, PRESENT, "1"), put(&n1, "groups", "gpu")], actor(1));
     let mut there = here.clone();
-    let mut left = vec![delete(&n1, "groups")];
-    left.extend(there.values().notes_of_edits(&left));
-    assert_eq!(left[1], put(&n1, EDITS, "1,1 -gpu"));
+    let left = [delete(&n1, "groups"), put(&n1, EDITS, "1,1 -gpu")];
     write(&mut here, &[put(&n1, "groups", "rack1,gpu"), put(&n1, EDITS, "1,1 +rack1")], actor(1));
     take(&mut here, &write(&mut there, &left, actor(2))[0]);
     migrate(&mut here);

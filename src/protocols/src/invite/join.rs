@@ -145,7 +145,7 @@ pub struct JoinProof {
     /// The joiner's addresses; at most [`ADDRESSES_MAX`].
     #[cbor(n(1), decode_with = "decode_addresses")]
     pub addresses: Vec<SocketAddr>,
-    /// Its software version, for display.
+    /// Its software version.
     #[cbor(n(2), decode_with = "decode_text")]
     pub software: String,
 }
@@ -167,8 +167,7 @@ pub enum JoinAnswer {
         /// The role that the invitation gives.
         #[n(2)]
         role: Role,
-        /// Whether the server reads both names in the joiner's hello. Older releases read only the first, and omit
-        /// this.
+        /// Whether the server reads both names in the joiner's hello. Every supported release does.
         #[n(3)]
         knows_both: Option<bool>,
         /// What shows that the server knows the invitation, although it may not have made it. Older releases omit this.

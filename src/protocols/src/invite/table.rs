@@ -105,19 +105,8 @@ impl Invite {
     }
 
     /// Returns the name that a joiner gets when it asks for `name`.
-    ///
-    /// A release that does not send its own name sends the one in the token. With an invitation for several it gets the
-    /// first free one of `site`, `site-2`, `site-3`.
-    pub fn name_for(&self, roster: &Roster, name: &MemberName, invited: Option<&MemberName>) -> MemberName {
-        if self.uses_max == 1 {
-            return self.name.clone();
-        }
-        if invited.is_some() || self.name != *name {
-            return name.clone();
-        }
-        let numbered = (2..=USES_MAX + 1).filter_map(|number| MemberName::new(&format!("{name}-{number}")).ok());
-        let is_free = |name: &MemberName| roster.by_name(name).is_none();
-        std::iter::once(name.clone()).chain(numbered).find(is_free).unwrap_or_else(|| name.clone())
+    pub fn name_for(&self, _roster: &Roster, name: &MemberName, _invited: Option<&MemberName>) -> MemberName {
+        if self.uses_max == 1 { self.name.clone() } else { name.clone() }
     }
 
     /// Returns whether the joiner may replace an unreachable member of the same name.

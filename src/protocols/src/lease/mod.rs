@@ -175,7 +175,7 @@ pub struct LeaseRequest {
     /// The claims of the session.
     #[n(6)]
     pub claims: ClaimSet,
-    /// The sender's logical clock (R18); none from releases before 0.4.
+    /// The sender's logical clock (R18).
     #[n(7)]
     pub clock: Option<LogicalTime>,
     /// Whether the sender is seated in its site (R20); none if it is in no site.
@@ -220,7 +220,7 @@ pub struct LeaseAck {
     /// The result.
     #[n(6)]
     pub verdict: Verdict,
-    /// The voter's logical clock (R18); none from releases before 0.4.
+    /// The voter's logical clock (R18).
     #[n(7)]
     pub clock: Option<LogicalTime>,
 }

@@ -89,7 +89,7 @@ pub enum SyncMessage {
         /// The changes that the sender has, durable or not.
         #[n(3)]
         vector: Vector,
-        /// Whether the sender can merge a snapshot. Members of earlier releases cannot.
+        /// Whether the sender can merge a snapshot. Release 0.4 sends one only if this is set.
         #[cbor(n(4), default)]
         merges: bool,
     },
@@ -126,7 +126,7 @@ pub enum SyncMessage {
         #[n(3)]
         more: bool,
     },
-    /// Asks a voter what it has stored, for the read barrier (R14). Not sent to releases before 0.4.
+    /// Asks a voter what it has stored, for the read barrier (R14).
     #[n(7)]
     Barrier {
         /// Repeated in the answer.

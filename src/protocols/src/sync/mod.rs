@@ -296,7 +296,7 @@ impl Resync {
 /// Answers a peer's message from the documents alone.
 ///
 /// # Errors
-/// The document that a member of an earlier release lacks, and cannot get, because old changes are forgotten.
+/// Never: a peer that lacks forgotten changes gets a snapshot.
 pub fn answer(question: &SyncMessage, documents: &Documents) -> Result<Vec<SyncMessage>, ShardId> {
     Ok(match question {
         SyncMessage::Compare { round, root } => {
@@ -304,15 +304,12 @@ pub fn answer(question: &SyncMessage, documents: &Documents) -> Result<Vec<SyncM
             let digests = if mine == *root { Vec::new() } else { documents.digests().as_flattened().to_vec() };
             vec![SyncMessage::Digests { round: *round, root: mine, digests }]
         }
-        SyncMessage::Pull { round, shard, vector, merges, .. } => {
-            match documents.missing(*shard, vector, frame::SENT_BYTES) {
-                Lacking::Changes(missing) => {
-                    vec![SyncMessage::Changes(Changes::of_pull(*round, *shard, Generation::default(), missing))]
-                }
-                Lacking::Snapshot if *merges => frame::parts(*round, *shard, &documents.packed(*shard)),
-                Lacking::Snapshot => return Err(*shard),
+        SyncMessage::Pull { round, shard, vector, .. } => match documents.missing(*shard, vector, frame::SENT_BYTES) {
+            Lacking::Changes(missing) => {
+                vec![SyncMessage::Changes(Changes::of_pull(*round, *shard, Generation::default(), missing))]
             }
-        }
+            Lacking::Snapshot => frame::parts(*round, *shard, &documents.packed(*shard)),
+        },
         SyncMessage::Ask { entries } => {
             let here = |id: &ChangeId| {
                 let seq = if id.generation == Generation::default() {

@@ -246,18 +246,6 @@ fn a_large_document_is_merged_from_its_parts_only_when_all_are_there() {
 }
 
 #[test]
-fn a_member_of_an_earlier_release_is_told_apart_if_it_lacks_what_is_forgotten() {
-    let mut a = Site::new(1);
-    let shard = a.set("n1", "custom.x", "1")[0].id.shard;
-    let asked = |vector| SyncMessage::Pull { round: 1, shard, generation: Generation(0), vector, merges: false };
-    assert_eq!(answer(&asked(Vector::new()), &a.documents).map(|answers| answers.len()), Ok(1));
-    forget(&mut a);
-    assert_eq!(answer(&asked(Vector::new()), &a.documents), Err(shard));
-    let all = a.documents.vector(shard).clone();
-    assert_eq!(answer(&asked(all), &a.documents).map(|answers| answers.len()), Ok(1), "it lacks nothing");
-}
-
-#[test]
 fn two_members_are_equal_after_a_long_divergence() {
     let (mut a, mut b) = (Site::new(1), Site::new(2));
     for i in 0..200 {

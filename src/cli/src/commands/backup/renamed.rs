@@ -17,11 +17,7 @@ pub(super) fn follow_renames(
     then: &Renames,
     site: &mut Site,
 ) -> Result<Vec<String>, Failure> {
-    let now = match cx.call(call::Renames, MANY_TIMEOUT) {
-        // A daemon of release 0.3 has no stable IDs.
-        Err(Failure::Refused(refusal)) if refusal.message.contains("unknown variant") => return Ok(Vec::new()),
-        now => now?,
-    };
+    let now = cx.call(call::Renames, MANY_TIMEOUT)?;
     let had_nodes = !site.nodes.is_empty();
     let notes = apply(&Names::new(&then.nodes, &now.nodes), &Names::new(&then.groups, &now.groups), site);
     match notes.last() {

@@ -138,12 +138,6 @@ fn send(
     for request in settings {
         match cx.request(&request, MANY_TIMEOUT) {
             Ok(more) => add(&mut done, Done::try_from(more)?),
-            Err(Failure::Refused(refusal)) if refusal.message.contains("unknown variant") => {
-                let message =
-                    "settings such as shared actions and hooks were not restored: the daemon runs an older release";
-                let hint = "upgrade and restart the daemon, then restore again";
-                return Ok((done, Err(refuse(ErrorCode::VersionMismatch, message, hint))));
-            }
             Err(Failure::Refused(refusal)) => {
                 let message = format!("settings such as shared actions and hooks may be missing: {}", refusal.message);
                 let hint = format!("{}; then restore again", refusal.hint);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{AttributeValue, Attributes, EntityAttributes, ErrorCode, Request, Target, call};
+use collective_api::{AttributeValue, Attributes, EntityAttributes, Request, Target, call};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES};
 use collective_nodes::schema;
 use collective_types::name::{AttributeName, GroupName};
@@ -22,7 +22,9 @@ pub(super) fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<S
         node.groups.iter().for_each(|group| members.entry(group).or_default().push(position));
     }
     let mut groups = BTreeMap::new();
-    for EntityAttributes { node: name, attributes } in all_groups(cx, args)? {
+    for EntityAttributes { node: name, attributes } in
+        cx.call(call::GroupAttributes { stale: args.stale }, EXPORT_TIMEOUT)?.nodes
+    {
         let mut found: BTreeMap<_, _> = attributes.into_iter().map(|(name, value)| (name.to_string(), value)).collect();
         let AttributeValue { value: listed, problem, .. } = found.remove(NODES).unwrap_or_default();
         // Members may have written parts of a cycle concurrently. The other groups are still exported.
@@ -43,34 +45,6 @@ pub(super) fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<S
         }
     }
     Ok(Site { groups, nodes })
-}
-
-/// Requests the attributes of all groups.
-fn all_groups(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Vec<EntityAttributes>, Failure> {
-    match cx.call(call::GroupAttributes { stale: args.stale }, EXPORT_TIMEOUT) {
-        Ok(found) => Ok(found.nodes),
-        // A daemon of release 0.3 does not have this request.
-        Err(Failure::Refused(refusal)) if matches!(refusal.code, ErrorCode::Usage | ErrorCode::VersionMismatch) => {
-            let groups = cx.call(call::ListGroups { stale: args.stale }, EXPORT_TIMEOUT)?.groups;
-            groups.into_iter().map(|found| one_group(cx, args, found.group)).collect()
-        }
-        Err(other) => Err(other),
-    }
-}
-
-/// Requests the attributes of a group in the form of [`all_groups`].
-fn one_group(cx: &mut Context<'_, '_>, args: &ExportArgs, group: GroupName) -> Result<EntityAttributes, Failure> {
-    let request =
-        call::Attributes { target: Target::Group(group.clone()), names: Vec::new(), blame: false, stale: args.stale };
-    let found = cx.call(request, EXPORT_TIMEOUT)?.nodes.into_iter().flat_map(|found| found.attributes);
-    let mut attributes: BTreeMap<_, _> = found.collect();
-    if attributes.keys().any(|name| name.as_str() == NODERANGE)
-        && let Some((_, nodes)) = attributes.iter_mut().find(|(name, _)| name.as_str() == NODES)
-    {
-        let found = cx.call(call::Expand { expression: format!("@{group}"), stale: args.stale }, EXPORT_TIMEOUT)?;
-        nodes.value = Some(found.nodes.iter().map(|node| node.as_str()).collect::<Vec<_>>().join(","));
-    }
-    Ok(EntityAttributes { node: group.to_string(), attributes })
 }
 
 /// Returns the values of a group. Its secrets, if they are exported, take a request that the audit log records.

@@ -1,5 +1,5 @@
-//! Fills gaps in the audit log of a few nodes from their change history. A change has no audit record if a member of an
-//! older release made it, or if the record has expired.
+//! Fills gaps in the audit log of a few nodes from their change history. A change has no audit record if a release
+//! before 0.3 made it, or if the record has expired.
 
 use collective_api::{History, LineKind, LogFilter, LogLine, PastValue, Target, call};
 use collective_types::name::{MemberName, NodeName};

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use collective_api::{Attributes, EntityAttributes, ErrorCode, Nodes, Response, Target, call};
-use collective_nodes::attributes::EVERYTHING;
+use collective_api::{Attributes, EntityAttributes, ErrorCode, Nodes, Response, call};
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, CONTROLLER};
 use collective_nodes::search_key::SearchKey;
@@ -63,10 +62,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: FindArgs) -> Result<u8, Failur
     let key = SearchKey::of(text);
     let equal = |attribute: &str, value: &str| if attribute == NAME { key.is_name(value) } else { key.is(value) };
     let names = IDENTIFYING.iter().chain(&[RACK, UNIT, NOTE]).map(|name| (*name).to_owned()).collect();
-    let mut all = search(cx, call::FindNodes { text: text.to_owned(), names, partial: false, stale })?;
+    let mut all = cx.call(call::FindNodes { text: text.to_owned(), names, partial: false, stale }, MANY_TIMEOUT)?;
     let mut found = hits(&all, |attribute, value| ![RACK, UNIT, NOTE].contains(&attribute) && equal(attribute, value));
     if found.is_empty() {
-        all = search(cx, call::FindNodes { text: text.to_owned(), names: Vec::new(), partial: true, stale })?;
+        all =
+            cx.call(call::FindNodes { text: text.to_owned(), names: Vec::new(), partial: true, stale }, MANY_TIMEOUT)?;
         found = hits(&all, equal);
     }
     let exact = !found.is_empty();
@@ -85,19 +85,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: FindArgs) -> Result<u8, Failur
     }
     print(cx, &Found { schema: "collective.found/1", exact, stale: all.stale, found })?;
     Ok(0)
-}
-
-/// Returns the attributes of the nodes that may match.
-fn search(cx: &mut Context<'_, '_>, search: call::FindNodes) -> Result<Attributes, Failure> {
-    match cx.call(search.clone(), MANY_TIMEOUT) {
-        // A daemon of release 0.3 does not know the request, so all of its nodes are read.
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage => {
-            let call::FindNodes { names, stale, .. } = search;
-            let target = Target::Nodes(EVERYTHING.to_owned());
-            cx.call(call::Attributes { target, names, blame: false, stale }, MANY_TIMEOUT)
-        }
-        answer => answer,
-    }
 }
 
 /// Returns the names and values that `fits` accepts. It gets the attribute and the value.

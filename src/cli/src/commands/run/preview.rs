@@ -3,9 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{
-    ActionResult, ActionSummary, ErrorCode, Nodes, ReservedNodes, STATE_UNKNOWN, Target, call, owner_of,
-};
+use collective_api::{ActionResult, ActionSummary, Nodes, ReservedNodes, STATE_UNKNOWN, Target, call, owner_of};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::{NodeName, natural_cmp};
@@ -153,12 +151,8 @@ impl Preview {
 /// Returns the reservations of nodes, and the actions under way that change them.
 fn reserved(cx: &mut Context<'_, '_>, range: &str) -> Result<Vec<ReservedNodes>, Failure> {
     let request = call::Machines { nodes: Some(range.to_owned()), each: false };
-    match cx.call(request, ANSWER_TIMEOUT) {
-        Ok(found) => Ok([found.summary.reserved, running_changes(cx, Some(range.to_owned()))?].concat()),
-        // A daemon of an earlier release knows neither the request nor reservations.
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage => Ok(Vec::new()),
-        Err(failure) => Err(failure),
-    }
+    let found = cx.call(request, ANSWER_TIMEOUT)?;
+    Ok([found.summary.reserved, running_changes(cx, Some(range.to_owned()))?].concat())
 }
 
 /// Returns the results of the nodes that are reserved by others, or by an action under way.

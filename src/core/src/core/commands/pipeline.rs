@@ -504,11 +504,9 @@ impl Core {
                 Then::Report(refusal) => return Err(refusal),
                 Then::PlanAgain(subject) => return Ok(Some(core.begin_barrier(subject))),
                 Then::Check(check) => {
-                    // A command with a lock may have missed a slow write, and yet have a later logical time. And members
-                    // of release 0.3 rename without the lock.
+                    // A command with a lock may have missed a slow write, and yet have a later logical time.
                     let is_slow = core.cx.now.boot.since(check.began) >= core.cx.backdating() / 2;
-                    let is_doubtful = is_slow || !core.parts().releases().are_current();
-                    match if is_doubtful { Some(core.data.barrier.begin()) } else { check.barrier } {
+                    match if is_slow { Some(core.data.barrier.begin()) } else { check.barrier } {
                         Some(round) => return Ok(Some(Stage::Checking(check, round))),
                         None => core.cx.reply(id, Response::Done(check.response)),
                     }

@@ -30,9 +30,6 @@ impl Core {
         to: MemberName,
     ) -> Result<Option<Response>, Refusal> {
         let member = self.parts().member_named(name)?;
-        // A member of an older release keeps the name that it had when it started. Once renamed, it would neither lead
-        // nor manage.
-        self.parts().releases().all_are_able("handle the renaming of a member")?;
         let site = self.cx.roster.sites().of_member(member);
         if let Some(site) = site.and_then(|site| self.leases.unreachable(&self.cx, &self.peers, site)) {
             return Err(site.refusal(None));

@@ -246,8 +246,7 @@ impl Actions {
         }
     }
 
-    /// Counts a line of a batch's audit record that a member has written. A member of an older release keeps no audit records; its
-    /// answer counts nevertheless, because it shows that this member still has its majority.
+    /// Counts a line of a batch's audit record that a member has written.
     fn on_line_kept(&mut self, key: u64, member: MemberId) {
         if let Some(Batch { receipt: Receipt::Writing { missing, .. }, .. }) = self.batches.get_mut(&key) {
             missing.entry(member).and_modify(|lines| *lines = lines.saturating_sub(1));

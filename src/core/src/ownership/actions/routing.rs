@@ -162,7 +162,7 @@ impl Actions {
     fn send_elsewhere(&mut self, cx: &mut Context, key: u64, member: MemberId, nodes: Vec<NodeName>) {
         let Some(batch) = self.batches.get(&key) else { return };
         let (task, within, by) = (batch.task.clone(), calls::time_for_call(cx, batch.until), batch.by.clone());
-        let permitted = batch.asks_first(cx, member).then(BTreeSet::new);
+        let permitted = batch.asks_first().then(BTreeSet::new);
         let what = ActionRequest { nodes: nodes.clone(), task, within, by }.into_command();
         self.elsewhere.begin(cx, member, what, RemoteBatch { batch: key, nodes, permitted });
     }

@@ -76,15 +76,15 @@ pub(super) enum Permission {
 
 impl Permission {
     /// Returns what the batch of a member's call begins with.
-    pub(super) fn of(cx: &Context, asker: MemberId, batch: &Batch) -> Self {
-        if batch.asks_first(cx, asker) { Self::Given(BTreeSet::new()) } else { Self::Unneeded }
+    pub(super) fn of(batch: &Batch) -> Self {
+        if batch.asks_first() { Self::Given(BTreeSet::new()) } else { Self::Unneeded }
     }
 }
 
 impl Batch {
-    /// Returns whether the manager asks before it begins, if this member and the other one are the two concerned.
-    pub(super) fn asks_first(&self, cx: &Context, other: MemberId) -> bool {
-        matches!(self.task, Task::Run { .. }) && !self.is_console() && !cx.is_earlier(other)
+    /// Returns whether the manager asks before it begins.
+    pub(super) fn asks_first(&self) -> bool {
+        matches!(self.task, Task::Run { .. }) && !self.is_console()
     }
 
     /// Returns what the daemon does for each node; none if the core does it.

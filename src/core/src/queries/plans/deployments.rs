@@ -67,13 +67,9 @@ impl Planner {
         let (election, entropy) = self.extras.as_ref().ok_or_else(unserved)?;
         let deployer = Deployer { data: self.boot_data(), now: self.now, by: self.signature(), entropy: &entropy[..] };
         match request {
-            Request::AddProfile { profile } => {
-                self.releases.refuse_before_deployments()?;
-                deployer.add_profile(profile)
-            }
+            Request::AddProfile { profile } => deployer.add_profile(profile),
             Request::RemoveProfile { profile } => deployer.remove_profile(profile),
             Request::Deploy { nodes, profile, anyway, dry_run } => {
-                self.releases.refuse_before_deployments()?;
                 deployer.arm(&self.some_nodes(nodes)?, profile, *anyway, *dry_run)
             }
             Request::CancelDeployment { nodes } => Ok(deployer.cancel(&self.some_nodes(nodes)?)),

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use collective_api::{Refusal, Right};
 use collective_db::{Entity, PRESENT, Put};
 use collective_inventory::{Inventory, Replace};
-use collective_nodes::attributes::{EVERYTHING, Owner, Source, effective};
+use collective_nodes::attributes::{EVERYTHING, Source, effective};
 use collective_nodes::schema::{self, MANAGER};
 use collective_nodes::secrets;
 use collective_types::count::{count, tally};
@@ -16,7 +16,6 @@ use crate::data::manager_records::put_record;
 use crate::queries::planner::Planner;
 use crate::queries::plans::{PlannedWrite, ValueSource, describe};
 use crate::queries::refusals::refuse_attribute;
-use crate::queries::releases::{Releases, is_long};
 use crate::queries::rights::needs::has_right;
 
 /// The number of nodes that are planned at a time. The inventory shrinks as the plan grows.
@@ -133,9 +132,6 @@ impl Skipped {
 
 impl Planner {
     pub(super) fn plan_import(&self, mut inventory: Inventory, dry_run: bool) -> Result<PlannedWrite, Refusal> {
-        if !inventory.strict {
-            leave_long_names_out(&self.releases, &mut inventory);
-        }
         let members: BTreeSet<MemberName> = self.roster.members().map(|member| member.name.clone()).collect();
         inventory.name_candidates(&members);
         let stored = &self.values;
@@ -283,19 +279,5 @@ impl Planner {
         });
         let names = nodes.map(NodeName::as_str).chain(groups.map(GroupName::as_str));
         names.map(collective_inventory::shared_name_note).collect()
-    }
-}
-
-/// Leaves out nodes whose names a member of an older release could not read, so that the rest can be imported.
-fn leave_long_names_out(releases: &Releases, inventory: &mut Inventory) {
-    let long: Vec<_> = inventory.nodes.keys().filter(|node| is_long(node)).cloned().collect();
-    if long.is_empty() {
-        return;
-    }
-    let Err(refusal) = releases.all_are_able("read node names longer than 63 bytes") else { return };
-    for node in long {
-        inventory.warnings.push(format!("{node} is skipped: {}", refusal.message));
-        inventory.nodes.remove(&node);
-        inventory.assignments.remove(&Owner::Node(node));
     }
 }

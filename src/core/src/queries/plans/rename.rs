@@ -30,7 +30,7 @@ impl Planner {
         }
         refuse_shared_name(stored, &Owner::Node(to.clone()))?;
         let (old, new) = (Entity::Node(node.clone()), Entity::Node(to.clone()));
-        let mut plan = self.plan_new_name(&old, &new)?;
+        let mut plan = self.plan_new_name(&old, &new);
         let puts = plan.stored_as.get_or_insert_default();
         puts.extend(self.mark_as_gone(node));
         if let Some(floor) = self.token_floor(&new, &stored.id(&old)) {
@@ -56,7 +56,7 @@ impl Planner {
             return Err(name_in_use("group", group.as_str(), to.as_str()));
         }
         refuse_shared_name(stored, &Owner::Group(to.clone()))?;
-        let mut plan = self.plan_new_name(&Entity::Group(group.clone()), &Entity::Group(to.clone()))?;
+        let mut plan = self.plan_new_name(&Entity::Group(group.clone()), &Entity::Group(to.clone()));
         for (node, row) in stored.rows() {
             let groups = listed(row.get(GROUPS).unwrap_or_default());
             if groups.contains(group) {
@@ -68,19 +68,18 @@ impl Planner {
     }
 
     /// Plans the put of a new name. Its effect, which is reviewed and recorded, is that all values move to that name.
-    fn plan_new_name(&self, old: &Entity, new: &Entity) -> Result<PlannedWrite, Refusal> {
-        self.releases.all_read_format_2("handle renames")?;
+    fn plan_new_name(&self, old: &Entity, new: &Entity) -> PlannedWrite {
         let mut puts = vec![put(new, RENAMED_FROM, Some(old.name().to_owned()))];
         let values = self.values.entity(old).into_iter().flatten();
         for (attribute, value) in values.filter(|(name, _)| *name == PRESENT || !schema::is_internal(name)) {
             puts.extend([put(old, attribute, None), put(new, attribute, Some(value.to_owned()))]);
         }
-        Ok(PlannedWrite {
+        PlannedWrite {
             puts,
             stored_as: Some(vec![put(old, NAME, Some(new.name().to_owned()))]),
             message: format!("{} is now called {}", old.name(), new.name()),
             ..PlannedWrite::default()
-        })
+        }
     }
 }
 

@@ -36,7 +36,6 @@ impl Planner {
         if !(1..=REASON_CHARS_MAX).contains(&reason.chars().count()) || reason.contains(char::is_control) {
             return wrong(&format!("a reservation requires a reason of at most {REASON_CHARS_MAX} characters"));
         }
-        self.releases.refuse_earlier("reservations")?;
         let (nodes, now) = (self.some_nodes(nodes)?, self.now.0);
         let new = ReservationRecord { by, since_ms: now, until_ms: now.saturating_add(for_ms), reason };
         let (mut puts, mut others) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());

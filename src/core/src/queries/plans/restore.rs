@@ -38,12 +38,6 @@ impl Planner {
                 plan.notes.push(format!("not restored: {} {rest}: it was changed after the backup", kind.word));
                 continue;
             }
-            if kind.is_new
-                && let Err(refusal) = self.releases.refuse_earlier(&format!("such {}s", kind.word))
-            {
-                plan.notes.push(format!("not restored: {} {rest}: {}", kind.word, refusal.message));
-                continue;
-            }
             replaced.extend(stored.map(|_| format!("{} {rest}", kind.word)));
             *counts.entry(kind.word).or_default() += 1;
             plan.puts.push(Put::setting(name.as_str(), Some(value.clone())));

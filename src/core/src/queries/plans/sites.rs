@@ -26,7 +26,6 @@ impl Planner {
         nodes: &str,
         dry_run: bool,
     ) -> Result<(Site, Done), Refusal> {
-        self.releases.all_read_format_2("work with sites")?;
         let members: Vec<_> =
             members_of(&self.roster, members)?.iter().filter_map(|it| self.roster.by_name(it)).collect();
         if !members.iter().any(|member| member.role.manages()) {

@@ -50,9 +50,6 @@ impl Planner {
             }
             plan.puts.push(Put::setting(name, Some(value)));
         }
-        if let Err(refusal) = self.releases.refuse_earlier("rights") {
-            plan.notes.push(format!("{}: granted rights have no effect on that member", refusal.message));
-        }
         Ok(PlannedWrite { message: format!("{to} has {} for {place}", listed(rights)), ..plan })
     }
 

@@ -9,6 +9,7 @@ use collective_protocols::facts;
 use collective_protocols::liveness::Liveness;
 use collective_types::identity::MemberId;
 use collective_types::name::MemberName;
+use collective_types::quorum::majority;
 use collective_types::roster::Member;
 use collective_types::time::{WallTime, millis, time_text};
 
@@ -62,6 +63,10 @@ impl CoreView<'_> {
             ));
         }
         health.extend(self.old_disks());
+        for advice in self.cx.incompatible.values() {
+            let hint = "Install the same release on all members; their data is kept";
+            health.push(finding("version-skew", WARNING, advice, hint));
+        }
         health.extend(members.iter().filter_map(|member| self.silence(member, votes)));
         health.extend(self.full_disks());
         health.extend(self.unreachable_members(|_| true));
@@ -116,11 +121,24 @@ impl CoreView<'_> {
         Some(finding("removed", CRITICAL, message, hint))
     }
 
+    /// Returns upgrade advice if so many voters are refused because of their release that the others are no majority.
+    pub fn incompatible_majority(&self) -> Option<&str> {
+        let voters = self.cx.roster.voters();
+        let refused: Vec<_> = voters.iter().filter_map(|voter| self.cx.incompatible.get(voter)).collect();
+        if voters.len() - refused.len() >= majority(voters.len()) {
+            return None;
+        }
+        refused.first().map(|advice| advice.as_str())
+    }
+
     /// Returns what to do when quorum is missing.
     ///
     /// A member that hears nothing from others cannot tell whether they are down or it is cut off itself. Those that
     /// were stopped have said so.
     pub(crate) fn way_to_quorum(&self) -> String {
+        if let Some(advice) = self.incompatible_majority() {
+            return advice.to_owned();
+        }
         if self.cx.is_autonomous {
             return "check the link to the rest of the collective".to_owned();
         }
@@ -414,6 +432,10 @@ impl CoreView<'_> {
     /// it.
     fn silence(&self, member: &MemberStatus, votes: Votes) -> Option<Health> {
         let name = &member.name;
+        // A refused member has a finding of its own, and starting it would not help.
+        if self.cx.roster.by_name(name).is_some_and(|member| self.cx.incompatible.contains_key(&member.id)) {
+            return None;
+        }
         let (code, message) = match &*member.state {
             "down" => {
                 let why =

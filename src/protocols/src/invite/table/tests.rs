@@ -97,8 +97,6 @@ fn a_joiner_is_called_as_its_invitation_says() {
     assert_eq!(called("mgt7", Some(&site)), "mgt7");
     assert_eq!(called("mgt8", Some(&site)), "mgt8");
     assert_eq!(called("mgt7", Some(&site)), "mgt7", "who has it already is for the roster to say");
-    // An older release sends the name in the token.
-    assert_eq!([(); 3].map(|()| called("site", None)), ["site", "site-2", "site-3"]);
     assert_eq!(one.name_for(&roster, &name("mgt9"), Some(&name("mgt2"))).as_str(), "mgt2");
     assert!(one.admits(&name("mgt9"), Some(&name("mgt2"))) && !one.admits(&name("mgt9"), None));
 }
