@@ -8,7 +8,8 @@ use std::fmt;
 use twox_hash::XxHash3_128;
 
 /// A hash for many small inputs.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{}", self.text())]
 pub(crate) struct Hash(XxHash3_128);
 
 impl Default for Hash {
@@ -25,12 +26,6 @@ impl Hash {
     /// Returns the hash of all input so far, in hexadecimal.
     pub(crate) fn text(&self) -> String {
         format!("{:032x}", self.0.finish_128())
-    }
-}
-
-impl fmt::Debug for Hash {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text())
     }
 }
 

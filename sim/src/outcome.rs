@@ -1,17 +1,18 @@
 //! The outcome of a request as its client sees it: succeeded, rejected or unknown.
 
-use std::fmt;
-
 use collective_api::{ErrorCode, Response};
 
 /// The outcome of a request.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Outcome {
     /// The request succeeded.
+    #[display("ok")]
     Done,
     /// The request was refused, and nothing was stored.
+    #[display("refused, {_0:?}")]
     Refused(ErrorCode),
     /// The outcome is unknown: indeterminate, timed out, or the member died.
+    #[display("nobody knows")]
     Unknown,
 }
 
@@ -34,16 +35,6 @@ impl Outcome {
             (Some(Self::Done), _) | (_, Self::Done) => Self::Done,
             (Some(Self::Unknown), _) | (_, Self::Unknown) => Self::Unknown,
             (_, refused) => refused,
-        }
-    }
-}
-
-impl fmt::Display for Outcome {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Done => f.write_str("ok"),
-            Self::Refused(code) => write!(f, "refused, {code:?}"),
-            Self::Unknown => f.write_str("nobody knows"),
         }
     }
 }

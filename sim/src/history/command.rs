@@ -24,25 +24,30 @@ pub(super) const TAGS: &str = "custom.tags";
 const RESERVED_FOR_MS: u64 = 365 * 86_400_000;
 
 /// What a name stands for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display(rename_all = "lowercase")]
 pub(super) enum Kind {
     Node,
     Group,
 }
 
 /// A noderange.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub(super) enum Selection {
+    #[display("{}", _0.join(","))]
     Names(Vec<Text>),
     Group(Text),
     /// The nodes with this [`VALUE`].
+    #[display("{}={_0}", VALUE)]
     Matching(Text),
 }
 
 /// Whether an item is added to a list or removed from it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(super) enum Edit {
+    #[display(",=")]
     Add,
+    #[display("^=")]
     Remove,
 }
 
@@ -131,23 +136,29 @@ pub(crate) enum Answer {
 }
 
 /// What an answer says about a command.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Reply {
+    #[display("ok")]
     Ok,
     /// It had no effect because of the stored data.
     Rejected(Reason),
     /// It had no effect for another reason, such as missing quorum.
+    #[display("failed, {_0}")]
     Failed(String),
     /// It may take effect, also in part or later.
+    #[display("UNKNOWN, {_0}")]
     Unknown(String),
 }
 
 /// Why the stored data does not allow a command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum Reason {
+    #[display("not found")]
     NotFound,
+    #[display("exists")]
     Exists,
     /// A condition does not hold, or there is nothing to apply the command to.
+    #[display("no match")]
     NoMatch,
 }
 
@@ -314,49 +325,6 @@ impl fmt::Display for Command {
             }
             Self::Reserve { node, .. } => write!(f, "reserve {node}"),
             Self::Release { node } => write!(f, "release {node} --anyway"),
-        }
-    }
-}
-
-impl fmt::Display for Selection {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Names(names) => f.write_str(&names.join(",")),
-            Self::Group(group) => f.write_str(group),
-            Self::Matching(value) => write!(f, "{VALUE}={value}"),
-        }
-    }
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Self::Node { "node" } else { "group" })
-    }
-}
-
-impl fmt::Display for Edit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if *self == Self::Add { ",=" } else { "^=" })
-    }
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotFound => "not found",
-            Self::Exists => "exists",
-            Self::NoMatch => "no match",
-        })
-    }
-}
-
-impl fmt::Display for Reply {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ok => f.write_str("ok"),
-            Self::Rejected(reason) => reason.fmt(f),
-            Self::Failed(why) => write!(f, "failed, {why}"),
-            Self::Unknown(why) => write!(f, "UNKNOWN, {why}"),
         }
     }
 }

@@ -11,14 +11,20 @@ use super::rounds::{Cluster, round_of};
 use super::{Answer, Text};
 
 /// A statement about a node, group or user.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(crate) enum Fact {
+    #[display("exists")]
     Exists,
+    #[display("has {_0}={_1}")]
     Attribute(Text, Text),
+    #[display("is in {_0}")]
     InGroup(Text),
+    #[display("has tag {_0}")]
     Tag(Text),
+    #[display("is reserved")]
     Reserved,
     /// The user has a right for this noderange.
+    #[display("may run the action on {_0}")]
     Right(Text),
 }
 
@@ -124,18 +130,5 @@ impl fmt::Display for Facts {
             names.push(format!("{name} {}", facts.join(", ")));
         }
         f.write_str(&names.join("; "))
-    }
-}
-
-impl fmt::Display for Fact {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Exists => f.write_str("exists"),
-            Self::Attribute(name, value) => write!(f, "has {name}={value}"),
-            Self::InGroup(group) => write!(f, "is in {group}"),
-            Self::Tag(tag) => write!(f, "has tag {tag}"),
-            Self::Reserved => f.write_str("is reserved"),
-            Self::Right(noderange) => write!(f, "may run the action on {noderange}"),
-        }
     }
 }

@@ -1,7 +1,6 @@
 //! The sequential specification: what each command does to a database that executes one command at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use super::Text;
 use super::command::{Command, Edit, Kind, NOTE, Reason, SERIAL, Selection, VALUE};
@@ -31,24 +30,18 @@ pub(super) enum Cell {
 pub(super) type Part = Vec<(Cell, Option<Text>)>;
 
 /// What an action assumes about a machine, which its serial number identifies.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub(super) enum Observation {
     /// It has this name, or is in this group.
-    Selected {
-        machine: Text,
-        by: Text,
-    },
-    Value {
-        machine: Text,
-        value: Option<Text>,
-    },
-    Unreserved {
-        machine: Text,
-    },
+    #[display("{by} selects machine {machine}")]
+    Selected { machine: Text, by: Text },
+    #[display("{} of machine {machine} is {}", VALUE, value.as_deref().unwrap_or("not set"))]
+    Value { machine: Text, value: Option<Text> },
+    #[display("machine {machine} is not reserved")]
+    Unreserved { machine: Text },
     /// The user has the right for a noderange. All noderanges of rights cover all nodes of rounds.
-    Permitted {
-        user: Text,
-    },
+    #[display("{user} has the right for it")]
+    Permitted { user: Text },
 }
 
 /// The database. The cells of a removed node or group stay, but are not visible.
@@ -270,17 +263,4 @@ fn definition(id: Id, name: &Text) -> Part {
 
 fn edited(cell: Cell, edit: Edit) -> Part {
     vec![(cell, (edit == Edit::Add).then(Text::default))]
-}
-
-impl fmt::Display for Observation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Selected { machine, by } => write!(f, "{by} selects machine {machine}"),
-            Self::Value { machine, value } => {
-                write!(f, "{VALUE} of machine {machine} is {}", value.as_deref().unwrap_or("not set"))
-            }
-            Self::Unreserved { machine } => write!(f, "machine {machine} is not reserved"),
-            Self::Permitted { user } => write!(f, "{user} has the right for it"),
-        }
-    }
 }

@@ -2,7 +2,6 @@
 //! delays.
 
 use std::collections::VecDeque;
-use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -110,7 +109,8 @@ impl Store for Watched {
 }
 
 /// Writes to a store as the shipped writer thread does: all waiting groups go into one transaction.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Writer")]
 pub(super) struct Writer(Arc<Shared>);
 
 struct Shared {
@@ -123,12 +123,6 @@ struct Inner {
     store: Option<Box<dyn Store>>,
     report: Reporter,
     waiting: VecDeque<(u64, Vec<StoredRecord>)>,
-}
-
-impl fmt::Debug for Writer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Writer")
-    }
 }
 
 impl Writer {

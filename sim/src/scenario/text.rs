@@ -9,7 +9,6 @@
 //! drain = { via = "m0", member = "m1" }           act = { via = "m0", what = { drain = { member = "m1" } } }
 //! ```
 
-use std::fmt;
 use std::ops::Range;
 
 use serde::Deserialize;
@@ -48,19 +47,14 @@ const ORDER: [&str; 14] = [
 ];
 
 /// A mistake in a text, with its position.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{line}:{column}: {message}")]
 pub(crate) struct Mistake {
     /// Counted from 1.
     line: usize,
     /// In characters, from 1.
     column: usize,
     pub(crate) message: String,
-}
-
-impl fmt::Display for Mistake {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}", self.line, self.column, self.message)
-    }
 }
 
 impl Mistake {

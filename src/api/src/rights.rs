@@ -89,12 +89,14 @@ impl FromStr for Right {
 }
 
 /// Who is given a right. In JSON it is `group:NAME` or `user:NAME`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
 pub enum Grantee {
     /// A group of the system's users.
+    #[display("group:{_0}")]
     Group(String),
     /// One user.
+    #[display("user:{_0}")]
     User(String),
 }
 
@@ -104,15 +106,6 @@ impl Grantee {
         match self {
             Self::Group(group) => person.groups.contains(group),
             Self::User(user) => person.user == *user || person.aliases.contains(user),
-        }
-    }
-}
-
-impl fmt::Display for Grantee {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Group(name) => write!(f, "group:{name}"),
-            Self::User(name) => write!(f, "user:{name}"),
         }
     }
 }

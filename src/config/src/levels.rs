@@ -1,7 +1,6 @@
 //! Parses log filters. Common aliases of the levels are accepted, and filters that would log nothing by mistake are
 //! rejected.
 
-use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
@@ -23,7 +22,7 @@ const PARTS: &[&str] =
 /// A log filter: a level, and optionally other levels for parts of the program, such as `info,collective::net=debug`.
 ///
 /// It always has a level for all other parts.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
 pub struct LogFilter(String);
 
@@ -37,12 +36,6 @@ impl LogFilter {
 impl Default for LogFilter {
     fn default() -> Self {
         Self("info".to_owned())
-    }
-}
-
-impl fmt::Display for LogFilter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -12,7 +12,6 @@ mod host;
 mod levels;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -36,8 +35,9 @@ pub const QUIC_PORT: u16 = 7461;
 pub type Environment = BTreeMap<String, String>;
 
 /// The durations that suit a kind of network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum, derive_more::Display)]
 #[serde(rename_all = "lowercase")]
+#[display("{}", self.timing().name())]
 pub enum Profile {
     /// Several members on one host.
     Local,
@@ -60,12 +60,6 @@ impl Profile {
             Self::Lan => Timing::LAN,
             Self::Wan => Timing::WAN,
         }
-    }
-}
-
-impl fmt::Display for Profile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.timing().name())
     }
 }
 
@@ -106,27 +100,19 @@ pub enum ConfigError {
 }
 
 /// The source of a value.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, derive_more::Display)]
 pub enum Origin {
     /// The built-in default.
     #[default]
+    #[display("default")]
     Default,
     /// A configuration file.
+    #[display("{}", _0.display())]
     File(PathBuf),
     /// An environment variable.
     Variable(String),
     /// A flag.
     Flag(String),
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Default => f.write_str("default"),
-            Self::File(path) => write!(f, "{}", path.display()),
-            Self::Variable(name) | Self::Flag(name) => f.write_str(name),
-        }
-    }
 }
 
 /// The source of each key's value.

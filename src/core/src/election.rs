@@ -310,62 +310,45 @@ impl fmt::Display for Exclusion {
 }
 
 /// Why a node has its desired manager, or none.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 #[non_exhaustive]
 pub enum Reason {
     /// `collective.manager` names it.
+    #[display("it is set in collective.manager")]
     Pinned,
     /// It holds the node.
+    #[display("it is the current manager")]
     Holds,
     /// It holds the node until the pinned member, which is unavailable, can take it.
+    #[display("it is the current manager; collective.manager={_0} is pending: {_1}")]
     HoldsUntilPinned(MemberName, Exclusion),
     /// It took the node over from the pinned member, which is available again: no node moves without need.
+    #[display("it took over from {_0} in a failover; that member is available again")]
     HoldsAfterFailover(MemberName),
     /// It is the first candidate.
+    #[display("it is the first candidate")]
     First,
     /// It is the first available candidate.
+    #[display("it is the first available candidate")]
     FirstAvailable,
     /// It replaces the pinned member, which is unavailable.
+    #[display("it is a substitute; collective.manager={_0} is pending: {_1}")]
     StandsIn(MemberName, Exclusion),
     /// Neither attribute is set.
+    #[display("neither collective.manager nor collective.managercandidates is set")]
     Unmanaged,
     /// The pinned member cannot manage the node, and there are no candidates to take over.
+    #[display("collective.manager={_0}: {_1}; no failover candidates are set")]
     PinnedAway(MemberName, Exclusion),
     /// `collective.manager` does not name a member, and there are no candidates.
+    #[display("collective.manager={_0}: not a member; no failover candidates are set")]
     PinnedUnknown(String),
     /// No candidate is available.
+    #[display("no candidate is available")]
     NoneAvailable,
     /// The candidate expression cannot be read.
+    #[display("collective.managercandidates is invalid: {_0}")]
     Unreadable(String),
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Pinned => f.write_str("it is set in collective.manager"),
-            Self::Holds => f.write_str("it is the current manager"),
-            Self::HoldsUntilPinned(member, why) => {
-                write!(f, "it is the current manager; collective.manager={member} is pending: {why}")
-            }
-            Self::HoldsAfterFailover(member) => {
-                write!(f, "it took over from {member} in a failover; that member is available again")
-            }
-            Self::First => f.write_str("it is the first candidate"),
-            Self::FirstAvailable => f.write_str("it is the first available candidate"),
-            Self::StandsIn(member, why) => {
-                write!(f, "it is a substitute; collective.manager={member} is pending: {why}")
-            }
-            Self::Unmanaged => f.write_str("neither collective.manager nor collective.managercandidates is set"),
-            Self::PinnedAway(member, why) => {
-                write!(f, "collective.manager={member}: {why}; no failover candidates are set")
-            }
-            Self::PinnedUnknown(name) => {
-                write!(f, "collective.manager={name}: not a member; no failover candidates are set")
-            }
-            Self::NoneAvailable => f.write_str("no candidate is available"),
-            Self::Unreadable(problem) => write!(f, "collective.managercandidates is invalid: {problem}"),
-        }
-    }
 }
 
 impl ElectionResult {

@@ -5,7 +5,6 @@
 //! of bounded size. For a write, the lock keeps the snapshot valid (R17).
 
 use std::collections::{BTreeSet, VecDeque};
-use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use collective_api::{Done, Refusal, Request, Response, Wait};
@@ -16,7 +15,8 @@ use collective_types::roster::Site;
 type Work = Box<dyn FnOnce() -> Plan + Send>;
 
 /// Plans one command from a snapshot. It depends on nothing else, so it may run on any thread at any time.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("PlanJob {{ holds_lock: {holds_lock}, .. }}")]
 pub struct PlanJob {
     work: Arc<Mutex<Option<Work>>>,
     holds_lock: bool,
@@ -39,12 +39,6 @@ impl PlanJob {
     }
 }
 
-impl fmt::Debug for PlanJob {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("PlanJob").field("holds_lock", &self.holds_lock).finish_non_exhaustive()
-    }
-}
-
 impl PartialEq for PlanJob {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.work, &other.work)
@@ -52,14 +46,9 @@ impl PartialEq for PlanJob {
 }
 
 /// The result of a [`PlanJob`], which only the core reads.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Planned")]
 pub struct Planned(pub(crate) Box<Plan>);
-
-impl fmt::Debug for Planned {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Planned")
-    }
-}
 
 /// What is planned.
 #[derive(Clone, Debug)]

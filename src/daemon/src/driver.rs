@@ -541,18 +541,14 @@ impl Driver {
 }
 
 /// What gossip was started with, for a restart.
+#[derive(derive_more::Debug)]
+#[debug("GossipKit({config:?})")]
 struct GossipKit {
     config: GossipConfig,
     transport: PeerTransport,
     heard_in: mpsc::Sender<GossipEvent>,
     /// Whether gossip ended and restarts as soon as it has a new incarnation.
     is_due: bool,
-}
-
-impl std::fmt::Debug for GossipKit {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("GossipKit").field("config", &self.config).finish_non_exhaustive()
-    }
 }
 
 /// Publishes the newest facts through gossip, and skips older ones that were not published yet.

@@ -37,16 +37,11 @@ pub(super) const GENESIS: Actor = Actor(*b"collective.gen.0");
 type Few<T> = SmallVec<[T; 4]>;
 
 /// The id of an operation: its counter and its author.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{counter}@{actor}")]
 pub(super) struct OpId {
     pub(super) counter: u32,
     pub(super) actor: Actor,
-}
-
-impl std::fmt::Display for OpId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}@{}", self.counter, self.actor)
-    }
 }
 
 /// The versions that an operation replaces: mostly one.

@@ -4,7 +4,6 @@
 //! (`ChangeHistory::remember`), and runs the query outside the core.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 
 use automerge::ChangeHash;
@@ -26,7 +25,8 @@ use super::{Actor, Documents};
 pub type HistoryPart = (Vec<PastChange>, Option<u64>);
 
 /// Reads the changes of a document that are kept on disk.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("ReadPast")]
 pub struct ReadHistory(Arc<dyn Fn(ShardId, u64) -> HistoryPart + Send + Sync>);
 
 impl ReadHistory {
@@ -47,26 +47,15 @@ impl ReadHistory {
     }
 }
 
-impl fmt::Debug for ReadHistory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("ReadPast")
-    }
-}
-
 /// Documents as they were at one moment, and what is kept of their past.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Past {{ documents: {}, .. }}", documents.len())]
 pub struct ChangeHistory {
     documents: Vec<Arc<Shard>>,
     /// The values of all documents at that moment.
     now: Values,
     /// None if all is in memory.
     read: Option<ReadHistory>,
-}
-
-impl fmt::Debug for ChangeHistory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Past").field("documents", &self.documents.len()).finish_non_exhaustive()
-    }
 }
 
 /// One value that was written to an attribute.

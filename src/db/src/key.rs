@@ -1,7 +1,5 @@
 //! Database addressing: shard and change IDs, and the mapping from a node or group name to its document and bucket.
 
-use std::fmt;
-
 use automerge::ChangeHash;
 pub use collective_types::identity::{Actor, actor_prefix};
 use collective_types::name::{ATTRIBUTE_NAME_BYTES_MAX, AttributeName, GroupName, NodeName};
@@ -26,7 +24,8 @@ pub const LOCK_PREFIX: &str = "collective.write-lock.";
 pub(super) const UNNUMBERED: u64 = 1 << 32;
 
 /// The number of a document in the database.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{_0:02}")]
 pub struct ShardId(u8);
 
 impl ShardId {
@@ -53,12 +52,6 @@ impl ShardId {
     }
 }
 
-impl fmt::Display for ShardId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:02}", self.0)
-    }
-}
-
 impl<C> Encode<C> for ShardId {
     fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Result<(), EncodeError<W::Error>> {
         e.u8(self.0)?;
@@ -73,15 +66,9 @@ impl<'b, C> Decode<'b, C> for ShardId {
 }
 
 /// The kind of a document: 0. Changes of different generations are never mixed, so a later release can begin another one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, derive_more::Display)]
 #[cbor(transparent)]
 pub struct Generation(#[n(0)] pub u64);
-
-impl fmt::Display for Generation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// The id of a change: the `seq`-th of its actor in its document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
@@ -115,13 +102,16 @@ impl ChangeId {
 }
 
 /// The subject of an attribute: an [`Owner`](collective_nodes::attributes::Owner), or the collective itself.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub enum Entity {
     /// A managed machine.
+    #[display("node {_0}")]
     Node(NodeName),
     /// A named set of nodes.
+    #[display("group {_0}")]
     Group(GroupName),
     /// The collective itself.
+    #[display("settings")]
     Settings,
 }
 
@@ -196,16 +186,6 @@ impl Entity {
             Some(_) => return None,
         };
         Some((entity, attribute))
-    }
-}
-
-impl fmt::Display for Entity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node(name) => write!(f, "node {name}"),
-            Self::Group(name) => write!(f, "group {name}"),
-            Self::Settings => f.write_str("settings"),
-        }
     }
 }
 

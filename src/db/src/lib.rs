@@ -293,7 +293,8 @@ pub struct Version {
 }
 
 /// The whole database of one member.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Documents {{ root: {:?}, .. }}", self.root())]
 pub struct Documents {
     /// By number, [`SHARDS`] of them. A write copies a document only if somebody still reads it ([`ChangeHistory`]).
     shards: Vec<Arc<Shard>>,
@@ -306,12 +307,6 @@ pub struct Documents {
     root: OnceLock<[u8; 8]>,
     /// After how many bytes of changes a document is stored whole again.
     snapshot_after: usize,
-}
-
-impl std::fmt::Debug for Documents {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Documents").field("root", &self.root()).finish_non_exhaustive()
-    }
 }
 
 impl Default for Documents {

@@ -4,7 +4,6 @@
 //!   Documents::begin_snapshot ─> SnapshotDraft::encode ─> Documents::finish_snapshot
 //! ```
 
-use std::fmt;
 use std::sync::Arc;
 
 use super::key::ShardId;
@@ -13,7 +12,8 @@ use super::snapshot::{Reached, Snapshot, Tips};
 use super::{Documents, NewSnapshot, Vector, new_snapshot};
 
 /// A document at one moment. It is cheap to take, and later writes do not affect it.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SnapshotDraft {{ basis: {basis:?}, .. }}")]
 pub struct SnapshotDraft {
     pub(super) basis: Basis,
     pub(super) values: Values,
@@ -23,7 +23,8 @@ pub struct SnapshotDraft {
 }
 
 /// An encoded [`SnapshotDraft`].
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("EncodedSnapshot {{ basis: {basis:?}, .. }}")]
 pub struct EncodedSnapshot {
     pub(super) basis: Basis,
     pub(super) bytes: Vec<u8>,
@@ -75,17 +76,5 @@ impl Documents {
 impl PartialEq for SnapshotDraft {
     fn eq(&self, other: &Self) -> bool {
         (&self.basis, &self.heads) == (&other.basis, &other.heads)
-    }
-}
-
-impl fmt::Debug for SnapshotDraft {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SnapshotDraft").field("basis", &self.basis).finish_non_exhaustive()
-    }
-}
-
-impl fmt::Debug for EncodedSnapshot {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("EncodedSnapshot").field("basis", &self.basis).finish_non_exhaustive()
     }
 }

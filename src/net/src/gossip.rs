@@ -92,6 +92,8 @@ pub enum GossipEvent {
 }
 
 /// A running gossip instance. Dropping it stops it.
+#[derive(derive_more::Debug)]
+#[debug("Gossip")]
 pub struct Gossip {
     me: Fingerprint,
     handle: Arc<ChitchatHandle>,
@@ -109,12 +111,6 @@ struct Published {
     urgent: Notify,
     /// A change that can wait while other updates are being passed on.
     patient: Notify,
-}
-
-impl std::fmt::Debug for Gossip {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Gossip").finish_non_exhaustive()
-    }
 }
 
 impl Gossip {

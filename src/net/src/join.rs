@@ -4,7 +4,6 @@
 //! The member accepts any key here and trusts nothing yet: the joiner's proof signs the exporter value of this TLS
 //! session (channel binding), and the core verifies it.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,18 +110,14 @@ fn exporter(connection: &Connection) -> Option<[u8; 32]> {
 }
 
 /// The member's side of a join. Dropping it ends the connection.
+#[derive(derive_more::Debug)]
+#[debug("JoinStream({peer:?}, {address})")]
 pub struct JoinStream {
     peer: Fingerprint,
     address: SocketAddr,
     exporter: [u8; 32],
     line: Line,
     deadline: watch::Sender<Instant>,
-}
-
-impl fmt::Debug for JoinStream {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinStream").field("peer", &self.peer).field("address", &self.address).finish_non_exhaustive()
-    }
 }
 
 impl JoinStream {
@@ -208,16 +203,12 @@ async fn end_in_time(connection: Connection, mut deadline: watch::Receiver<Insta
 }
 
 /// The joining side. Dropping it ends the connection.
+#[derive(derive_more::Debug)]
+#[debug("JoinClient({server:?})")]
 pub struct JoinClient {
     server: Fingerprint,
     exporter: [u8; 32],
     line: Line,
-}
-
-impl fmt::Debug for JoinClient {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("JoinClient").field("server", &self.server).finish_non_exhaustive()
-    }
 }
 
 impl JoinClient {

@@ -42,7 +42,6 @@ pub mod tls;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs, UdpSocket};
 use std::sync::Arc;
@@ -329,13 +328,9 @@ impl NetConfig {
 }
 
 /// The network of one member. Dropping it closes all links.
+#[derive(derive_more::Debug)]
+#[debug("Net({:?})", _0.own)]
 pub struct Net(Arc<endpoint::Inner>);
-
-impl fmt::Debug for Net {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Net").field("own", &self.0.own).finish_non_exhaustive()
-    }
-}
 
 impl Net {
     /// Starts to listen. No peer is accepted before [`Net::set_peers`] names it.

@@ -14,7 +14,6 @@
 //! its lock.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -248,15 +247,11 @@ fn in_form_of(address: SocketAddr, other: SocketAddr) -> SocketAddr {
     }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Routed({inner:?})")]
 struct Routed {
     inner: Arc<dyn AsyncUdpSocket>,
     paths: Arc<Paths>,
-}
-
-impl fmt::Debug for Routed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Routed").field("inner", &self.inner).finish_non_exhaustive()
-    }
 }
 
 impl AsyncUdpSocket for Routed {

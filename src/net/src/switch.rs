@@ -3,7 +3,6 @@
 //! The member uses its real socket and sends real packets. While the switch is off, packets in both directions are
 //! dropped, as with an unplugged cable.
 
-use std::fmt;
 use std::io::{self, IoSliceMut};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -34,15 +33,11 @@ impl Switch {
     }
 }
 
+#[derive(derive_more::Debug)]
+#[debug("Switched({switch:?})")]
 struct Switched {
     inner: Arc<dyn AsyncUdpSocket>,
     switch: Switch,
-}
-
-impl fmt::Debug for Switched {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Switched").field("switch", &self.switch).finish_non_exhaustive()
-    }
 }
 
 impl AsyncUdpSocket for Switched {

@@ -14,7 +14,6 @@ mod redundant;
 mod scan;
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use collective_types::name::{AttributeName, GroupName, NameError, NodeName};
 use minicbor::{Decode, Encode};
@@ -45,13 +44,15 @@ pub const NODES: &str = "nodes";
 pub const EVERYTHING: &str = "everything";
 
 /// The owner of attributes that users read and write.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, derive_more::Display)]
 pub enum Owner {
     /// A managed machine.
     #[n(0)]
+    #[display("node {_0}")]
     Node(#[n(0)] NodeName),
     /// A named set of nodes.
     #[n(1)]
+    #[display("group {_0}")]
     Group(#[n(0)] GroupName),
 }
 
@@ -77,15 +78,6 @@ impl Owner {
         match self {
             Self::Node(node) => source.node_attributes(node),
             Self::Group(group) => source.group_attributes(group),
-        }
-    }
-}
-
-impl fmt::Display for Owner {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Node(name) => write!(f, "node {name}"),
-            Self::Group(name) => write!(f, "group {name}"),
         }
     }
 }

@@ -2,7 +2,6 @@
 //! all match machines to nodes with [`IdentityIndex::match_all`].
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use collective_types::name::NodeName;
 
@@ -27,15 +26,19 @@ const PLACEHOLDERS: &str = "tobefilledbyoem defaultstring notspecified notavaila
     1234567890 03000200040005000006000700080009";
 
 /// One fact that identifies a machine, in a canonical form.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum Key {
     /// The MAC address of a NIC or of the BMC.
+    #[display("MAC address {_0}")]
     Mac(String),
     /// The system UUID, as hexadecimal digits.
+    #[display("UUID")]
     Uuid(String),
     /// The serial number, in uppercase.
+    #[display("serial number {_0}")]
     Serial(String),
     /// A switch and its port. It identifies a place, where another machine may be plugged in.
+    #[display("switch port {_0}:{_1}")]
     Port(String, String),
 }
 
@@ -82,17 +85,6 @@ impl Key {
             Self::Uuid(_) => "UUID",
             Self::Serial(_) => "serial number",
             Self::Port(..) => "port",
-        }
-    }
-}
-
-impl fmt::Display for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Mac(mac) => write!(f, "MAC address {mac}"),
-            Self::Uuid(_) => f.write_str("UUID"),
-            Self::Serial(serial) => write!(f, "serial number {serial}"),
-            Self::Port(switch, port) => write!(f, "switch port {switch}:{port}"),
         }
     }
 }

@@ -74,6 +74,8 @@ impl Opened {
 }
 
 /// A store in one redb database.
+#[derive(derive_more::Debug)]
+#[debug("RedbStore({path:?})")]
 pub struct RedbStore {
     path: PathBuf,
     backends: BackendFactory,
@@ -113,12 +115,6 @@ enum State {
     Closed,
     /// The disk failed, for this reason.
     Failed(String),
-}
-
-impl fmt::Debug for RedbStore {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("RedbStore").field("path", &self.path).finish_non_exhaustive()
-    }
 }
 
 impl RedbStore {

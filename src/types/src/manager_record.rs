@@ -12,8 +12,9 @@ use crate::roster::Version;
 ///
 /// Written as `generation.epoch.term`, such as `0.4.2`. Actions carry the token, which tells those of an old manager
 /// from those of the new one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, derive_more::Display)]
 #[cbor(map)]
+#[display("{generation}.{epoch}.{term}")]
 pub struct FencingToken {
     /// The recovery generation of the roster.
     #[n(0)]
@@ -30,12 +31,6 @@ impl FencingToken {
     /// Makes the token of a claim made under a roster.
     pub const fn new(version: Version, term: u64) -> Self {
         Self { generation: version.generation, epoch: version.epoch, term }
-    }
-}
-
-impl fmt::Display for FencingToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.generation, self.epoch, self.term)
     }
 }
 

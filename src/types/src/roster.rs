@@ -10,7 +10,6 @@ mod site;
 mod timing;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
 use std::sync::OnceLock;
@@ -40,7 +39,23 @@ pub const REMOVED_MAX: usize = 4_000;
 const CONSUMED_KEPT: Duration = Duration::from_secs(24 * 3_600);
 
 /// The version of a roster: the recovery generation first, then the epoch.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Encode,
+    Decode,
+    Serialize,
+    Deserialize,
+    derive_more::Display,
+)]
+#[display("{generation}.{epoch}")]
 pub struct Version {
     /// Raised by an emergency recovery (R11); compared before the epoch.
     #[n(0)]
@@ -55,12 +70,6 @@ impl Version {
     #[must_use]
     pub const fn next(self) -> Self {
         Self { generation: self.generation, epoch: self.epoch.saturating_add(1) }
-    }
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.generation, self.epoch)
     }
 }
 

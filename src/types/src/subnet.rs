@@ -1,12 +1,12 @@
 //! IP networks, written as `10.0.0.0/24`.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 /// All addresses that begin with the same bits.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{first}/{bits}")]
 pub struct Subnet {
     first: IpAddr,
     bits: u8,
@@ -64,12 +64,6 @@ impl FromStr for Subnet {
         let address: IpAddr = address.parse().map_err(|_| SubnetError::Address)?;
         let bits = bits.parse().ok().filter(|bits| *bits <= length_of(address));
         Ok(Self::of(address, bits.ok_or(SubnetError::Length(length_of(address)))?))
-    }
-}
-
-impl fmt::Display for Subnet {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.first, self.bits)
     }
 }
 

@@ -51,6 +51,7 @@ pub(super) struct Login {
 }
 
 /// Why a login did not succeed this way.
+#[derive(derive_more::From)]
 enum LoginFailure {
     /// An answer did not come in time.
     Late,
@@ -60,13 +61,8 @@ enum LoginFailure {
     OtherSuite,
     /// The user has fewer rights.
     OtherLevel,
+    #[from]
     Failed(BmcError),
-}
-
-impl From<BmcError> for LoginFailure {
-    fn from(error: BmcError) -> Self {
-        Self::Failed(error)
-    }
 }
 
 /// Logs in, at the first address of the host that answers.

@@ -1,6 +1,5 @@
 //! Event log entries: timestamps, ordering and output format.
 
-use std::fmt;
 use std::time::Duration;
 
 use collective_types::time::{WallTime, time_text};
@@ -8,11 +7,14 @@ use collective_types::time::{WallTime, time_text};
 use super::{Severity, Unread, not_read, one_line};
 
 /// When something happened.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) enum When {
+    #[display("{}", time_text(*_0))]
     At(WallTime),
     /// So long after the BMC started: its clock was not set yet.
+    #[display("start+{}s", _0.as_secs())]
     SinceStart(Duration),
+    #[display("no-time")]
     Unknown,
 }
 
@@ -30,16 +32,6 @@ impl When {
     /// Returns the time of day, if it is known.
     pub(crate) const fn time(self) -> Option<WallTime> {
         if let Self::At(time) = self { Some(time) } else { None }
-    }
-}
-
-impl fmt::Display for When {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::At(time) => f.write_str(&time_text(*time)),
-            Self::SinceStart(since) => write!(f, "start+{}s", since.as_secs()),
-            Self::Unknown => f.write_str("no-time"),
-        }
     }
 }
 

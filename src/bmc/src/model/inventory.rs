@@ -29,7 +29,7 @@ const PLACEHOLDER_PREFIXES: [&str; 5] = ["defaultstring", "notspecified", "tobef
 const FIELD_NAMES: [&str; 4] = ["manufacturer", "partnumber", "productname", "serialnumber"];
 
 /// A name or number that somebody has filled in.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(crate) struct Fact(String);
 
 impl Fact {
@@ -56,12 +56,6 @@ fn is_filler(text: &[u8]) -> bool {
         let run = 1 + digits.windows(2).take_while(|pair| (pair[0] + step) % 10 == pair[1]).count();
         run >= 5 && run == text.len() || run >= 8 && run + 2 >= text.len()
     })
-}
-
-impl fmt::Display for Fact {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
 }
 
 /// Reads hexadecimal digits, with or without signs between them.

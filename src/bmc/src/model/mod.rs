@@ -15,10 +15,13 @@ pub(super) use inventory::{Fact, Inventory, Mac, Uuid};
 pub(super) use parts::{Kind, Limits, Part, Quantity, SensorReport, State, unknown};
 
 /// How bad a state or an event is. The number is the exit code of `health`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub(super) enum Severity {
+    #[display("ok")]
     Good = 0,
+    #[display("warning")]
     Warning = 1,
+    #[display("critical")]
     Critical = 2,
 }
 
@@ -30,16 +33,6 @@ impl Severity {
             Self::Warning => " (warning)",
             Self::Critical => " (critical)",
         }
-    }
-}
-
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Good => "ok",
-            Self::Warning => "warning",
-            Self::Critical => "critical",
-        })
     }
 }
 

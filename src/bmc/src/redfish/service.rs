@@ -106,16 +106,12 @@ impl Reply {
 }
 
 /// Why there is no answer.
+#[derive(derive_more::From)]
 enum Trouble {
     /// Nothing that can be understood came back, though the request may have arrived.
     NoAnswer,
+    #[from]
     Failed(BmcError),
-}
-
-impl From<BmcError> for Trouble {
-    fn from(error: BmcError) -> Self {
-        Self::Failed(error)
-    }
 }
 
 /// Proof of a session, and the place to end it.

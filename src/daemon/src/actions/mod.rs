@@ -27,7 +27,6 @@ mod stop_files;
 mod template;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::process::Stdio;
@@ -137,27 +136,20 @@ pub enum Stop {
 }
 
 /// How the process of a job ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Status {
     /// It exited with this code.
+    #[display("exit {_0}")]
     Exited(i32),
     /// It was terminated by this signal.
+    #[display("signal {_0}")]
     Signaled(i32),
     /// It was not started, for this reason.
+    #[display("not started: {_0}")]
     NotStarted(String),
     /// It was killed, but the kernel had not ended it by the deadline.
+    #[display("could not be killed within the time limit")]
     Unkillable,
-}
-
-impl fmt::Display for Status {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Exited(code) => write!(f, "exit {code}"),
-            Self::Signaled(signal) => write!(f, "signal {signal}"),
-            Self::NotStarted(reason) => write!(f, "not started: {reason}"),
-            Self::Unkillable => f.write_str("could not be killed within the time limit"),
-        }
-    }
 }
 
 /// The outcome of a job.

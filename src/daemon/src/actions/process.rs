@@ -130,15 +130,11 @@ fn job_id() -> String {
     format!("{}-{}-{}", std::process::id(), clock::now().as_nanos(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
+#[derive(derive_more::From)]
 enum Start {
     Stopped(Stop),
+    #[from]
     Failed(io::Error),
-}
-
-impl From<io::Error> for Start {
-    fn from(error: io::Error) -> Self {
-        Self::Failed(error)
-    }
 }
 
 /// A process group that is killed on drop, unless it was released.

@@ -3,7 +3,6 @@
 //! Values are stored as they were typed. Only the canonical forms are compared.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr};
 
 /// The characters that separate the addresses in a list.
@@ -12,7 +11,7 @@ const SEPARATORS: [char; 6] = [',', ';', ' ', '\t', '\n', '\r'];
 const NO_HOST: &str = "is neither an address nor a host name";
 
 /// An address in canonical form: all spellings of one address compare equal.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum Address {
     /// An IP address. An IPv4-mapped IPv6 address is represented as IPv4.
     Ip(IpAddr),
@@ -45,15 +44,6 @@ impl Address {
     /// Parses a MAC address in any of the usual notations.
     pub fn mac(text: &str) -> Option<Self> {
         hardware_address(text).map(Self::Mac)
-    }
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ip(address) => address.fmt(f),
-            Self::Name(text) | Self::Mac(text) => f.write_str(text),
-        }
     }
 }
 

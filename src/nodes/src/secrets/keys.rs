@@ -97,7 +97,7 @@ impl PublicKey {
 }
 
 /// The id of a data key: a hash of the key.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub struct KeyId(String);
 
 impl KeyId {
@@ -105,12 +105,6 @@ impl KeyId {
     pub fn new(text: &str) -> Option<Self> {
         let is_one = text.len() == 16 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
         is_one.then(|| Self(text.to_owned()))
-    }
-}
-
-impl fmt::Display for KeyId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

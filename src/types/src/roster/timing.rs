@@ -1,7 +1,6 @@
 //! The timing parameters that all members share, such as the lease duration T, and the profiles `local`, `lan` and
 //! `wan`.
 
-use std::fmt;
 use std::time::Duration;
 
 use minicbor::{Decode, Encode};
@@ -9,8 +8,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 /// The durations that all members must share, which is why they are part of the decided roster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Encode, Decode, Serialize, Deserialize, JsonSchema, derive_more::Display,
+)]
 #[cbor(map)]
+#[display("{} ({} leases)", self.name(), humantime::format_duration(self.lease()))]
 pub struct Timing {
     /// T: the length of a lease that a voter grants to a session, in milliseconds.
     #[n(0)]
@@ -112,12 +114,5 @@ impl Timing {
             && self.probe_timeout_ms < self.probe_interval_ms
             && self.suspicion_mult > 0
             && self.gossip_interval_ms > 0
-    }
-}
-
-/// Formats the timing as in `wan (6s leases)`.
-impl fmt::Display for Timing {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({} leases)", self.name(), humantime::format_duration(self.lease()))
     }
 }

@@ -1,6 +1,5 @@
 //! The Prometheus counters and histograms that the daemon updates while it runs.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -20,6 +19,8 @@ const SECONDS: [f64; 12] = [0.000_5, 0.001, 0.002, 0.005, 0.01, 0.025, 0.05, 0.1
 type Labels = Vec<(&'static str, String)>;
 
 /// The counters and histograms of a member. The daemon updates them, and `GET /metrics` reads them.
+#[derive(derive_more::Debug)]
+#[debug("Counts(..)")]
 pub struct Counts {
     registry: Registry,
     state_dir: PathBuf,
@@ -33,12 +34,6 @@ pub struct Counts {
     actions_running: Gauge,
     disk_free: Gauge<u64, AtomicU64>,
     memory: Gauge<u64, AtomicU64>,
-}
-
-impl fmt::Debug for Counts {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Counts(..)")
-    }
 }
 
 impl Default for Counts {
