@@ -1,6 +1,6 @@
 //! Tests of inventory import in the supported formats, and of round trips through export.
 
-use crate::site::{Output, Site};
+use crate::site::{Output, Site, clean, run};
 
 impl Site {
     /// Writes a file and imports it.
@@ -213,5 +213,61 @@ fn rows_about_groups_in_tables_of_xcat_set_attributes_of_the_group() {
         );
         site.ok(&["node", "remove", "n1,n2"]);
         site.ok(&["group", "remove", "compute"]);
+    }
+}
+
+#[test]
+fn no_format_stores_a_value_that_attrib_refuses() {
+    let files = [
+        ("hosts.csv", "node,NAME\nn1,VALUE\n"),
+        ("hosts.ini", "[web]\nn1 NAME=VALUE\n"),
+        ("group.ini", "[web]\nn1\n[web:vars]\nNAME=VALUE\n"),
+        ("hosts.yml", "all:\n  hosts:\n    n1:\n      NAME: 'VALUE'\n"),
+        ("records.json", r#"[{"name": "n1", "NAME": "VALUE"}]"#),
+        ("attributes.txt", "n1: NAME: VALUE\n"),
+        ("genders", "n1 web,NAME=VALUE\n"),
+        ("main.json", r#"{"nodegroups": {}, "nodes": {"n1": {"NAME": {"value": "VALUE"}}}}"#),
+        ("export.json", r#"{"nodegroups": {}, "nodes": {"n1": {"NAME": {"value": "VALUE"}}}, "collective": {}}"#),
+        (
+            "ansible.json",
+            r#"{"_meta": {"hostvars": {"n1": {}}, "collective": {"hosts": {"n1": {"NAME": "VALUE"}}}}, "all": {"hosts": ["n1"]}}"#,
+        ),
+    ];
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "n1"]);
+    for (name, value) in [("net.ib0.hwaddr", "52:54:00:00:0g:11"), ("hardwaremanagement.manager", "-oProxy")] {
+        site.refuses(&["attrib", "n1", &format!("{name}={value}")], 65);
+        for (file, text) in files {
+            let text = text.replace("NAME", name).replace("VALUE", value);
+            assert!(site.import(file, text.as_bytes(), &["--strict"]).refused(65).contains(value), "{file}");
+            assert!(site.import(file, text.as_bytes(), &[]).stderr.contains(value), "{file}");
+            assert_eq!(site.attribute("n1", name), None, "{file}");
+        }
+    }
+}
+
+#[test]
+fn restore_and_undo_bring_back_addresses_that_an_earlier_release_accepted() {
+    let old = [("net.hwaddr", "52:54:00:00:0g:11"), ("net.ipv4_gateway", "10.0.0.300")];
+    let values: serde_json::Map<_, _> = old.iter().map(|(name, value)| ((*name).to_owned(), (*value).into())).collect();
+    let document = serde_json::json!({"nodegroups": {}, "nodes": {"n1": values}, "collective": {}}).to_string();
+    let restore = serde_json::json!({"format": "confluent", "replace": "all", "document": document}).to_string();
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "n1"]);
+    let mut curl = clean("curl");
+    curl.args(["-sf", "--noproxy", "*", "-d", &restore, "http://localhost/v1/requests/import", "--unix-socket"]);
+    run(curl.arg(site.socket())).good();
+    let backup = site.home().join("backup.tar").display().to_string();
+    site.ok(&["backup", &backup]);
+
+    let (overwrite, remove) = ("attrib n1 net.hwaddr= net.ipv4_gateway=", "node remove n1");
+    let restore = format!("restore {backup} n1 --yes");
+    for (change, back) in [(overwrite, "attrib undo n1"), (remove, "attrib undo n1"), (overwrite, &restore)] {
+        for line in [change, &format!("{back} --dry-run"), back] {
+            site.ok(&line.split(' ').collect::<Vec<_>>());
+        }
+        for (name, value) in old {
+            assert_eq!(site.attribute("n1", name).as_deref(), Some(value), "{change}, {back}");
+        }
     }
 }

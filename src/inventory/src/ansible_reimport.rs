@@ -96,9 +96,13 @@ fn read_host(
             _ => builder.value(&owner, &name, &tree, &place),
         }
     }
-    let typed = ours.iter().filter(|(name, typed)| **name != GROUPS && schema::check_value(name, typed).is_ok());
-    let typed = typed.filter_map(|(name, typed)| Some((AttributeName::new(name).ok()?, typed.clone())));
-    let mut own: BTreeMap<AttributeName, String> = typed.collect();
+    let mut own: BTreeMap<AttributeName, String> = BTreeMap::new();
+    for (name, typed) in ours.iter().filter(|(name, _)| **name != GROUPS) {
+        match schema::check_value(name, typed) {
+            Ok(()) => own.extend(AttributeName::new(name).map(|name| (name, typed.clone()))),
+            Err(rule) => builder.refuse_value(name, collective_nodes::secrets::shown(name, typed), &rule, place),
+        }
+    }
     let mut said = builder.plan.assignments.remove(&owner).unwrap_or_default();
     let plan = &builder.plan;
     let groups = plan.nodes.get(node).map_or(&[][..], Vec::as_slice);

@@ -323,9 +323,8 @@ impl InventoryBuilder {
         let mut value = value.replace("\r\n", "\n").replace('\r', "\n");
         let mut target = attribute.or(known.custom.as_deref()).unwrap_or_default();
         let is_address = schema::definition(target).is_some_and(|found| found.values == Values::Address);
-        // A collective takes back what it had stored, also if an earlier release checked less.
-        let is_old = self.is_export && is_address && schema::address::check_resembling(&value).is_ok();
-        if let (Err(rule), false) = (schema::check_value(target, &value), is_old) {
+        let check = if self.reading.is_restore() { schema::check_restored } else { schema::check_value };
+        if let Err(rule) = check(target, &value) {
             // Choices ignore case and surrounding blanks: ` IPMI` means `ipmi`.
             let tidy = value.trim().to_ascii_lowercase();
             // A name without a family may mean something else: for some clouds `type` is a size. An invalid address

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use collective_types::name::AttributeName;
 
+pub use self::check_value as check_assigned;
 pub use self::definitions::DEFINITIONS;
 use super::expression::Expression;
 use super::secrets;
@@ -256,7 +257,7 @@ pub fn is_internal(name: &str) -> bool {
     name.starts_with('!')
 }
 
-/// Checks the value of a known attribute.
+/// Checks a new value of a known attribute, whichever command or file it comes from.
 ///
 /// # Errors
 /// The rule that the value violates, as the end of a sentence that starts with the value.
@@ -277,28 +278,25 @@ pub fn check_value(name: &str, value: &str) -> Result<(), String> {
     if value.contains('{') && matches!(Expression::parse(value), Ok(Some(_))) {
         return Ok(());
     }
+    if holds_mac(name)
+        && !value.is_empty()
+        && (address::is_option(value) || address::hardware_addresses(value).is_empty())
+    {
+        return Err("is not a MAC address, such as 52:54:00:12:34:56".to_owned());
+    }
     definition(name).map_or(Ok(()), |definition| definition.values.check(value))
 }
 
-/// Checks a value that a user assigns. Unlike [`check_value`], it also requires `net.hwaddr` to be a MAC address.
-///
-/// # Errors
-/// The same as [`check_value`].
-pub fn check_assigned(name: &str, value: &str) -> Result<(), String> {
-    check_value(name, value)?;
-    let is_mac = name.starts_with("net.") && name.ends_with(".hwaddr") && !value.is_empty() && !value.contains('{');
-    if is_mac && (address::is_option(value) || address::hardware_addresses(value).is_empty()) {
-        return Err("is not a MAC address, such as 52:54:00:12:34:56".to_owned());
-    }
-    Ok(())
-}
-
-/// Checks a value from an inventory or a backup. It accepts malformed addresses, which earlier releases may have stored.
+/// Checks a value from a backup or the history. It accepts malformed addresses, which earlier releases may have stored.
 ///
 /// # Errors
 /// The same as [`check_value`].
 pub fn check_restored(name: &str, value: &str) -> Result<(), String> {
-    check_value(name, value).or_else(|rule| if holds_addresses(name) { check_value(CUSTOM, value) } else { Err(rule) })
+    check_value(if holds_addresses(name) || holds_mac(name) { CUSTOM } else { name }, value)
+}
+
+fn holds_mac(name: &str) -> bool {
+    name.starts_with("net.") && name.ends_with(".hwaddr")
 }
 
 /// Returns whether a stored address must not be passed to a program, which would take it for an option.

@@ -22,7 +22,8 @@ use std::collections::BTreeSet;
 
 use collective_api::{ErrorCode, Refusal, Request, Response, Target, Wait};
 use collective_db::internal_keys::DRAIN_PREFIX;
-use collective_db::{Entity, PRESENT, Put};
+use collective_db::{Entity, PRESENT, Put, Values};
+use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{self, Assignment, Owner, Source};
 use collective_nodes::schema::{self, MANAGER};
 use collective_nodes::secrets;
@@ -206,7 +207,7 @@ impl Planner {
             parsed.push(attributes::parse_clear(name).map_err(|error| refuse_attribute(&error))?);
         }
         let stored = &self.values;
-        let changes = attributes::plan(stored, &owners, &parsed).map_err(|error| refuse_attribute(&error))?;
+        let changes = self.draft().plan(&owners, &parsed).map_err(|error| refuse_attribute(&error))?;
         let what = match target {
             Target::Group(group) => format!("group {group}"),
             Target::Nodes(_) => count(owners.len(), "node"),
@@ -228,8 +229,7 @@ impl Planner {
         let stored = &self.values;
         owners.iter().try_for_each(|owner| refuse_shared_name(stored, owner))?;
         let assignments = parse_all(assignments)?;
-        let changes =
-            attributes::plan_define(stored, &owners, &assignments).map_err(|error| refuse_attribute(&error))?;
+        let changes = self.draft().plan_define(&owners, &assignments).map_err(|error| refuse_attribute(&error))?;
         let what = count(owners.len(), if nodes { "node" } else { "group" });
         let overrides = notes_on_overrides(stored, &owners, &assignments, &changes);
         let mut plan = self.plan_of(changes, format!("{what} defined"))?;
@@ -303,6 +303,12 @@ impl Planner {
             format!("{name} can manage nodes again")
         };
         Ok(PlannedWrite { puts: vec![put], message, ..PlannedWrite::default() })
+    }
+
+    /// Starts the changes of a request that names its values. An undo may name any that were once stored.
+    fn draft(&self) -> Draft<'_, Values> {
+        let is_undo = self.requester.as_ref().is_some_and(|by| by.command.starts_with(UNDO.trim_end()));
+        Draft::new(&self.values).restoring(is_undo)
     }
 
     /// Makes a plan from attribute changes.

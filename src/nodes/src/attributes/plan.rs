@@ -132,17 +132,7 @@ pub fn plan(
     targets: &[Owner],
     assignments: &[Assignment],
 ) -> Result<Vec<Change>, AttributeError> {
-    check_size(targets, assignments)?;
-    let mut draft = Draft::new(source);
-    draft.check_clears(targets, assignments)?;
-    for target in targets {
-        draft.check_defined(target)?;
-        for assignment in assignments {
-            draft.assign(target, assignment)?;
-        }
-    }
-    draft.check_circles()?;
-    Ok(draft.changes())
+    Draft::new(source).plan(targets, assignments)
 }
 
 /// Returns the changes that define nodes and groups with these attributes.
@@ -157,7 +147,16 @@ pub fn plan_define(
     targets: &[Owner],
     assignments: &[Assignment],
 ) -> Result<Vec<Change>, AttributeError> {
-    let changes = plan_complete(source, targets, assignments)?;
+    Draft::new(source).plan_define(targets, assignments)
+}
+
+/// Checks that none of the targets existed before these changes, except as [`plan_define`] allows.
+fn check_new(
+    source: &impl Source,
+    targets: &[Owner],
+    assignments: &[Assignment],
+    changes: &[Change],
+) -> Result<(), AttributeError> {
     let there: Vec<_> = targets.iter().filter(|target| target.exists(source)).collect();
     if let Some(first) = there.first()
         && (targets.len() == 1 || changes.is_empty())
@@ -174,7 +173,7 @@ pub fn plan_define(
     };
     match there.iter().find(is_other) {
         Some(other) => Err(AttributeError::on(other, Problem::Exists)),
-        None => Ok(changes),
+        None => Ok(()),
     }
 }
 
@@ -187,17 +186,7 @@ pub fn plan_complete(
     targets: &[Owner],
     assignments: &[Assignment],
 ) -> Result<Vec<Change>, AttributeError> {
-    check_size(targets, assignments)?;
-    let mut draft = Draft::new(source);
-    targets.iter().for_each(|target| draft.define(target));
-    draft.check_clears(targets, assignments)?;
-    for target in targets {
-        for assignment in assignments {
-            draft.assign(target, assignment)?;
-        }
-    }
-    draft.check_circles()?;
-    Ok(draft.changes())
+    Draft::new(source).plan_complete(targets, assignments)
 }
 
 /// Returns the changes that remove nodes and groups with all their attributes. A removed group is also removed from the
@@ -264,6 +253,8 @@ pub struct Draft<'a, S> {
     source: &'a S,
     /// Groups that will be defined separately.
     known: Option<&'a BTreeSet<GroupName>>,
+    /// Whether it accepts all values that an earlier release may have stored.
+    is_restoring: bool,
     changed: BTreeMap<Owner, BTreeMap<Arc<str>, Option<String>>>,
     /// Each attribute name once, because an inventory sets the same few attributes on many nodes.
     names: BTreeSet<Arc<str>>,
@@ -279,6 +270,7 @@ impl<'a, S: Source> Draft<'a, S> {
         Self {
             source,
             known: None,
+            is_restoring: false,
             changed: BTreeMap::new(),
             names: BTreeSet::new(),
             expressions: BTreeMap::new(),
@@ -286,9 +278,41 @@ impl<'a, S: Source> Draft<'a, S> {
         }
     }
 
-    /// Treats these groups as defined.
+    /// Treats these groups as defined, for an inventory. Its reader has checked the values, unless they are restored.
     pub fn knowing(self, groups: &'a BTreeSet<GroupName>) -> Self {
-        Self { known: Some(groups), ..self }
+        Self { known: Some(groups), is_restoring: true, ..self }
+    }
+
+    /// Sets whether the values come from the history, so that [`schema::check_restored`] applies to them.
+    pub fn restoring(self, is_restoring: bool) -> Self {
+        Self { is_restoring, ..self }
+    }
+
+    /// Completes the draft as [`plan`] does, with the same errors.
+    pub fn plan(mut self, targets: &[Owner], assignments: &[Assignment]) -> Result<Vec<Change>, AttributeError> {
+        check_size(targets, assignments)?;
+        self.check_clears(targets, assignments)?;
+        for target in targets {
+            self.check_defined(target)?;
+            for assignment in assignments {
+                self.assign(target, assignment)?;
+            }
+        }
+        self.check_circles()?;
+        Ok(self.changes())
+    }
+
+    /// Completes the draft as [`plan_define`] does, with the same errors.
+    pub fn plan_define(self, targets: &[Owner], assignments: &[Assignment]) -> Result<Vec<Change>, AttributeError> {
+        let source = self.source;
+        let changes = self.plan_complete(targets, assignments)?;
+        check_new(source, targets, assignments, &changes)?;
+        Ok(changes)
+    }
+
+    fn plan_complete(mut self, targets: &[Owner], assignments: &[Assignment]) -> Result<Vec<Change>, AttributeError> {
+        targets.iter().for_each(|target| self.define(target));
+        self.plan(targets, assignments)
     }
 
     /// Defines a node or group unless it exists.
@@ -448,7 +472,7 @@ impl<'a, S: Source> Draft<'a, S> {
     }
 
     fn check_defined(&self, entity: &Owner) -> Result<(), AttributeError> {
-        if entity.exists(self.source) {
+        if entity.exists(self.source) || self.changed.get(entity).is_some_and(|changed| changed.contains_key(PRESENT)) {
             return Ok(());
         }
         let nearest = match entity {

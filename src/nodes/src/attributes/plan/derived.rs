@@ -33,7 +33,7 @@ impl<S: Source> Draft<'_, S> {
                 Problem::Value { value: excerpt(secrets::shown(attribute, value)), rule },
             )
         };
-        let check = if self.known.is_some() { schema::check_restored } else { schema::check_assigned };
+        let check = if self.is_restoring { schema::check_restored } else { schema::check_value };
         check(attribute, value).map_err(wrong).map(|()| expression)
     }
 
@@ -46,7 +46,7 @@ impl<S: Source> Draft<'_, S> {
         }
         let read = match Expression::parse(value) {
             // Other tools use braces for various purposes, so an inventory is accepted unchanged.
-            Err(_) if self.known.is_some() => None,
+            Err(_) if self.is_restoring => None,
             Err(error) => return Err(AttributeError::at(entity, attribute, Problem::Expression(Box::new(error)))),
             Ok(expression) => expression.map(Rc::new),
         };
