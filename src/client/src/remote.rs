@@ -1,6 +1,7 @@
 //! Members on other hosts: the list of hosts, and failover between them.
 //!
 //! A request goes to the next host only if the current one cannot have executed it, or if executing it twice is harmless.
+//! That excludes a dry run during which the connection broke: if it exhausted one member, it would exhaust a majority.
 
 use std::fmt;
 use std::os::fd::AsFd;
@@ -194,11 +195,20 @@ impl Client {
                 Err(cause @ (ClientError::Broken(_) | ClientError::Timeout(_))) if !request.is_repeatable() => {
                     return Err(ClientError::Indeterminate { host, cause: cause.to_string() });
                 }
+                Err(ClientError::Broken(cause)) if plans_a_write(request) && attempts > 0 => {
+                    let why = "the request was not sent to another member, because it may have caused the failure";
+                    return Err(ClientError::Broken(format!("{host}: {cause}; {why}")));
+                }
                 Ok(_) | Err(ClientError::Broken(_) | ClientError::Timeout(_)) if attempts > 0 => {}
                 result => return result,
             }
         }
     }
+}
+
+/// Returns whether a member plans a write for a request, which can take many times the memory of the request itself.
+fn plans_a_write(request: &Request) -> bool {
+    request.is_write() || request.is_dry_run()
 }
 
 /// Returns whether a member refused a request because of its own state, so that another one may execute it.
