@@ -26,7 +26,7 @@ impl Drop for Process {
 
 /// The boot service of one member.
 struct Service {
-    _process: Process,
+    process: Process,
     url: String,
 }
 
@@ -44,7 +44,7 @@ impl Service {
             let log = fs::read_to_string(&log).ok()?;
             Some(format!("http://{}", log.split_once("serving HTTP on ")?.1.split_once('\n')?.0))
         });
-        let service = Self { _process: process, url };
+        let service = Self { process, url };
         service.wait_for_metric("collective_boot_quorum 1");
         service
     }
@@ -357,6 +357,27 @@ fn the_shipped_profiles_render() {
             assert!(*template != "finish.sh" || text.contains("ssh-ed25519 "), "{text}");
         }
     }
+}
+
+#[test]
+fn a_template_that_exceeds_a_limit_is_stopped_and_the_service_continues() {
+    let (site, service) = one_member();
+    let greedy = "{% set all = namespace(texts=[]) %}{% for a in range(100000) %}{% for b in range(100000) %}\
+                  {% if a == 0 and b < 40 %}{% set all.texts = [all.texts, 'x' * 10000000] %}{% endif %}\
+                  {% endfor %}{% endfor %}";
+    site.ok(&["os", "add", &write_profile(&site, "greedy", "diskless", greedy)]);
+    ok(&site, "attrib n1 deployment.profile=greedy");
+    wait_until("the template fails", PATIENCE, || service.get(1, "/self/boot.ipxe").1.contains("256 MiB of memory"));
+
+    let process = format!("/proc/{}", service.process.0.id());
+    let status = fs::read_to_string(format!("{process}/status")).expect("the service runs");
+    let peak_kib = status.split("VmHWM:").nth(1).and_then(|rest| rest.split_whitespace().next()?.parse::<u32>().ok());
+    assert!(peak_kib.is_some_and(|kib| kib < 256 << 10), "the service itself ran the template: {status}");
+    for thread in fs::read_dir(format!("{process}/task")).expect("the service runs").flatten() {
+        assert_eq!(fs::read_to_string(thread.path().join("children")).unwrap_or_default(), "");
+    }
+    ok(&site, "deploy n2 tiny -p");
+    service.install(2);
 }
 
 /// Returns a client that runs as another user.

@@ -27,7 +27,8 @@ const STACK_BYTES: usize = 8 << 20;
 
 /// Renders a template, and returns its output and notes for the user. `file` names it in errors.
 ///
-/// The engine cannot be interrupted. So it runs on a thread that is abandoned at a limit, and ends with the process.
+/// The engine cannot be interrupted. It runs on a thread that is abandoned at a limit, so the process must exit after an
+/// error.
 pub(super) fn render(
     file: &Path,
     template: String,

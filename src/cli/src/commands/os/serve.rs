@@ -24,10 +24,17 @@ pub(crate) struct ServeArgs {
     /// The directory for the files of profiles
     #[arg(long, value_name = "DIR", default_value = "/var/lib/collective-boot")]
     state_dir: PathBuf,
+    /// Render one template from stdin, as a child of the service
+    #[arg(long = node_template::RENDER_FLAG, hide = true)]
+    render: bool,
 }
 
 /// Serves until the process is stopped.
-pub(super) fn run(cx: &Context<'_, '_>, args: ServeArgs) -> Result<u8, Failure> {
+pub(super) fn run(cx: &mut Context<'_, '_>, args: ServeArgs) -> Result<u8, Failure> {
+    if args.render {
+        node_template::render_piped(cx.io.stdin, cx.io.stdout)?;
+        return Ok(0);
+    }
     let misconfigured = |message: String| {
         refuse(ErrorCode::Configuration, message, "in /etc/collective/collective.toml: boot = \"10.0.0.0/24\"")
     };
