@@ -19,8 +19,15 @@ pub(crate) fn confirm_warnings(cx: &mut Context<'_, '_>, request: &Request, limi
     if dry_run == *request {
         return Ok(false);
     }
-    // The change itself reports any error. A daemon of an earlier release may not know this dry run.
-    let Ok(Response::Done(done)) = cx.request(&dry_run, limit) else { return Ok(false) };
+    let done = match cx.request(&dry_run, limit) {
+        Ok(Response::Done(done)) => done,
+        // The dry run may have crashed the member, and the change would go to the next one.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Unreachable => {
+            return Err(Failure::Refused(refusal));
+        }
+        // The change itself reports any other error. A daemon of an earlier release may not know this dry run.
+        _ => return Ok(false),
+    };
     if done.warnings().next().is_none() {
         return Ok(false);
     }

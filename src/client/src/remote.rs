@@ -234,7 +234,9 @@ fn was_not_executed(request: &Request, response: &Response) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use collective_api::{ActionResult, Ran};
+    use collective_api::{ActionResult, Import, ImportFormat, Ran};
+    use tokio::io::AsyncReadExt;
+    use tokio::net::{TcpListener, UnixListener};
 
     use super::*;
 
@@ -248,6 +250,33 @@ mod tests {
             };
             let ran = Ran { schema: Default::default(), results: managers.iter().map(result).collect() };
             assert_eq!(was_not_executed(&request, &Response::Ran(ran)), expected, "{managers:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_read_follows_a_broken_connection_to_the_next_host_but_a_dry_run_does_not() {
+        let import = Request::Import(Import { format: ImportFormat::Csv, document: String::new(), dry_run: true });
+        let preview = Request::Preview { question: Box::new(Request::RemoveProfile { profile: "os".to_owned() }) };
+        for (request, fails_over) in [(Request::Status, true), (import, false), (preview, false)] {
+            let dir = tempfile::tempdir().expect("writable");
+            let first = UnixListener::bind(dir.path().join("socket")).expect("free");
+            let next = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+            let host = Host::Https("127.0.0.1".to_owned(), next.local_addr().expect("bound").port());
+            let trust = Trust { fingerprints: vec![String::new()], ca_file: None };
+            let mut client = Client::connect(&dir.path().join("socket")).await.expect("listening");
+            client.remote = Some(Remote::new(vec![host.clone(), host], None, trust));
+
+            let members = async {
+                first.accept().await.expect("a client").0.read_u8().await.expect("a request");
+                next.accept().await
+            };
+            tokio::select! {
+                biased;
+                _ = members => assert!(fails_over, "{request:?}"),
+                result = client.request(&request, Duration::from_secs(60)) => {
+                    assert!(!fails_over && matches!(result, Err(ClientError::Broken(_))), "{request:?}: {result:?}");
+                }
+            }
         }
     }
 
