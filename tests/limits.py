@@ -4,14 +4,21 @@
 usage: BIN=target/release tests/limits.py [CASE...]
 """
 
+import base64
+import http.client
+import json
 import os
 import resource
+import socket
 import subprocess
 import sys
 import tempfile
 import time
 import zipfile
+from collections import Counter
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from pathlib import Path
 
 BIN = Path(os.environ.get("BIN", "target/release")).resolve()
@@ -26,12 +33,45 @@ def hold_memory() -> None:
 class Member:
     """A daemon in a directory of its own."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, name: str = "mgt1") -> None:
+        home.mkdir(exist_ok=True)
         self.home = home
-        flags = ["--name", "mgt1", "--listen", "127.0.0.1:0", "--config", self.file("empty.toml", "")]
+        flags = ["--name", name, "--listen", "127.0.0.1:0", "--config", self.file("empty.toml", "")]
         flags += ["--state-dir", f"{home}/state", "--runtime-dir", f"{home}/run"]
         with open(home / "log", "w") as log:
             self.daemon = subprocess.Popen([f"{BIN}/collectived", *flags], stderr=log, preexec_fn=hold_memory)  # noqa: PLW1509
+
+    def __enter__(self) -> "Member":  # noqa: PYI034
+        while self.run("node", "list").returncode != 0:
+            self.check_alive()
+            time.sleep(0.1)
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.daemon.kill()
+        self.daemon.wait()
+
+    def check_alive(self) -> None:
+        assert self.daemon.poll() is None, (self.home / "log").read_text()[-1000:]
+
+    def post(self, body: bytes, restore: bool = False) -> tuple[int, bytes]:
+        """Sends a request, and returns the status and the beginning of the response."""
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = socket.socket(socket.AF_UNIX)
+        headers = {"collective-deadline-ms": "900000"} | ({"collective-restore": "1"} if restore else {})
+        try:
+            connection.sock.connect(f"{self.home}/run/admin.sock")
+            connection.request("POST", "/v1/requests", body, headers)
+            response = connection.getresponse()
+            return response.status, response.read(300)
+        except OSError as error:
+            raise AssertionError(f"{error}: {(self.home / 'log').read_text()[-1000:]}") from error
+        finally:
+            connection.close()
+
+    def output(self, *words: str) -> str:
+        self.accepts(*words)
+        return (self.home / "out").read_text()
 
     def file(self, name: str, text: str) -> str:
         (self.home / name).write_text(text)
@@ -56,7 +96,7 @@ class Member:
         done = self.run(*words)
         print(f"  {' '.join(words)[:60]}: exit {done.returncode} after {time.monotonic() - began:.1f} s", flush=True)
         assert done.returncode == code and message in done.stderr, done.stderr[-1000:]
-        assert self.daemon.poll() is None, (self.home / "log").read_text()[-1000:]
+        self.check_alive()
         return done.stderr
 
     def accepts(self, *words: str) -> str:
@@ -154,6 +194,86 @@ def compressed_output(member: Member) -> None:
     assert 70 <= run_on(member, 300, "".join(os.urandom(512).hex()[1:] + "\n" for _ in range(1_024))) < 200
 
 
+def large_table(nodes: int = 100_000) -> str:
+    """Returns nodes with 20 attributes each. 100,000 of them are close to the size limit of a file."""
+    header = "node" + "".join(f",custom.a{column:02}" for column in range(20))
+    rows = (f"\nn{row}" + "".join(f",a-long-value-{column}-{row}" for column in range(20)) for row in range(nodes))
+    return header + "".join(rows)
+
+
+def import_request(document: str, **options: object) -> bytes:
+    return json.dumps({"request": "import", "document": document, "dry_run": True} | options).encode()
+
+
+def import_and_restore(member: Member) -> None:
+    member.accepts("node", "import", member.file("t.csv", large_table()))
+    assert member.peak_mb() <= 500, member.peak_mb()
+    print(f"  peak of the import: {member.peak_mb()} MB")
+    backup = str(member.home / "backup.tar")
+    member.accepts("backup", backup)
+    with Member(member.home / "empty") as empty:
+        # The command needs more memory than the daemon.
+        subprocess.run([f"{BIN}/collective", "-q", "-s", f"{empty.home}/run/admin.sock", "restore", backup], check=True)
+        print(f"  peak of the restore: {empty.peak_mb()} MB")
+
+
+def concurrent_imports(member: Member) -> None:
+    table = large_table()
+    encoded = base64.b64encode(table.encode()).decode()
+    floods = [
+        ("checks", import_request(encoded, base64=True), 200),
+        ("malformed JSON", b'{"request":"import","document":[' + b"0," * (31 << 20) + b"0]}", 400),
+        ("malformed tables", import_request(table + ',"'), 422),
+        ("announced restores", b"x" * (400 << 20), 400),
+        ("imports", import_request(table, dry_run=False), 200),
+    ]
+    with ExitStack() as stack:
+        members = [member] + [stack.enter_context(Member(member.home / name, name)) for name in ("mgt2", "mgt3")]
+        address = json.loads(member.output("status", "-o", "json"))["members"][0]["address"]
+        for other in members[1:]:
+            other.accepts("join", address, "-i", member.output("invite", other.home.name).strip())
+        member.accepts("wait", "--converged")
+        losses = [each.output("events").count("quorum-lost") for each in members]
+        for what, body, result in floods:
+            is_restore = what == "announced restores"
+            with ThreadPoolExecutor(24) as pool:
+                sent = [pool.submit(member.post, body, is_restore) for _ in range(24)]
+                while not all(request.done() for request in sent):
+                    assert member.post(b'{"request":"status"}')[0] == 200
+                    time.sleep(0.5)
+            statuses = Counter(request.result()[0] for request in sent)
+            print(f"  24 {what}: {dict(statuses)}, peak {member.peak_mb()} MB", flush=True)
+            assert set(statuses) <= {result, 503} and (is_restore or result in statuses), statuses
+        assert losses == [each.output("events").count("quorum-lost") for each in members]
+
+
+def expensive_documents(member: Member) -> None:
+    """Doubles each kind of document until it is refused. If an estimate of memory is too low, the daemon aborts first."""
+    for head, item, tail in [
+        ("[", "0,", "0]"),
+        ("[", '{"name":"n1"},', "{}]"),
+        ('[{"name":"n1","a":[', "0,", "0]}]"),
+        ('{"nodegroups":{},"nodes":{', '"n1":0,', '"n1":0}}'),
+        ("", '{"name":"n1"}\n', ""),
+        ("a: [", "a,", "a]"),
+        ("a: [", "{a: b},", "a]"),
+        ("all:\n  children:\n    web:\n      hosts:\n", "        n1: {a: b}\n", ""),
+        ("", "- name: n1\n", ""),
+        ("", "n1\n", ""),
+        ("", "10.0.0.1 n1\n", ""),
+        ("node,a\n", "n1,1\n", ""),
+        ("node  a\n", "n1    1\n", ""),
+        ("[web]\n", "n1 a=1\n", ""),
+        ("", "n1:\n    objtype=node\n", ""),
+        ("", "NodeName=n1 CPUs=1\n", ""),
+    ]:
+        size, status = 2 << 20, 200
+        while size < 47 << 20 and status != 503:
+            size = min(size * 2, 47 << 20)
+            status, _ = member.post(import_request(head + item * (size // len(item)) + tail))
+        print(f"  {head + item!r}: {status} at {size >> 20} MiB, peak {member.peak_mb()} MB", flush=True)
+
+
 CASES: list[Callable[[Member], None]] = [
     table_cells,
     workbook_cells,
@@ -163,25 +283,21 @@ CASES: list[Callable[[Member], None]] = [
     document,
     total_output,
     compressed_output,
+    import_and_restore,
+    concurrent_imports,
+    expensive_documents,
 ]
 
 
 def passes(case: Callable[[Member], None]) -> bool:
     print(case.__name__, flush=True)
-    with tempfile.TemporaryDirectory() as home:
-        member = Member(Path(home))
-        try:
-            while member.run("node", "list").returncode != 0:
-                assert member.daemon.poll() is None, (member.home / "log").read_text()
-                time.sleep(0.1)
+    try:
+        with tempfile.TemporaryDirectory() as home, Member(Path(home)) as member:
             case(member)
             print(f"  peak of the daemon: {member.peak_mb()} MB")
-        except AssertionError as failure:
-            print(f"  FAILED: {failure}")
-            return False
-        finally:
-            member.daemon.kill()
-            member.daemon.wait()
+    except AssertionError as failure:
+        print(f"  FAILED: {failure}")
+        return False
     return True
 
 

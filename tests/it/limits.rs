@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::fs;
 
 use nix::unistd::Uid;
+use serde_json::json;
 
 use crate::site::{COLLECTIVE, Plan, Site, assemble, clean, run};
 
@@ -123,4 +124,41 @@ fn the_history_names_the_person_behind_root() {
             written.iter().find(|entry| entry["value"].as_str() == Some(&number.to_string())).expect("the change");
         assert_eq!(entry["user"], person);
     }
+}
+
+#[test]
+fn a_request_that_needs_more_memory_than_is_left_is_refused_and_others_are_served() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "n[1-2000]", "collective.managercandidates=nobody"]);
+    site.leave_memory(100);
+    let post = |name: &str, body: &str| {
+        let file = site.home().join("body");
+        fs::write(&file, body).expect("our own directory");
+        let mut curl = clean("curl");
+        curl.args(["-s", "--noproxy", "*", "-H", "collective-restore: 1", "-w", "%{http_code}", "--unix-socket"]);
+        curl.arg(site.socket()).arg("--data-binary").arg(format!("@{}", file.display()));
+        run(curl.arg(format!("http://localhost/v1/requests/{name}"))).good()
+    };
+    let import = |document: String| json!({"document": document, "dry_run": true}).to_string();
+    let value = "x".repeat(60_000);
+    let assignments = [format!("custom.a={value}")];
+    for (what, name, body) in [
+        ("a long body", "import", "x".repeat(120 << 20)),
+        ("many JSON values", "import", format!(r#"{{"document": [{}0]}}"#, "[[0]],".repeat(300_000))),
+        ("many cells", "import", import(format!("node,a,b,c\n{}", "n,1,2,3\n".repeat(500_000)))),
+        ("many items", "import", import(format!("[{}0]", "0,".repeat(2_000_000)))),
+        ("a range in a file", "import", import(format!("node,custom.a\nn[1-2000],{value}\n"))),
+        ("a range to define", "define-nodes", json!({"nodes": "m[1-2000]", "assignments": assignments}).to_string()),
+        (
+            "a range to set",
+            "set-attributes",
+            json!({"target": {"nodes": "n[1-2000]"}, "assignments": assignments, "yes": true}).to_string(),
+        ),
+    ] {
+        let response = post(name, &body);
+        assert!(response.ends_with("503") && response.contains("not enough memory"), "{what}: {response}");
+    }
+    let response = post("import", &format!("[{}0]", "0,".repeat(1_000_000)));
+    assert!(response.ends_with("400") && response.contains("more than 1000000 JSON values"), "{response}");
+    site.import("nodes.csv", b"node,custom.a\nn[1-2000],1\n", &[]).good();
 }

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, kill_process, prlimit};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -342,6 +342,16 @@ impl Site {
         let child = self.child.as_ref().expect("the daemon runs");
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).expect("a process id");
         kill_process(pid, signal).expect("our own child can be signalled");
+    }
+
+    /// Lets the daemon allocate this much more memory than it has now. Beyond that, it would abort.
+    pub(crate) fn leave_memory(&self, mib: u64) {
+        let child = self.child.as_ref().expect("the daemon runs");
+        let status = std::fs::read_to_string(format!("/proc/{}/status", child.id())).expect("our own child");
+        let kib = status.split("VmData:").nth(1).and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
+        let limit = kib.map(|kib| (kib << 10) + (mib << 20));
+        prlimit(Some(Pid::from_child(child)), Resource::Data, Rlimit { current: limit, maximum: limit })
+            .expect("a limit");
     }
 
     /// Pauses the daemon's process. Its sockets stay open.

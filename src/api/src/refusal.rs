@@ -1,5 +1,6 @@
 //! API errors: a message with a suggested fix, and an error code that maps to an exit code and an HTTP status.
 
+use collective_types::memory::Shortage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +29,13 @@ pub struct Refusal {
     /// Whether only the flag in the hint can override the refusal, and not a confirmation on the terminal.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_flag: bool,
+}
+
+impl From<Shortage> for Refusal {
+    fn from(shortage: Shortage) -> Self {
+        let hint = "nothing was changed; wait for other large requests, split this one, or give the daemon more memory";
+        Self::new(ErrorCode::TryAgain, shortage.to_string(), hint)
+    }
 }
 
 impl Refusal {

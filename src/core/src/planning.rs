@@ -9,10 +9,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use collective_api::{Done, Refusal, Request, Response, Wait};
 use collective_db::Batch;
+use collective_types::memory::Allowance;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Site;
 
-type Work = Box<dyn FnOnce() -> Plan + Send>;
+type Work = Box<dyn FnOnce(Allowance) -> Plan + Send>;
 
 /// Plans one command from a snapshot. It depends on nothing else, so it may run on any thread at any time.
 #[derive(Clone, derive_more::Debug)]
@@ -20,11 +21,12 @@ type Work = Box<dyn FnOnce() -> Plan + Send>;
 pub struct PlanJob {
     work: Arc<Mutex<Option<Work>>>,
     holds_lock: bool,
+    is_bulk: bool,
 }
 
 impl PlanJob {
-    pub(crate) fn new(holds_lock: bool, work: impl FnOnce() -> Plan + Send + 'static) -> Self {
-        Self { work: Arc::new(Mutex::new(Some(Box::new(work)))), holds_lock }
+    pub(crate) fn new(holds_lock: bool, is_bulk: bool, work: impl FnOnce(Allowance) -> Plan + Send + 'static) -> Self {
+        Self { work: Arc::new(Mutex::new(Some(Box::new(work)))), holds_lock, is_bulk }
     }
 
     /// Returns whether the command holds a write lock, so that other commands wait for this job.
@@ -32,10 +34,20 @@ impl PlanJob {
         self.holds_lock
     }
 
+    /// Returns whether the command is an import, which may take long to plan.
+    pub const fn is_bulk(&self) -> bool {
+        self.is_bulk
+    }
+
     /// Does the work. Returns `None` if a clone of this job has done it.
     pub fn run(self) -> Option<Planned> {
+        self.run_within(Allowance::default())
+    }
+
+    /// Like [`Self::run`], but the command is refused if it needs more memory than it is allowed.
+    pub fn run_within(self, memory: Allowance) -> Option<Planned> {
         let work = self.work.lock().unwrap_or_else(PoisonError::into_inner).take()?;
-        Some(Planned(Box::new(work())))
+        Some(Planned(Box::new(work(memory))))
     }
 }
 

@@ -9,6 +9,7 @@ use collective_nodes::attributes::Owner;
 use collective_nodes::secrets::passwords::{self, Salt};
 
 use super::machine::{Machine, random};
+use super::memory;
 
 /// How many rounds of hashing an import may spend on comparing passwords with the stored hashes: about half a minute.
 const ROUNDS_MAX: u64 = 50_000_000;
@@ -17,6 +18,7 @@ const ROUNDS_MAX: u64 = 50_000_000;
 pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> Result<Request, Refusal> {
     let refuse = |error: InventoryError| {
         let hint = match error.problem {
+            InventoryProblem::Memory(shortage) => return shortage.into(),
             InventoryProblem::Misfits(_) if import.format.reading().strict => {
                 "nothing was changed; correct the inventory, or omit --strict to skip the invalid entries"
             }
@@ -24,7 +26,8 @@ pub(super) fn read(import: &Import, stored: &Stored, machine: &dyn Machine) -> R
         };
         Refusal::new(ErrorCode::BadData, error.to_string(), hint)
     };
-    let mut inventory = collective_inventory::read(import).map_err(refuse)?;
+    let memory = memory::allowance();
+    let mut inventory = collective_inventory::read_within(import, &memory).map_err(refuse)?;
     inventory.leave_circles(&stored.values).map_err(refuse)?;
     inventory.find_groups(&stored.values);
     inventory.leave_visible(&stored.values);

@@ -1,5 +1,7 @@
 //! The reasons for which an inventory cannot be imported.
 
+use collective_types::memory::Shortage;
+
 /// An inventory that cannot be imported. Nothing was changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{place}{}{problem}", match problem { _ if place.is_empty() => "", InventoryProblem::Misfits(_) => ":\n  ", _ => ": " })]
@@ -29,6 +31,15 @@ pub enum InventoryProblem {
     /// A limit is exceeded: what there is too much of, and the maximum.
     #[error("more than {1} {0}")]
     TooMany(&'static str, usize),
+    /// The daemon cannot spare the memory to read it.
+    #[error(transparent)]
+    Memory(Shortage),
+}
+
+impl From<Shortage> for InventoryError {
+    fn from(shortage: Shortage) -> Self {
+        Self::at("", InventoryProblem::Memory(shortage))
+    }
 }
 
 impl InventoryError {

@@ -15,12 +15,14 @@ use collective_nodes::attributes::plan::{TEXT_BYTES_MAX, VALUES_MAX};
 use collective_nodes::attributes::{EVERYTHING, GROUPS, Owner};
 use collective_nodes::expression::Expression;
 use collective_nodes::schema::{self, CONTROLLER, Values};
+use collective_types::memory::Allowance;
 use collective_types::name::{AttributeName, GroupName, NodeName};
 
 use self::column_report::Name;
 use super::diagnostics::Findings;
 pub(super) use super::diagnostics::Severity;
 use super::fields::{self, METHOD, NODE};
+use super::footprint::{OWNER_BYTES, VALUE_BYTES};
 use super::hierarchy::{ALL, GROUP_PRIORITY};
 use super::{Inventory, InventoryError, InventoryProblem, NODES_MAX, Reading, secrets, shared_name_note, values};
 
@@ -40,6 +42,11 @@ pub(super) struct InventoryBuilder {
     /// How many values and memberships were set or rejected, and the bytes of those values.
     values: usize,
     text_bytes: usize,
+    pub(super) memory: Allowance,
+    /// The bytes of the plan that were announced to `memory`.
+    announced: usize,
+    /// How many values the latest node or group has. The next one probably has as many, and needs no spare capacity.
+    last_length: usize,
     /// In a table, the attributes that the present row has set, each with its column.
     pub(super) row: Option<Vec<(AttributeName, String)>>,
     /// The paths of the values within records, which a user may mean by a column.
@@ -98,8 +105,13 @@ impl InventoryBuilder {
     /// reader calls this for each of its nodes.
     ///
     /// # Errors
-    /// [`InventoryProblem::TooMany`] beyond the limits, except in a restore.
-    pub(super) fn check_room(&self, values: usize, bytes: usize, place: impl Display) -> Result<(), InventoryError> {
+    /// [`InventoryProblem::TooMany`] beyond the limits, except in a restore; [`InventoryProblem::Memory`].
+    pub(super) fn check_room(
+        &mut self,
+        values: usize,
+        bytes: usize,
+        place: impl Display,
+    ) -> Result<(), InventoryError> {
         let problem = if self.values.saturating_add(values) > VALUES_MAX {
             InventoryProblem::TooMany("values after ranges are expanded; set them on a group", VALUES_MAX)
         } else if self.text_bytes.saturating_add(bytes) > TEXT_BYTES_MAX {
@@ -108,9 +120,22 @@ impl InventoryBuilder {
                 TEXT_BYTES_MAX >> 20,
             )
         } else {
-            return Ok(());
+            return self.announce(values, bytes);
         };
-        if self.reading.is_restore() { Ok(()) } else { Err(InventoryError::at(place.to_string(), problem)) }
+        if self.reading.is_restore() {
+            self.announce(values, bytes)
+        } else {
+            Err(InventoryError::at(place.to_string(), problem))
+        }
+    }
+
+    /// Asks for the memory by which the plan has grown, and for further values with that many bytes.
+    fn announce(&mut self, values: usize, bytes: usize) -> Result<(), InventoryError> {
+        let owners = self.plan.nodes.len() + self.plan.groups.len();
+        let size = owners * OWNER_BYTES + (self.values + values) * VALUE_BYTES + self.text_bytes + bytes;
+        self.memory.spend(size.saturating_sub(self.announced))?;
+        self.announced = self.announced.max(size);
+        Ok(())
     }
 
     fn count_value(&mut self, value: &str) {
@@ -123,6 +148,7 @@ impl InventoryBuilder {
     /// # Errors
     /// [`InventoryProblem::TooMany`] if there are more than [`NODES_MAX`], except in a restore.
     pub(super) fn node(&mut self, name: &str, place: impl Display) -> Result<Option<NodeName>, InventoryError> {
+        self.announce(0, 0)?;
         let named = NodeName::new(name).map_err(|error| naming(name, error));
         let is_placeholder = values::is_no_value(name) && !self.is_export;
         let named = if is_placeholder { Err(format!("{name:?} is a placeholder, not a name")) } else { named };
@@ -392,12 +418,13 @@ impl InventoryBuilder {
         // Most files list the nodes in order, which saves a search for each value.
         let values = match self.plan.assignments.last_entry() {
             Some(last) if last.key() == owner => last.into_mut(),
-            _ => self.plan.assignments.entry(owner.clone()).or_default(),
+            _ => self.plan.assignments.entry(owner.clone()).or_insert_with(|| Vec::with_capacity(self.last_length)),
         };
         match values.binary_search_by(|(other, _)| other.cmp(&attribute)) {
             Ok(at) => return Some(std::mem::replace(&mut values[at].1, value.to_owned())),
             Err(at) => values.insert(at, (attribute, value.to_owned())),
         }
+        self.last_length = values.len();
         None
     }
 

@@ -130,9 +130,10 @@ pub(super) fn tables(
                 let to = builder.reading.told(name).or_else(|| fields::column(name));
                 fields::own(name).is_some() || secrets::is_secret_name(name) || to.is_some_and(schema::is_sealed)
             }));
-            let cells =
-                cells.iter().enumerate().filter_map(|(at, text)| cell(at, text.trim(), as_written[at])).collect();
-            table.rows.push(Row { place, cells, ..Row::default() });
+            let mut row = Row { place, cells: Vec::with_capacity(filled(cells).count()), ..Row::default() };
+            builder.memory.spend(size_of::<Row<'_>>() + row.cells.capacity() * size_of::<Cell<'_>>())?;
+            row.cells.extend(cells.iter().enumerate().filter_map(|(at, text)| cell(at, text.trim(), as_written[at])));
+            table.rows.push(row);
         }
     }
     tables.push(table);

@@ -28,6 +28,7 @@ mod confluent;
 mod csv;
 mod diagnostics;
 mod fields;
+mod footprint;
 mod format;
 mod grid;
 mod hierarchy;
@@ -58,6 +59,7 @@ use collective_nodes::attributes::plan::Draft;
 use collective_nodes::attributes::{
     Assignment, AttributeError, Change, EVERYTHING, GROUPS, Owner, Source, leave_repeated,
 };
+use collective_types::memory::Allowance;
 use collective_types::name::{AttributeName, GroupName};
 
 pub use self::ansible_reimport::ansible_host;
@@ -90,6 +92,16 @@ pub fn parse(format: ImportFormat, document: &str) -> Result<Inventory, Inventor
 /// # Errors
 /// [`InventoryError`] states where the document is not an inventory.
 pub fn read(import: &Import) -> Result<Inventory, InventoryError> {
+    read_within(import, &Allowance::default())
+}
+
+/// Like [`read`], with a limit on memory.
+///
+/// # Errors
+/// Those of [`read`], and [`InventoryProblem::Memory`].
+pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, InventoryError> {
+    // Decoding base64 and the text's encoding may copy it.
+    memory.spend(import.document.len() * 3)?;
     let reading = import.format.reading();
     let mut bytes = Cow::Borrowed(import.document.as_bytes());
     if reading.base64 {
@@ -100,7 +112,7 @@ pub fn read(import: &Import) -> Result<Inventory, InventoryError> {
     }
     let Reading { replace, new_only, regroup, .. } = reading;
     let file = reading.file.clone();
-    let mut inventory = Inventory { replace, new_only, regroup, file, ..read_bytes(&bytes, &reading)? };
+    let mut inventory = Inventory { replace, new_only, regroup, file, ..read_bytes_within(&bytes, &reading, memory)? };
     inventory.scope.groups.extend(reading.prune_groups);
     inventory.use_stored_names(reading.stored_names);
     if inventory.replace == Replace::All {
@@ -128,7 +140,12 @@ pub fn shared_name_note(name: &str) -> String {
 }
 
 fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryError> {
+    read_bytes_within(bytes, reading, &Allowance::default())
+}
+
+fn read_bytes_within(bytes: &[u8], reading: &Reading, memory: &Allowance) -> Result<Inventory, InventoryError> {
     let mut builder = InventoryBuilder::new(reading.clone());
+    builder.memory = memory.clone();
     for (name, to) in &mut builder.reading.columns {
         *to = destination(to).map_err(|cause| refuse(format!("column {name}"), cause))?;
     }
@@ -140,6 +157,7 @@ fn read_bytes(bytes: &[u8], reading: &Reading) -> Result<Inventory, InventoryErr
     if let Some(assumed) = &read.assumed {
         builder.report(Severity::Note, "", assumed.clone());
     }
+    memory.spend(footprint::of_text(&read.text))?;
     format::read(&read.text, &mut builder).map_err(|error| match (error.problem, read.assumed) {
         // In another encoding, letters look like signs that a format does not allow.
         (InventoryProblem::Format(cause), Some(assumed)) => refuse(error.place, format!("{cause}\n  {assumed}")),

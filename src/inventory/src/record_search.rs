@@ -7,6 +7,7 @@ use collective_nodes::schema;
 
 use super::builder::{InventoryBuilder, Severity};
 use super::fields::{self, KEY, NODE};
+use super::footprint::RECORD_BYTES;
 use super::records::{Record, Records, VALUE};
 use super::tree::{Entries, Tree, Value};
 use super::{InventoryError, Reading, kubernetes, refuse, values};
@@ -82,7 +83,10 @@ pub(super) fn read(tree: &Tree<'_>, builder: &mut InventoryBuilder) -> Result<()
     if !others.is_empty() {
         builder.plan.guesses.push(format!("{} may also contain nodes; select a list with --part", paths(&others)));
     }
-    read.iter().flat_map(|(_, records)| records).for_each(|record| table.add(record));
+    for record in read.iter().flat_map(|(_, records)| records) {
+        builder.memory.spend(RECORD_BYTES)?;
+        table.add(record);
+    }
     for name in table.firsts.iter().filter(|name| reading.told(name).is_none() && fields::column(name).is_some()) {
         builder.explain(name, "using the first of several values".to_owned(), true);
     }

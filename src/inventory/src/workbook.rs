@@ -8,7 +8,7 @@ mod sheet;
 
 use std::io::{self, Cursor, Read};
 
-use calamine::{DataRef, Reader, Sheet, SheetType, SheetVisible, Sheets, Xls, XlsError, XlsOptions};
+use calamine::{Data, DataRef, Reader, Sheet, SheetType, SheetVisible, Sheets, Xls, XlsError, XlsOptions};
 use calamine::{XlsxError, open_workbook_auto_from_rs};
 use zip::ZipArchive;
 
@@ -40,13 +40,16 @@ pub(super) fn is_workbook(bytes: &[u8]) -> bool {
 /// # Errors
 /// [`InventoryError`] if the file is not a workbook, or no sheet has such a column.
 pub(super) fn read(bytes: &[u8], builder: &mut InventoryBuilder) -> Result<(), InventoryError> {
-    check_unpacked(bytes).map_err(|cause| refuse("", cause))?;
+    // The library holds the shared strings and styles, and all cells of xls and ods files.
+    let mut library_bytes = 6 * check_unpacked(bytes).map_err(|cause| refuse("", cause))?;
     if bytes.starts_with(COMPOUND_FILE) {
         shared_strings::check(bytes).map_err(|cause| refuse("", foreign(bytes).unwrap_or(cause)))?;
+        library_bytes += 8 * bytes.len() + CELLS_MAX * size_of::<Data>();
     }
-    let ods = open_document::read(bytes).map_err(|cause| refuse("", cause))?;
+    let (ods, ods_bytes) = open_document::read(bytes).map_err(|cause| refuse("", cause))?;
+    builder.memory.spend(library_bytes + ods_bytes)?;
     let mut workbook = open(bytes).map_err(|error| refuse("", no_workbook(bytes, &error)))?;
-    let mut budget = Budget::default();
+    let mut budget = Budget::within(&builder.memory);
     let found: Vec<Sheet> = workbook.sheets_metadata().to_vec();
     let names: Vec<String> = found.iter().map(|sheet| sheet.name.clone()).collect();
     let mut merged = merged::read(&mut workbook, &names, &ods).into_iter();
@@ -65,7 +68,7 @@ pub(super) fn read(bytes: &[u8], builder: &mut InventoryBuilder) -> Result<(), I
         }
         let lines = FilledCells::read(&mut workbook, &name, padded, &mut budget)
             .and_then(|cells| cells.into_lines(&merged, &mut budget))
-            .map_err(|cause| refuse("", format!("sheet {name}: {cause}")))?;
+            .map_err(|cause| budget.error(format!("sheet {name}: {cause}")))?;
         let unknown = match &mut workbook {
             Sheets::Xlsx(book) => uncomputed_formulas(book, &name).unwrap_or_default(),
             _ => Vec::new(),
@@ -141,11 +144,13 @@ fn letters(column: u32) -> String {
     if column < 26 { last.to_string() } else { format!("{}{last}", letters(column / 26 - 1)) }
 }
 
-/// Checks the unpacked size of a zip archive by unpacking it, because its directory may understate the size.
-fn check_unpacked(bytes: &[u8]) -> Result<(), String> {
-    let Ok(mut archive) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(()) };
+/// Checks the unpacked size of a zip archive by unpacking it, because its directory may understate the size. Returns
+/// the size of the parts that the library holds as a whole.
+fn check_unpacked(bytes: &[u8]) -> Result<usize, String> {
+    let Ok(mut archive) = ZipArchive::new(Cursor::new(bytes)) else { return Ok(0) };
     let too_large = |what: &str, max: u64| format!("{what} more than {} MiB: save the table as CSV", max >> 20);
     let mut total = 0;
+    let mut held = 0;
     for index in 0..archive.len() {
         let Ok(entry) = archive.by_index(index) else { continue };
         let limit = PART_BYTES_MAX.iter().find(|(part, _)| entry.name_raw().starts_with(part.as_bytes()));
@@ -160,8 +165,9 @@ fn check_unpacked(bytes: &[u8]) -> Result<(), String> {
         if let Some((part, max)) = limit.filter(|(_, max)| size > *max) {
             return Err(too_large(&format!("{part} in the workbook contains"), *max));
         }
+        held += limit.map_or(0, |_| size as usize);
     }
-    Ok(())
+    Ok(held)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ pub mod identity;
 pub mod invite_token;
 pub mod manager_record;
 pub mod media;
+pub mod memory;
 pub mod name;
 pub mod person;
 pub mod planted;

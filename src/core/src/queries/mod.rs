@@ -5,6 +5,7 @@
 pub(crate) mod boot;
 pub(crate) mod capacity;
 mod discovery;
+mod footprint;
 mod hooks;
 pub(crate) mod lookups;
 pub(crate) mod plain_writes;

@@ -10,6 +10,7 @@ use collective_nodes::schema;
 use collective_nodes::secrets::MemberKey;
 use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
+use collective_types::memory::Allowance;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Roster;
 use collective_types::safeguards::UNDO_PRECONDITION;
@@ -22,6 +23,7 @@ use crate::event::RequestId;
 use crate::ownership::candidates::ElectionSnapshot;
 use crate::planning::{Audited, Plan, PreparedWrite, Resolved, Subject};
 use crate::queries::capacity::check_capacity;
+use crate::queries::footprint;
 use crate::queries::lookups::history::command_label;
 use crate::queries::lookups::members_of;
 use crate::queries::lookups::undo::as_typed;
@@ -46,6 +48,7 @@ pub(crate) struct Planner {
     /// The candidates for elections, and random bytes. Plain writes need neither.
     pub(super) extras: Option<(ElectionSnapshot, [u8; 40])>,
     pub(super) sites: SiteAccess,
+    pub(super) memory: Allowance,
     key: MemberKey,
     id: RequestId,
     actor: Actor,
@@ -90,6 +93,7 @@ impl CoreView<'_> {
             me: cx.me,
             extras: None,
             sites: SiteAccess::default(),
+            memory: Allowance::default(),
             name: cx.name_of(cx.me),
             key: data.member_key().clone(),
             id,
@@ -103,6 +107,11 @@ impl CoreView<'_> {
 }
 
 impl Planner {
+    /// Limits the memory for the plan.
+    pub(crate) fn within(self, memory: Allowance) -> Self {
+        Self { memory, ..self }
+    }
+
     /// Returns the next step of a command.
     pub(crate) fn run(&self, subject: Subject) -> Plan {
         self.try_run(subject).unwrap_or_else(|refusal| Plan::Reply(refusal.into()))
@@ -152,6 +161,9 @@ impl Planner {
         if !sites.is_empty() {
             return Ok(Plan::LockSites(sites, Subject::Request(request)));
         }
+        if let Request::ImportParsed { inventory, .. } = &request {
+            self.memory.spend(footprint::of_inventory(inventory))?;
+        }
         self.plan_write(request.clone(), holds_nodes_lock, Some(request))
     }
 
@@ -174,6 +186,7 @@ impl Planner {
             (Err(refusal), Some(request)) => return Err(self.qualify_refusal(request, refusal)),
             (planned, _) => planned?,
         };
+        self.memory.spend(footprint::of_finishing(&plan.puts))?;
         if !is_restore {
             check_capacity(&self.values, plan.stored_as.as_ref().unwrap_or(&plan.puts))?;
         }

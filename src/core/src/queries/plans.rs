@@ -33,11 +33,11 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
 use crate::data::manager_records::put_record;
 use crate::ownership::candidates::DRAIN_NOW;
-use crate::queries::boot;
 use crate::queries::lookups::{owners, place, some_of, unserved};
 use crate::queries::planner::Planner;
 use crate::queries::refusals::{member_named, refuse_attribute};
 use crate::queries::rights::review::{ReviewContext, review};
+use crate::queries::{boot, footprint};
 use advice::notes_on_change;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use overridden::notes_on_overrides;
@@ -207,6 +207,7 @@ impl Planner {
             parsed.push(attributes::parse_clear(name).map_err(|error| refuse_attribute(&error))?);
         }
         let stored = &self.values;
+        self.memory.spend(footprint::of_assignments(stored, &owners, &parsed))?;
         let changes = self.draft().plan(&owners, &parsed).map_err(|error| refuse_attribute(&error))?;
         let what = match target {
             Target::Group(group) => format!("group {group}"),
@@ -229,6 +230,7 @@ impl Planner {
         let stored = &self.values;
         owners.iter().try_for_each(|owner| refuse_shared_name(stored, owner))?;
         let assignments = parse_all(assignments)?;
+        self.memory.spend(footprint::of_assignments(stored, &owners, &assignments))?;
         let changes = self.draft().plan_define(&owners, &assignments).map_err(|error| refuse_attribute(&error))?;
         let what = count(owners.len(), if nodes { "node" } else { "group" });
         let overrides = notes_on_overrides(stored, &owners, &assignments, &changes);
@@ -244,6 +246,7 @@ impl Planner {
         meant.ask_about_groups(ask.yes)?;
         meant.require_confirmation(ask.yes)?;
         let owners = meant.owners();
+        self.memory.spend(footprint::of_removal(&self.values, &owners))?;
         let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
         let mut plan = self.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
         plan.puts.extend(meant.nodes.iter().filter_map(|node| self.mark_as_gone(node)));
@@ -307,8 +310,7 @@ impl Planner {
 
     /// Starts the changes of a request that names its values. An undo may name any that were once stored.
     fn draft(&self) -> Draft<'_, Values> {
-        let is_undo = self.requester.as_ref().is_some_and(|by| by.command.starts_with(UNDO.trim_end()));
-        Draft::new(&self.values).restoring(is_undo)
+        Draft::new(&self.values).restoring(self.is_undo())
     }
 
     /// Makes a plan from attribute changes.

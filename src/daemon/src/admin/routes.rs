@@ -17,7 +17,9 @@ use collective_api::{
 };
 use collective_client::transport::{BOOT_RELAY_ROUTE, DATABASE_BYTES_MAX, RESTORE_HEADER};
 use collective_core::core::Answer;
+use collective_types::memory::{Allowance, count_unquoted};
 use futures_util::{StreamExt, stream};
+use http_body_util::BodyExt;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -25,7 +27,10 @@ use super::api::{Access, Api, Handler};
 use super::caller::Caller;
 use super::json_stream::{Pieces, json};
 use super::limits::{Connection, Kind};
-use super::{FIRST_BYTE_TIMEOUT, SERVER, boot_relay, dashboard, metrics, scrape_targets, status_of, tokens};
+use super::{
+    FIRST_BYTE_TIMEOUT, SERVER, UNREAD_TIMEOUT, boot_relay, dashboard, metrics, scrape_targets, status_of, tokens,
+};
+use crate::memory;
 
 /// The route for all requests. With the name of a request after a slash, the body need not have it.
 const REQUESTS_ROUTE: &str = "/v1/requests";
@@ -33,6 +38,11 @@ const REQUESTS_ROUTE: &str = "/v1/requests";
 const REQUEST_BYTES_MAX: u64 = 1 << 20;
 /// Bytes in the largest import that is not a restore.
 const IMPORT_BYTES_MAX: u64 = 64 << 20;
+/// Maximum number of values in the JSON of a request. Only an import can be long enough, and it needs far fewer.
+const JSON_VALUES_MAX: usize = 1_000_000;
+/// What parsing allocates: copies of the body's strings, and bytes for each JSON value.
+const BODY_COPIES: usize = 3;
+const JSON_VALUE_BYTES: usize = 400;
 /// How often a stream checks for new events.
 const STREAM_INTERVAL: Duration = Duration::from_millis(250);
 /// How often an idle stream sends a comment, so that a disconnected client is noticed.
@@ -226,14 +236,33 @@ struct ParsedRequest {
     warnings: Vec<String>,
 }
 
-/// Reads a request within limits of size and time.
-async fn read_request(body: Body, uri: Uri, limit: u64) -> Result<ParsedRequest, Refusal> {
-    let bytes = read_body(body, limit).await?;
-    if bytes.len() as u64 <= REQUEST_BYTES_MAX {
-        return parse_request(bytes, &uri);
+/// Reads a request within limits of size, time and memory.
+async fn read_request(mut body: Body, uri: Uri, limit: u64) -> Result<ParsedRequest, Refusal> {
+    let memory = memory::allowance();
+    let bytes = match read_body(&mut body, limit, &memory).await {
+        Err(refusal) if refusal.code == ErrorCode::TryAgain => {
+            // Most clients do not read the response if sending fails.
+            let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
+            tokio::spawn(tokio::time::timeout(UNREAD_TIMEOUT, discard));
+            return Err(refusal);
+        }
+        read => read?,
+    };
+    let is_small = bytes.len() as u64 <= REQUEST_BYTES_MAX;
+    let parse = move || {
+        let values = count_unquoted(&bytes, b",[{");
+        if values > JSON_VALUES_MAX {
+            let message = format!("invalid request: it has more than {JSON_VALUES_MAX} JSON values");
+            return Err(Refusal::new(ErrorCode::Usage, message, "the document of an import must be one JSON string"));
+        }
+        memory.spend(bytes.len() * BODY_COPIES + values * JSON_VALUE_BYTES)?;
+        parse_request(bytes, &uri)
+    };
+    if is_small {
+        return parse();
     }
     // Parsing a large request takes seconds, during which this thread must serve other clients.
-    let parsed = tokio::task::spawn_blocking(move || parse_request(bytes, &uri)).await;
+    let parsed = tokio::task::spawn_blocking(parse).await;
     parsed.unwrap_or_else(|error| {
         Err(Refusal::new(ErrorCode::Internal, error.to_string(), "nothing was changed; use another name or expression"))
     })
@@ -290,9 +319,8 @@ fn invalid_request(cause: impl Display) -> Refusal {
 }
 
 /// Collects a body of at most `limit` bytes, from a client that sends fast enough.
-async fn read_body(body: Body, limit: u64) -> Result<Vec<u8>, Refusal> {
-    use http_body_util::BodyExt;
-    let mut body = body;
+async fn read_body(body: &mut Body, limit: u64, memory: &Allowance) -> Result<Vec<u8>, Refusal> {
+    let length_max = usize::try_from(body.size_hint().upper().unwrap_or(limit).min(limit)).unwrap_or(usize::MAX);
     let mut bytes = Vec::new();
     let mut budget = Instant::now() + FIRST_BYTE_TIMEOUT;
     let mut paid = 0;
@@ -302,6 +330,12 @@ async fn read_body(body: Body, limit: u64) -> Result<Vec<u8>, Refusal> {
         let Ok(data) = frame.map_err(broken)?.into_data() else { continue };
         if (bytes.len() + data.len()) as u64 > limit {
             return Err(too_large(limit));
+        }
+        if bytes.len() + data.len() > bytes.capacity() {
+            // Memory is reserved as the data arrives, so that a client cannot block the budget by announcing a length.
+            let capacity = ((bytes.len() + data.len()) * 2).min(length_max);
+            memory.spend(capacity * BODY_COPIES)?;
+            bytes.reserve_exact(capacity - bytes.len());
         }
         bytes.extend_from_slice(&data);
         if bytes.len() - paid >= 64 << 10 {

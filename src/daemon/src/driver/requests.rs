@@ -19,6 +19,7 @@ use crate::file_scan::Found;
 use crate::handler::PendingRequest;
 use crate::imports;
 use crate::machine::random;
+use crate::memory;
 use crate::passwords;
 use crate::state::PendingJoin;
 
@@ -30,10 +31,20 @@ const ASK_AGAIN: Duration = Duration::from_millis(20);
 static LARGE_QUERY: Semaphore = Semaphore::const_new(1);
 /// Limits how many noderanges are resolved at a time. Any user can send one that takes long.
 static RESOLVERS: Semaphore = Semaphore::const_new(4);
+/// Limit how many large imports are read, and how many dry runs of imports are planned, at a time. More would starve the
+/// event loop, or take the place of the resolvers that actions need.
+static IMPORT_READERS: Semaphore = Semaphore::const_new(2);
+static IMPORT_PLANNERS: Semaphore = Semaphore::const_new(2);
+/// The size from which the document of an import waits for its turn.
+const LARGE_DOCUMENT_BYTES: usize = 1 << 20;
 
 /// Runs work that resolves a noderange on another thread.
 pub(super) async fn in_background(work: impl FnOnce() + Send + 'static) {
-    let _permit = RESOLVERS.acquire().await;
+    with_permit(&RESOLVERS, work).await;
+}
+
+async fn with_permit(permits: &Semaphore, work: impl FnOnce() + Send + 'static) {
+    let _permit = permits.acquire().await;
     let _ = tokio::task::spawn_blocking(work).await;
 }
 
@@ -73,11 +84,24 @@ impl Driver {
             Request::Import(import) => {
                 let (to_loop, machine, stored) =
                     (self.to_loop.clone(), Arc::clone(&self.machine), self.core.parts().stored());
+                let is_large = import.document.len() > LARGE_DOCUMENT_BYTES;
                 // Reading a large inventory takes longer than a lease may wait.
-                tokio::task::spawn_blocking(move || match imports::read(&import, &stored, machine.as_ref()) {
-                    Ok(request) => drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer }))),
-                    Err(refusal) => drop(answer.send(refusal.into())),
-                });
+                let work = move || {
+                    if answer.is_closed() {
+                        return;
+                    }
+                    match imports::read(&import, &stored, machine.as_ref()) {
+                        Ok(request) => {
+                            drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer })))
+                        }
+                        Err(refusal) => drop(answer.send(refusal.into())),
+                    }
+                };
+                if is_large {
+                    tokio::spawn(with_permit(&IMPORT_READERS, work));
+                } else {
+                    tokio::task::spawn_blocking(work);
+                }
             }
             request if matches!(request.previewed(), Request::ShareAction { .. } | Request::ShareHook { .. }) => {
                 match self.check_shared(&request) {
@@ -214,8 +238,11 @@ impl Driver {
     /// Plans a command outside the loop.
     pub(super) fn plan(&self, id: RequestId, job: PlanJob) {
         let (to_loop, holds_lock) = (self.to_loop.clone(), job.holds_lock());
+        let permits = if job.is_bulk() { &IMPORT_PLANNERS } else { &RESOLVERS };
         let work = move || {
-            job.run().into_iter().for_each(|plan| drop(to_loop.send(LoopEvent::Happened(Event::Planned { id, plan }))));
+            if let Some(plan) = job.run_within(memory::allowance()) {
+                let _ = to_loop.send(LoopEvent::Happened(Event::Planned { id, plan }));
+            }
         };
         if !self.machine.has_threads() {
             work();
@@ -223,7 +250,7 @@ impl Driver {
             // The whole collective waits for the holder of a lock.
             tokio::task::spawn_blocking(work);
         } else {
-            tokio::spawn(in_background(work));
+            tokio::spawn(with_permit(permits, work));
         }
     }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io::{BufReader, Cursor};
 
-use calamine::Dimensions;
+use calamine::{Data, Dimensions};
 use quick_xml::Reader;
 use quick_xml::events::{BytesStart, Event};
 
@@ -51,13 +51,14 @@ struct Scan {
     stored: usize,
 }
 
-/// Reads the sheets in order; none of another kind of file. The error describes a limit that the file exceeds.
-pub(super) fn read(bytes: &[u8]) -> Result<Vec<OdsSheet>, String> {
-    let Ok(mut archive) = zip::ZipArchive::new(Cursor::new(bytes)) else { return Ok(Vec::new()) };
+/// Reads the sheets in order; none of another kind of file. Also returns the bytes that the library will allocate for them.
+/// The error describes a limit that the file exceeds.
+pub(super) fn read(bytes: &[u8]) -> Result<(Vec<OdsSheet>, usize), String> {
+    let Ok(mut archive) = zip::ZipArchive::new(Cursor::new(bytes)) else { return Ok((Vec::new(), 0)) };
     let Some(index) = (0..archive.len()).find(|index| {
         archive.by_index_raw(*index).is_ok_and(|entry| entry.name_raw().eq_ignore_ascii_case(b"content.xml"))
     }) else {
-        return Ok(Vec::new());
+        return Ok((Vec::new(), 0));
     };
     let content = archive.by_index(index).map_err(|error| format!("the workbook cannot be read: {error}"))?;
     let mut reader = Reader::from_reader(BufReader::new(content));
@@ -74,10 +75,12 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<OdsSheet>, String> {
             Ok(Event::Text(text)) => scan.cell.bytes += text.len(),
             Ok(Event::GeneralRef(_)) => scan.cell.bytes += 1,
             // The library reports a damaged file.
-            Ok(Event::Eof) | Err(_) => return Ok(scan.sheets),
+            Ok(Event::Eof) | Err(_) => break,
             Ok(_) => {}
         }
     }
+    let cells = scan.stored + scan.budget.cells;
+    Ok((scan.sheets, 2 * (cells * size_of::<Data>() + scan.budget.text_bytes)))
 }
 
 impl Scan {

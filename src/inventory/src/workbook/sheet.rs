@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::io::Cursor;
 
 use calamine::{Data, Reader, Sheets};
+use collective_types::memory::{Allowance, Shortage};
 
 use super::cells;
 use super::merged::Merged;
 use crate::grid::{self, CELLS_MAX, Line};
+use crate::{InventoryError, refuse};
 
 /// Maximum size of the text in all cells, in bytes. A file stores a repeated text once.
 const TEXT_BYTES_MAX: usize = 64 << 20;
@@ -18,18 +20,35 @@ pub(super) type Position = (u32, u32);
 /// What the sheets of a workbook have used of the limits.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
-    cells: usize,
-    text_bytes: usize,
+    pub(super) cells: usize,
+    pub(super) text_bytes: usize,
+    memory: Allowance,
+    /// Why the memory for cells was refused, if it was.
+    shortage: Option<Shortage>,
 }
 
 impl Budget {
+    /// Creates a budget that also asks for the memory of what it counts.
+    pub(super) fn within(memory: &Allowance) -> Self {
+        Self { memory: memory.clone(), ..Self::default() }
+    }
+
+    /// Returns the error for a cause that arose while this budget was in use.
+    pub(super) fn error(&mut self, cause: String) -> InventoryError {
+        self.shortage.take().map_or_else(|| refuse("", cause), InventoryError::from)
+    }
+
+    fn spend(&mut self, bytes: usize) -> Result<(), String> {
+        self.memory.spend(bytes).map_err(|shortage| self.shortage.insert(shortage).to_string())
+    }
+
     /// Counts cells of a table that extends to a position. The error describes the limit.
     pub(super) fn add_cells(&mut self, cells: usize, (row, column): Position) -> Result<(), String> {
         self.cells = self.cells.saturating_add(cells);
         if self.cells > CELLS_MAX {
             return Err(too_many_cells(&format!(", up to {}{}", super::letters(column), u64::from(row) + 1)));
         }
-        Ok(())
+        self.spend(cells * 2 * size_of::<String>())
     }
 
     /// Counts text. The error describes the limit.
@@ -38,7 +57,7 @@ impl Budget {
         if self.text_bytes > TEXT_BYTES_MAX {
             return Err(format!("the cells hold more than {} MiB of text: split the workbook", TEXT_BYTES_MAX >> 20));
         }
-        Ok(())
+        self.spend(bytes * 2)
     }
 }
 

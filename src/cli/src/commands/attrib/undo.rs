@@ -44,6 +44,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
     for note in &plan.notes {
         cx.note(note)?;
     }
+    // The next undo reads in the history which changes were undone. A dry run needs the mark to accept old values.
+    cx.undoes = Some(plan.undoes.clone());
     let undone = plan.undone.as_ref().map(in_words);
     if args.dry_run {
         undone.iter().try_for_each(|undone| cx.note(&format!("would be undone: {undone}")))?;
@@ -82,8 +84,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &UndoArgs) -> Result<u8, Failu
             break;
         }
     }
-    // The next undo reads in the history which changes were undone.
-    cx.undoes = Some(plan.undoes.clone());
     let mut is_idle = true;
     for (step, request) in plan.requests.iter().cloned().enumerate() {
         let request = match request {

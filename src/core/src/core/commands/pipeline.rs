@@ -394,12 +394,13 @@ impl Core {
         locks: Option<(Lock, &BTreeSet<SiteName>)>,
     ) -> Stage {
         let holds_lock = locks.is_some();
+        let is_bulk = matches!(&subject, Subject::Request(request) if request.is_bulk());
         let planner = self.parts().planner(id, time, entropy, locks);
         let job = if PLAN_OUTSIDE_LOOP.prefers(true, || false) {
-            PlanJob::new(holds_lock, move || planner.run(subject))
+            PlanJob::new(holds_lock, is_bulk, move |memory| planner.within(memory).run(subject))
         } else {
             let plan = planner.run(subject);
-            PlanJob::new(holds_lock, move || plan)
+            PlanJob::new(holds_lock, is_bulk, move |_| plan)
         };
         self.cx.out.push(Effect::Plan { id, job });
         if !holds_lock {

@@ -201,6 +201,12 @@ impl Planner {
                 }
             }
             let puts = self.plan_part(part, &groups, &mut plan, &mut skipped)?;
+            // The values take the place of those in the inventory, so only the list grows.
+            if plan.puts.len() + puts.len() > plan.puts.capacity() {
+                let more = puts.len() + plan.puts.len() / 8;
+                self.memory.spend(more * size_of::<Put>())?;
+                plan.puts.reserve_exact(more);
+            }
             plan.puts.extend(puts);
         }
         self.complete(&mut plan, source)?;
