@@ -23,6 +23,9 @@ use super::requester::Requester;
 use super::shard::Shard;
 use super::{DocumentError, Documents, PUT_BYTES_MAX, PUTS_MAX, Put, Written};
 
+/// After how many puts the rest of a list is reallocated.
+const SHRINK_EVERY: usize = 1 << 16;
+
 /// How the puts of a write relate to concurrent ones.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteOptions {
@@ -66,6 +69,13 @@ impl Batch {
             || (self.ops.len() + ops.len() <= PUTS_MAX
                 && self.bytes + ops.iter().map(Op::size).sum::<usize>() <= PUT_BYTES_MAX)
     }
+}
+
+/// A put whose names are translated to IDs. Its value has the stored form, in which most need no allocation.
+struct PutById {
+    entity: Entity,
+    attribute: Arc<str>,
+    value: Option<SmolStr>,
 }
 
 impl Values {
@@ -119,11 +129,16 @@ impl Values {
     }
 
     /// Checks puts, translates their names to IDs, and sorts them into their documents.
-    fn by_shard(&self, puts: Vec<Put>) -> Result<BTreeMap<ShardId, Vec<Put>>, DocumentError> {
-        let mut by_shard: BTreeMap<ShardId, Vec<Put>> = BTreeMap::new();
+    fn by_shard(&self, mut puts: Vec<Put>) -> Result<BTreeMap<ShardId, Vec<PutById>>, DocumentError> {
+        let mut by_shard: BTreeMap<ShardId, Vec<PutById>> = BTreeMap::new();
         // Puts of one entity usually follow each other, and finding its document is most of the work.
         let mut last: Option<(Entity, Entity, ShardId)> = None;
-        for put in puts {
+        // The list shrinks as it is taken apart, so that a large write is never in memory twice.
+        puts.reverse();
+        while let Some(put) = puts.pop() {
+            if puts.len().is_multiple_of(SHRINK_EVERY) {
+                puts.shrink_to_fit();
+            }
             check(&put)?;
             let Put { entity, attribute, mut value } = put;
             // A removal clears everything that is stored, but these outlive the entity.
@@ -131,7 +146,11 @@ impl Values {
                 continue;
             }
             if belongs_to_name(&attribute) {
-                by_shard.entry(entity.shard()).or_default().push(Put { entity, attribute, value });
+                by_shard.entry(entity.shard()).or_default().push(PutById {
+                    entity,
+                    attribute,
+                    value: value.map(SmolStr::from),
+                });
                 continue;
             }
             let (name, id, shard) = last.take().filter(|(name, ..)| *name == entity).unwrap_or_else(|| {
@@ -140,7 +159,7 @@ impl Values {
                 (entity, id, shard)
             });
             let mut add = |shard, entity: &Entity, attribute: &str, value: &str| {
-                let put = Put { entity: entity.clone(), attribute: attribute.into(), value: Some(value.to_owned()) };
+                let put = PutById { entity: entity.clone(), attribute: attribute.into(), value: Some(value.into()) };
                 by_shard.entry(shard).or_default().push(put);
             };
             match (&*attribute, &mut value) {
@@ -154,7 +173,11 @@ impl Values {
             if let (NAME, Some(new)) = (&*attribute, &mut value) {
                 *new = format!("{new} {}", name.name());
             }
-            by_shard.entry(shard).or_default().push(Put { entity: id.clone(), attribute, value });
+            by_shard.entry(shard).or_default().push(PutById {
+                entity: id.clone(),
+                attribute,
+                value: value.map(SmolStr::from),
+            });
             last = Some((name, id, shard));
         }
         Ok(by_shard)
@@ -166,12 +189,12 @@ impl Values {
     }
 
     /// Returns the operations for the puts of one entity, and the earliest logical time that they can have.
-    fn ops_of(&self, puts: &mut [Put], options: WriteOptions, document: Option<&Shard>) -> (Vec<Op>, LogicalTime) {
+    fn ops_of(&self, puts: &mut [PutById], options: WriteOptions, document: Option<&Shard>) -> (Vec<Op>, LogicalTime) {
         let has_time = options.time != LogicalTime::NONE;
         let defined_at = self.by_id(&puts[0].entity).and_then(|record| record.defined_at()).unwrap_or_default();
         let presence = (&*puts[0].attribute == PRESENT).then(|| puts[0].value.is_some());
         let (mut ops, mut time) = (Vec::with_capacity(puts.len()), defined_at);
-        for Put { entity, attribute, value } in puts {
+        for PutById { entity, attribute, value } in puts {
             let mut versions: SmallVec<[Stored<'_>; 2]> = self.versions(entity, attribute).collect();
             if let Some(document) = document {
                 document.add_pending(&mut versions, entity, attribute);
@@ -186,7 +209,7 @@ impl Values {
                 _ => false,
             };
             let is_rewritten = has_time && options.rewrites && !schema::is_internal(attribute);
-            let value = value.take().map(SmolStr::from).or_else(|| needs_tombstone.then(|| TOMBSTONE.into()));
+            let value = value.take().or_else(|| needs_tombstone.then(|| TOMBSTONE.into()));
             if (is_there && !is_rewritten) || (value.is_none() && versions.is_empty()) {
                 continue;
             }
@@ -241,7 +264,7 @@ impl Documents {
 }
 
 /// Returns the position of a put in its change. The definition of an entity comes before its values.
-fn position(put: &Put) -> (&Entity, bool, &str) {
+fn position(put: &PutById) -> (&Entity, bool, &str) {
     (&put.entity, &*put.attribute != PRESENT, &put.attribute)
 }
 

@@ -117,7 +117,8 @@ impl<'a, 'r> Records<'a, 'r> {
     }
 
     fn cell(&mut self, name: &str, tree: Tree<'a>) -> Cell<'a> {
-        let (text, tree) = tree.text().map_or_else(|| (lines(&tree), Some(tree)), |text| (text.into_owned(), None));
+        let (text, tree) =
+            tree.text().map_or_else(|| (lines(&tree), Some(Box::new(tree))), |text| (text.into_owned(), None));
         // Blanks may be meant where a value keeps its name.
         let text = if self.wanted(name) == Wanted::Never { text } else { text.trim().to_owned() };
         Cell { column: self.table.column(name), text, tree, is_typed: false }

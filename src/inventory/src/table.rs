@@ -45,7 +45,7 @@ pub(super) struct Cell<'a> {
     /// Its text. A list has a line for each item.
     pub(super) text: String,
     /// The value itself, if it is not a text.
-    pub(super) tree: Option<Tree<'a>>,
+    pub(super) tree: Option<Box<Tree<'a>>>,
     /// Whether a spreadsheet may have changed it.
     pub(super) is_typed: bool,
 }
@@ -97,11 +97,12 @@ impl<'a> Table<'a> {
             builder.plan.scope.attributes.extend(column.to.clone().or_else(|| fields::custom(name)));
         }
         let mut first = BTreeMap::new();
-        for row in &mut self.rows {
+        // Each row is freed once it is read, so that the inventory can use its memory.
+        for mut row in std::mem::take(&mut self.rows) {
             row.cells.sort_by_key(|cell| columns[cell.column].precedence);
             let controller = row.cells.iter().find(|cell| columns[cell.column].to.as_deref() == Some(CONTROLLER));
             let controller = controller.and_then(|cell| ip(&cell.text));
-            let owners = owners(row, naming, &self.names[naming], builder)?;
+            let owners = owners(&row, naming, &self.names[naming], builder)?;
             let values = row.cells.iter().filter(|cell| cell.column != naming);
             let bytes: usize = values.clone().map(|cell| cell.text.len()).sum();
             builder.check_room(owners.len() * values.count(), owners.len() * bytes, &row.place)?;

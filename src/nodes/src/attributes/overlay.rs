@@ -6,8 +6,25 @@ use collective_types::name::{GroupName, NodeName};
 
 use super::{Owner, PRESENT, Row, Rows, Source};
 
-/// New values by their attributes; none for one that is cleared.
-type Written<'a> = BTreeMap<&'a str, Option<&'a str>>;
+/// New values, sorted by their attributes; none for one that is cleared. A map would take twice the memory.
+struct Written<'a>(Vec<(&'a str, Option<&'a str>)>);
+
+impl<'a> Written<'a> {
+    fn position(&self, attribute: &str) -> Result<usize, usize> {
+        self.0.binary_search_by(|(name, _)| (*name).cmp(attribute))
+    }
+
+    fn get(&self, attribute: &str) -> Option<&Option<&'a str>> {
+        self.position(attribute).ok().map(|at| &self.0[at].1)
+    }
+
+    fn insert(&mut self, attribute: &'a str, value: Option<&'a str>) {
+        match self.position(attribute) {
+            Ok(at) => self.0[at].1 = value,
+            Err(at) => self.0.insert(at, (attribute, value)),
+        }
+    }
+}
 
 /// A store with changes laid over it.
 pub struct Changed<'a, S> {
@@ -20,12 +37,16 @@ impl<'a, S: Source> Changed<'a, S> {
     /// Lays changes over a store: each is an owner, an attribute, and its new value or none.
     pub fn new(source: &'a S, changes: impl Iterator<Item = (Owner, &'a str, Option<&'a str>)>) -> Self {
         let mut changed = Self { source, nodes: BTreeMap::new(), groups: BTreeMap::new() };
+        // Most owners have as many changes as the one before, and then need no spare capacity.
+        let mut last_length = 0;
         for (owner, attribute, value) in changes {
+            let new = || Written(Vec::with_capacity(last_length));
             let written = match owner {
-                Owner::Node(node) => changed.nodes.entry(node).or_default(),
-                Owner::Group(group) => changed.groups.entry(group).or_default(),
+                Owner::Node(node) => changed.nodes.entry(node).or_insert_with(new),
+                Owner::Group(group) => changed.groups.entry(group).or_insert_with(new),
             };
             written.insert(attribute, value);
+            last_length = written.0.len();
         }
         changed
     }
@@ -45,9 +66,9 @@ fn all<'a>(
     old: Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a>,
 ) -> Box<dyn Iterator<Item = (&'a str, &'a str)> + 'a> {
     let Some(written) = written else { return old };
-    let new = written.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
+    let new = written.0.iter().filter_map(|(name, value)| Some((*name, (*value)?)));
     let is_there = written.get(PRESENT) != Some(&None);
-    Box::new(old.filter(|(name, _)| !written.contains_key(name)).chain(new).filter(move |_| is_there))
+    Box::new(old.filter(|(name, _)| written.get(name).is_none()).chain(new).filter(move |_| is_there))
 }
 
 /// Returns the names that exist after the changes, in their order.
@@ -83,12 +104,16 @@ impl<'a, R: Row<'a>> Row<'a> for ChangedRow<'a, R> {
     fn each(&self, show: &mut dyn FnMut(&'a str, &'a str)) {
         if let Some(old) = &self.old {
             old.each(&mut |name, value| {
-                if self.written.is_none_or(|written| !written.contains_key(name)) {
+                if self.written.is_none_or(|written| written.get(name).is_none()) {
                     show(name, value);
                 }
             });
         }
-        let new = self.written.into_iter().flatten().filter_map(|(name, value)| Some((*name, (*value)?)));
+        let new = self
+            .written
+            .into_iter()
+            .flat_map(|written| &written.0)
+            .filter_map(|(name, value)| Some((*name, (*value)?)));
         new.for_each(|(name, value)| show(name, value));
     }
 }
