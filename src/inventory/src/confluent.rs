@@ -228,18 +228,13 @@ mod tests {
     }
 
     #[test]
-    fn a_collective_takes_back_what_an_earlier_release_let_it_store() {
-        let dump = |ours: &str| {
-            format!(
-                r#"{{{ours}"nodegroups": {{"everything": {{}}}},
-                "nodes": {{"n1": {{"groups": [], "hardwaremanagement.manager": {{"value": "10.0.0.4 (old)"}}}}}}}}"#
-            )
-        };
-        assert_eq!(
-            read(&dump(r#""collective": {"backup": 1}, "#)),
-            ["node n1: hardwaremanagement.manager=10.0.0.4 (old)"]
-        );
-        assert_eq!(read(&dump("")), ["node n1:"]);
+    fn only_a_restore_takes_back_what_an_earlier_release_let_a_collective_store() {
+        let dump = r#"{"collective": {"backup": 1}, "nodegroups": {},
+            "nodes": {"n1": {"groups": [], "hardwaremanagement.manager": {"value": "10.0.0.4 (old)"}}}}"#;
+        let reading = Reading { replace: Replace::All, ..Reading::of(FileFormat::Confluent) };
+        let restored = read_bytes(dump.as_bytes(), &reading).expect("a backup");
+        assert_eq!(crate::testing::shown(&restored), ["node n1: hardwaremanagement.manager=10.0.0.4 (old)"]);
+        assert_eq!(read(dump), ["node n1:"]);
     }
 
     #[test]
