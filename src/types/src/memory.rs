@@ -8,9 +8,11 @@ use std::sync::Arc;
 #[error("not enough memory for this request: {0}")]
 pub struct Shortage(pub String);
 
+type Spend = dyn Fn(usize) -> Result<(), Shortage> + Send + Sync;
+
 /// The access of one request to the daemon's memory budget. The default has no limit.
 #[derive(Clone, Default)]
-pub struct Allowance(Option<Arc<dyn Fn(usize) -> Result<(), Shortage> + Send + Sync>>);
+pub struct Allowance(Option<Arc<Spend>>);
 
 impl Allowance {
     /// Creates an allowance from the function that decides [`Self::spend`].

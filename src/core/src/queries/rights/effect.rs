@@ -97,7 +97,10 @@ impl<'a> Effect<'a> {
 
     /// Returns the names of all written attributes.
     pub(super) fn attributes(&self) -> BTreeSet<&'a str> {
-        self.written.values().flatten().copied().collect()
+        // `collect` would first copy the names of all nodes into one list.
+        let mut names = BTreeSet::new();
+        names.extend(self.written.values().flatten().copied());
+        names
     }
 
     /// Returns whether an own attribute of a node or group changes. Moving it to a new name does not count.
