@@ -12,7 +12,7 @@ use collective_types::identity::{Fingerprint, MemberId};
 use collective_types::release;
 
 use crate::calls::encoding::RemoteCall;
-use crate::context::{About, AfterSave, Link};
+use crate::context::{About, AfterSave, Context, Link};
 use crate::core::Core;
 use crate::data::Data;
 use crate::data::manager_records::recorded;
@@ -129,7 +129,7 @@ impl Core {
         else {
             return;
         };
-        if let Some(message) = self.incompatibility(id, &hello) {
+        if let Some(message) = incompatibility(&self.cx, id, &hello) {
             self.cx.trouble.insert(id, message.clone());
             self.cx.incompatible.insert(id, message.clone());
             self.cx.log(EventKind::VersionSkew, About::member(self.cx.name_of(id)), message);
@@ -156,18 +156,6 @@ impl Core {
             // Earlier lease requests to this voter may be lost.
             self.leases.holder.renew_now();
         }
-    }
-
-    /// Returns why a member that sent this hello cannot be linked.
-    fn incompatibility(&self, id: MemberId, hello: &Hello) -> Option<String> {
-        let name = self.cx.name_of(id);
-        if !hello.speaks_ours() || hello.cluster != self.cx.roster.cluster {
-            return Some(format!(
-                "{name} runs {} and speaks wire versions {} to {}, this member speaks {} to {}; bring both to the same version",
-                hello.software, hello.wire_min, hello.wire_max, WIRE_MIN, WIRE_MAX
-            ));
-        }
-        release::incompatibility(name.as_str(), &hello.software)
     }
 
     pub(crate) fn on_link_down(&mut self, peer: Fingerprint, reason: String) {
@@ -209,4 +197,16 @@ impl Core {
             self.cx.trouble.insert(id, reason);
         }
     }
+}
+
+/// Returns why a member that sent this hello cannot be linked.
+fn incompatibility(cx: &Context, id: MemberId, hello: &Hello) -> Option<String> {
+    let name = cx.name_of(id);
+    if !hello.speaks_ours() || hello.cluster != cx.roster.cluster {
+        return Some(format!(
+            "{name} runs {} and speaks wire versions {} to {}, this member speaks {} to {}; bring both to the same version",
+            hello.software, hello.wire_min, hello.wire_max, WIRE_MIN, WIRE_MAX
+        ));
+    }
+    release::incompatibility(name.as_str(), &hello.software)
 }
