@@ -297,7 +297,7 @@ pub fn destination(word: &str) -> Result<String, String> {
     let usual = || column(word).filter(|to| *to != NODE).or_else(|| schema::by_last_word(word));
     own(word).filter(|own| schema::is_known(own)).or_else(|| usual().map(str::to_owned)).ok_or_else(|| {
         let is_naming = rank(word.trim_end_matches('s')).is_some() || schema::nearest(word, [NODE]).is_some();
-        let meant = if !is_naming { schema::nearest_attribute(word).or_else(|| custom(word)) } else { None };
+        let meant = if !is_naming { schema::meant_attribute(word).or_else(|| custom(word)) } else { None };
         let meant = meant.as_deref().unwrap_or(NODE);
         format!("{word:?} is neither \"node\" nor an attribute; did you mean {meant}?")
     })

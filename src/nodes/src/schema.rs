@@ -325,14 +325,17 @@ pub fn nearest_attribute(name: &str) -> Option<String> {
 }
 
 /// Returns the attribute that somebody meant who wrote a name where only attributes stand. A short name may be mistyped, too:
-/// `rakc` is `location.rack`.
+/// `rakc` is `location.rack`. For a name that suggests a secret, the result is always an encrypted attribute.
 pub fn meant_attribute(name: &str) -> Option<String> {
     let last_words = DEFINITIONS.iter().filter_map(|definition| definition.name.rsplit('.').next());
     let words = last_words.chain(ALIASES.map(|(alias, _)| alias)).filter(|word| resolve(word) != *word);
     // Any word of two letters is near to `u`.
     let short =
         || nearest(name, words).filter(|word| word.len() > 2 && name.len() > 2).map(|word| resolve(word).to_owned());
-    nearest_attribute(name).or_else(short)
+    match nearest_attribute(name).or_else(short) {
+        Some(meant) if is_sealed(&meant) => Some(meant),
+        meant => secrets::names::secret_attribute(name).or(meant),
+    }
 }
 
 /// Returns the name that differs from `name` in letter case only, or else the one with the fewest edits from it, if these are
@@ -524,6 +527,25 @@ mod tests {
         assert_eq!(nearest("rack9", ["rack1", "rack10", "storage"]), Some("rack1"));
         assert_eq!(nearest("MGT2", ["mgt1", "mgt2"]), Some("mgt2"), "letter case is no difference");
         assert_eq!(nearest("rakc1", ["rock3", "rack1"]), Some("rack1"), "two letters were swapped");
+    }
+
+    #[test]
+    fn the_name_proposed_for_a_secret_is_encrypted() {
+        for (typed, meant) in [
+            ("secret.munge", "custom.nodesecret.munge"),
+            ("Secrte.munge", "custom.nodesecret.munge"),
+            ("nodesecret.munge", "custom.nodesecret.munge"),
+            ("secret.file", "custom.nodesecret.file"),
+            ("crypted.luks", "custom.nodesecret.luks"),
+            ("api_token", "custom.nodesecret.api_token"),
+            ("net.eth0.psk", "custom.nodesecret.net.eth0.psk"),
+            ("bmcpas", bmc_password::CURRENT),
+            ("hardwaremanagement.password", bmc_password::CURRENT),
+            ("hardwaremanagement.pasword", bmc_password::CURRENT),
+            ("discovery.passwordrule", "discovery.passwordrules"),
+        ] {
+            assert_eq!(meant_attribute(typed).as_deref(), Some(meant), "{typed}");
+        }
     }
 
     #[test]

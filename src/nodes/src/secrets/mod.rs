@@ -10,6 +10,7 @@
 //! node always gives the same ciphertext, so setting it again changes nothing.
 
 mod keys;
+pub mod names;
 pub mod passwords;
 mod token;
 

@@ -58,7 +58,8 @@ fn end_of_value(text: &str) -> Result<usize, String> {
         if schema::is_known(name) || schema::is_sealed(name) {
             return Ok(at);
         }
-        if let Some(nearest) = name.contains('.').then(|| schema::nearest_attribute(name)).flatten() {
+        let is_mistyped = name.contains('.') && schema::nearest_attribute(name).is_some();
+        if is_mistyped && let Some(nearest) = schema::meant_attribute(name) {
             return Err(format!(
                 "unknown attribute {name}; did you mean {nearest}? If it is part of a value, quote the value"
             ));
