@@ -363,7 +363,7 @@ pub enum Request {
     SetAttributes {
         /// The nodes or the group.
         target: Target,
-        /// The assignments as typed: `name=value`, `name,=item`, `name^=item`.
+        /// The assignments as typed: `name=value`, `name:=text` (literal), `name,=item`, `name^=item`.
         assignments: Vec<String>,
         /// Attributes to clear, with `*` as wildcard.
         #[serde(default)]
@@ -385,7 +385,7 @@ pub enum Request {
         conditions: Vec<String>,
         /// The nodes or the group.
         target: Target,
-        /// The assignments as typed: `name=value`, `name,=item`, `name^=item`.
+        /// The assignments as typed: `name=value`, `name:=text` (literal), `name,=item`, `name^=item`.
         assignments: Vec<String>,
         /// Attributes to clear, with `*` as wildcard.
         #[serde(default)]

@@ -1,5 +1,6 @@
 //! Expands short attribute names in the arguments of a command, such as `rack` for `location.rack`.
 
+use collective_nodes::attributes::assigned_name;
 use collective_nodes::schema;
 
 use crate::context::{Context, Failure};
@@ -8,15 +9,10 @@ use crate::context::{Context, Failure};
 /// sets `location.rack`. Each word is a name, or begins with a name and an equals sign.
 pub(crate) fn expand_short_names(cx: &mut Context<'_, '_>, words: &mut [String]) -> Result<(), Failure> {
     for word in words {
-        let name = name_of(word);
+        let name = assigned_name(word);
         let Some(full) = schema::by_last_word(name) else { continue };
         cx.note(&format!("{name} is short for {full}"))?;
         *word = format!("{full}{}", &word[name.len()..]);
     }
     Ok(())
-}
-
-/// Returns the name with which `NAME`, `NAME=VALUE`, `NAME,=ITEM` or `NAME^=ITEM` begins.
-pub(crate) fn name_of(word: &str) -> &str {
-    word.split('=').next().unwrap_or_default().trim_end_matches([',', '^'])
 }

@@ -12,7 +12,9 @@ const ROUNDS_MAX: u64 = 2_000_000;
 
 /// Returns an assignment's name and value, if that is a password in clear.
 fn clear_password(assignment: &str) -> Option<(&str, &str)> {
-    assignment.split_once('=').filter(|(name, value)| passwords::is_clear(name, value))
+    let (name, value) = assignment.split_once('=')?;
+    let name = name.strip_suffix(':').unwrap_or(name);
+    passwords::is_clear(name, value).then_some((name, value))
 }
 
 /// Returns whether a request sets such passwords.

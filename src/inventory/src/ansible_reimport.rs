@@ -90,7 +90,7 @@ fn read_host(
         match tree.text() {
             Some(address) if name == REACHED_AT => reached_at = Some(address),
             // A variable has a value, not an expression.
-            Some(value) if !schema::is_sealed(&name) => {
+            Some(value) if attributes::derived::may_be_derived(&name) => {
                 builder.variable(&owner, &name, &Expression::literal(value.into_owned()), place);
             }
             _ => builder.value(&owner, &name, &tree, &place),

@@ -117,7 +117,12 @@ impl Expression {
     /// Returns the value that stands for exactly this text.
     pub fn literal(text: String) -> String {
         // A text that cannot be parsed as an expression is plain text anyway.
-        if !matches!(Self::parse(&text), Ok(Some(_))) {
+        if matches!(Self::parse(&text), Ok(Some(_))) { Self::escape(text) } else { text }
+    }
+
+    /// Like [`Self::literal`], but the result is also valid as a typed value.
+    pub fn escape(text: String) -> String {
+        if is_plain(&text) {
             return text;
         }
         // Double braces before a space would pass for a template of Ansible, and stay double.
@@ -126,7 +131,12 @@ impl Expression {
 
     /// Returns the text if it is the same for every node; none when there is something to compute.
     pub fn text(&self) -> Option<String> {
-        self.0.iter().map(|part| if let Part::Text(text) = part { Some(text.as_str()) } else { None }).collect()
+        let texts = self.0.iter().map(|part| match part {
+            Part::Text(text) => Some(text.as_str()),
+            Part::Field(Term::Text(text), format) if format.is_plain() => Some(text.as_str()),
+            Part::Field(..) => None,
+        });
+        texts.collect()
     }
 
     /// Returns whether the value depends on the node: on its name or on its attributes.
@@ -180,14 +190,22 @@ impl Term {
 
 /// Returns whether a value is plain text in spite of its braces.
 ///
-/// Data of other tools stays unchanged: JSON objects, and Ansible templates with a space after the double braces.
+/// Data of other tools stays unchanged: JSON with objects, and Ansible templates with a space after the double braces.
 fn is_plain(text: &str) -> bool {
     if !has_braces(text) || text.contains("{{ ") || text.contains("{% ") {
         return true;
     }
-    let is_object = |inner: &str| inner.trim_start().starts_with('"');
-    text.trim_start().strip_prefix('{').is_some_and(is_object)
-        && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+    match text.trim_start().split_at_checked(1) {
+        Some(("{", inner)) => {
+            inner.trim_start().starts_with('"') && serde_json::from_str::<serde::de::IgnoredAny>(text).is_ok()
+        }
+        Some(("[", _)) => serde_json::from_str(text).is_ok_and(|list| has_object(&list)),
+        _ => false,
+    }
+}
+
+fn has_object(json: &serde_json::Value) -> bool {
+    json.is_object() || json.as_array().is_some_and(|items| items.iter().any(has_object))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use collective_api::{AttributeValue, Attributes, EntityAttributes, Request, Target, call};
-use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES, parse_assignment};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, NODES, assigned_name, parse_assignment};
 use collective_nodes::expression::Expression;
 use collective_nodes::noderange;
 use collective_nodes::schema::{self, Values};
@@ -46,9 +46,8 @@ impl Changed {
             Request::SetAttributes { target: Target::Nodes(nodes), assignments, dry_run: false, .. }
                 if !assignments.is_empty() =>
             {
-                let name = |text: &String| Some(text.split_once('=')?.0.trim_end_matches([',', '^', '-']).to_owned());
                 let read = assignments.iter().filter(|text| parse_assignment(text).is_ok());
-                Self::Values(nodes.clone(), read.filter_map(name).collect())
+                Self::Values(nodes.clone(), read.map(|text| assigned_name(text).to_owned()).collect())
             }
             Request::SetAttributes { dry_run: false, .. } => Self::Silent,
             _ => return Ok(None),
@@ -149,6 +148,7 @@ pub(crate) fn rewrite(found: &mut Attributes, is_group: bool) {
             if name == GROUPS {
                 value.value.get_or_insert_default();
             }
+            let is_escaped = value.expression.is_some();
             let Some(text) = &mut value.value else { continue };
             let is_boolean = schema::definition(name).is_some_and(|found| found.values == Values::Boolean);
             if is_boolean && let Some(yes) = schema::boolean(text) {
@@ -158,7 +158,7 @@ pub(crate) fn rewrite(found: &mut Attributes, is_group: bool) {
             } else if name == NODES {
                 let names = noderange::parse(text).and_then(|parsed| noderange::expand_names(&parsed));
                 *text = names.map_or_else(|_| text.clone(), |names| names.join(","));
-            } else if is_group && name != NODERANGE && matches!(Expression::parse(text), Ok(Some(_))) {
+            } else if is_group && name != NODERANGE && !is_escaped && matches!(Expression::parse(text), Ok(Some(_))) {
                 *text = format!(" (will derive from expression {text})");
             }
         }

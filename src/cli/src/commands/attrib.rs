@@ -11,13 +11,14 @@ use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
 use collective_api::{Attributes, ErrorCode, Refusal, Request, Response, Target, call};
+use collective_nodes::attributes::assigned_name;
 use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::millis;
 
 use self::args::{AttribAction, AttribArgs};
 use crate::aliases::{self, answers};
-use crate::attribute_names::{expand_short_names, name_of};
+use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, moment, refuse};
 use crate::prompts::confirm_node_limit;
@@ -111,6 +112,14 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
             return Err(refuse(ErrorCode::Usage, "--if needs an attribute to set or clear", hint));
         }
         return read(cx, &args, target, names);
+    }
+    if args.literal {
+        for assignment in &mut assignments {
+            let name_end = assigned_name(assignment).len();
+            if assignment[name_end..].starts_with('=') {
+                assignment.insert(name_end, ':');
+            }
+        }
     }
     set(cx, &args, target, assignments, Vec::new())
 }
@@ -292,7 +301,7 @@ fn read_assignments(cx: &mut Context<'_, '_>, file: &Path) -> Result<Vec<String>
 /// Adds a hint to the refusal if the nodes were given after the attributes.
 fn with_order_hint(cx: &mut Context<'_, '_>, words: &[String], refusal: Refusal) -> Refusal {
     let Some((last, others)) = words.split_last().filter(|(_, others)| !others.is_empty()) else { return refusal };
-    let are_attributes = others.iter().all(|word| schema::is_known(schema::resolve(name_of(word))));
+    let are_attributes = others.iter().all(|word| schema::is_known(schema::resolve(assigned_name(word))));
     if refusal.code != ErrorCode::NotFound || !are_attributes || last.contains('=') {
         return refusal;
     }

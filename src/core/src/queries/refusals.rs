@@ -163,6 +163,7 @@ pub(crate) fn refuse_attribute(error: &AttributeError) -> Refusal {
         Problem::NoSuchGroup { group, nearest: None } if GroupName::new(group).is_ok() => {
             (ErrorCode::BadData, format!("create the group first: collective group define {group}"))
         }
+        Problem::Expression(_) => (ErrorCode::BadData, "to store the text literally, write NAME:=TEXT".to_owned()),
         Problem::Exists => (ErrorCode::Exists, format!("to change it: collective attrib {target} NAME=VALUE")),
         _ => (ErrorCode::BadData, "nothing was changed; correct the command and try again".to_owned()),
     };

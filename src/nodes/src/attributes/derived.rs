@@ -40,9 +40,17 @@ pub fn shown<'a>(source: &'a impl Source, owner: &'a Owner) -> BTreeMap<&'a str,
         Owner::Node(node) => all_of(source, node),
         Owner::Group(group) => {
             let own = source.group_attributes(group).filter(|(name, _)| !schema::is_internal(name));
-            own.map(|(name, value)| (name, Shown { value: Ok(value.into()), expression: None, from: Origin::Own }))
-                .collect()
+            own.map(|(name, typed)| (name, shown_of_group(name, typed))).collect()
         }
+    }
+}
+
+/// Returns the value of a group as it was typed, or the text that it escapes.
+fn shown_of_group<'a>(attribute: &str, typed: &'a str) -> Shown<'a> {
+    let expression = if may_be_derived(attribute) { Expression::parse(typed).ok().flatten() } else { None };
+    match expression.and_then(|expression| expression.text()) {
+        Some(text) => Shown { value: Ok(text.into()), expression: Some(typed), from: Origin::Own },
+        None => Shown { value: Ok(typed.into()), expression: None, from: Origin::Own },
     }
 }
 
@@ -131,7 +139,7 @@ impl<'a, S: Source> Resolver<'a, S> {
 /// Returns whether the values of an attribute may contain expressions.
 ///
 /// The managers of a node and the nodes of a group must be known before any evaluation. Secrets are never evaluated.
-pub(super) fn may_be_derived(attribute: &str) -> bool {
+pub fn may_be_derived(attribute: &str) -> bool {
     attribute != GROUPS
         && attribute != NODERANGE
         && !attribute.starts_with("collective.")
@@ -268,6 +276,35 @@ mod tests {
 
         assert_eq!(read(&memory, "n7"), seven);
         assert_eq!(read(&memory, "n8")[3], "hardwaremanagement.manager=10.0.41.108");
+    }
+
+    /// Returns what a node and a group read after an assignment to each.
+    fn read_back(assignment: &str) -> Result<[String; 2], String> {
+        let assignments = [parse_assignment(assignment).map_err(|error| error.to_string())?];
+        let (mut memory, owners) = (Memory::default(), [node("n7"), group("rack1")]);
+        memory.apply(&plan_define(&memory, &owners, &assignments).map_err(|error| error.to_string())?);
+        Ok(owners.map(|owner| shown(&memory, &owner)[assignments[0].attribute()].text().to_owned()))
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_literal_text_reads_back(text in r#"(\{|\}| |%|"|'|:|\[|\]|=|\n|n1|1){0,12}"#) {
+            for name in ["custom.a", "collective.service.a"] {
+                proptest::prop_assert_eq!(read_back(&format!("{name}:={text}")), Ok([text.clone(), text.clone()]));
+            }
+        }
+    }
+
+    #[test]
+    fn json_is_stored_unchanged_or_refused() {
+        for json in [r#"[{"size":10}]"#, r#" [1, [{"a":{"b":"{n1}"}}]]"#, "[{}]", r#"{"size":10}"#] {
+            assert_eq!(read_back(&format!("custom.a={json}")), Ok([json, json].map(str::to_owned)));
+        }
+        for text in [r#"disk={"size":10}"#, "{'size': 10}", "{\"a\":1}\n{\"b\":2}", r#"[{"size":10},]"#] {
+            assert!(read_back(&format!("custom.a={text}")).is_err_and(|error| error.contains("JSON")), "{text}");
+        }
+        assert_eq!(read_back(r#"custom.a=["{node}"]"#).expect("an expression")[0], r#"["n7"]"#);
+        assert!(read_back("console.logging:={full}").is_err());
     }
 
     #[test]

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use collective_types::name::{AttributeName, GroupName, MemberName};
 
+use super::derived::may_be_derived;
 use super::inheritance::{list_text, listed};
 use super::{
     AttributeError, EVERYTHING, GROUPS, NODERANGE, NODES, Owner, PRESENT, Problem, Source, check_name, check_of_node,
@@ -29,7 +30,7 @@ pub type Change = (Owner, Arc<str>, Option<String>);
 /// One operation on an attribute, as typed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Assignment {
-    /// `NAME=VALUE`. A blank value hides an inherited one.
+    /// `NAME=VALUE`, or `NAME:=TEXT` with its braces escaped. A blank value hides an inherited one.
     Set {
         /// The attribute.
         attribute: AttributeName,
@@ -79,7 +80,7 @@ impl Assignment {
     }
 }
 
-/// Parses `NAME=VALUE`, `NAME=`, `NAME,=ITEM,ITEM` or `NAME^=ITEM,ITEM`.
+/// Parses `NAME=VALUE`, `NAME=`, `NAME:=TEXT`, `NAME,=ITEM,ITEM` or `NAME^=ITEM,ITEM`.
 ///
 /// # Errors
 /// [`Problem::Malformed`] without an equals sign or a name; [`Problem::NoSuchAttribute`] with the most similar name.
@@ -95,9 +96,29 @@ pub fn parse_assignment(text: &str) -> Result<Assignment, AttributeError> {
         Ok(Assignment::Add { attribute: check_name(name)?, items: items()? })
     } else if let Some(name) = left.strip_suffix('^').or_else(|| removed_as_in_confluent(left)) {
         Ok(Assignment::Remove { attribute: check_name(name)?, items: items()? })
+    } else if let Some(name) = left.strip_suffix(':') {
+        literal_assignment(check_name(name)?, value)
     } else {
         Ok(Assignment::Set { attribute: check_name(left)?, value: value.to_owned() })
     }
+}
+
+/// Returns the assignment after which an attribute reads as exactly this text.
+fn literal_assignment(attribute: AttributeName, text: &str) -> Result<Assignment, AttributeError> {
+    if !may_be_derived(attribute.as_str()) {
+        return Ok(Assignment::Set { attribute, value: text.to_owned() });
+    }
+    // Once escaped, it passes for an expression, whose result is only checked when it is read.
+    if let Some(Err(rule)) = schema::definition(attribute.as_str()).map(|found| found.values.check(text)) {
+        return Err(AttributeError::of(attribute.as_str(), Problem::Value { value: excerpt(text), rule }));
+    }
+    Ok(Assignment::Set { attribute, value: Expression::escape(text.to_owned()) })
+}
+
+/// Returns the name with which an assignment begins, as it was typed.
+pub fn assigned_name(text: &str) -> &str {
+    let left = text.split('=').next().unwrap_or_default();
+    removed_as_in_confluent(left).unwrap_or_else(|| left.trim_end_matches([',', '^', ':']))
 }
 
 /// Returns the name of the list from which `NAME-=ITEM` removes an item. Other names may end with a dash.

@@ -57,7 +57,12 @@ fn field(input: &mut Input<'_>) -> Read<Part> {
     let term = term(input)?;
     // A conversion to text, as in Python. It has no effect, because results are texts anyway.
     opt("!s").parse_next(input)?;
-    let format = if opt(':').parse_next(input)?.is_some() { format(input)? } else { Default::default() };
+    let has_format = opt(':').parse_next(input)?.is_some();
+    // In `{"size":10}`, the value would pass for a width. Nobody pads a constant without an alignment.
+    if has_format && matches!(term, Term::Text(_)) && !input.input.chars().take(2).any(|sign| "<>^".contains(sign)) {
+        return refuse(&open, "this looks like JSON, not like an expression");
+    }
+    let format = if has_format { format(input)? } else { Default::default() };
     match input.input.chars().next() {
         Some('}') => {
             any.parse_next(input)?;

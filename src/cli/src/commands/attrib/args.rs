@@ -17,8 +17,8 @@ pub(crate) struct AttribArgs {
     /// Operate on this group instead of a noderange
     #[arg(long, value_name = "GROUP")]
     pub(crate) group: Option<String>,
-    /// A noderange, followed by attributes to read, or by assignments: `name=value` sets, `name,=item` adds to a list,
-    /// `name^=item` removes from it
+    /// A noderange, followed by attributes to read, or by assignments: `name=value` sets, `name:=text` sets
+    /// literal text without expressions, `name,=item` adds to a list, `name^=item` removes from it
     #[arg(value_name = "NODERANGE|ATTR[=VALUE]", required_unless_present = "group")]
     pub(crate) words: Vec<String>,
     /// Clear the named attributes
@@ -42,6 +42,9 @@ pub(crate) struct AttribArgs {
     /// Read `name=value` pairs from a file, one or more per line; - is standard input
     #[arg(long, value_name = "FILE")]
     pub(crate) set: Option<PathBuf>,
+    /// Store all values literally, as with `name:=text`
+    #[arg(long, conflicts_with_all = ["clear", "reveal", "watch", "at"])]
+    pub(crate) literal: bool,
     /// Show the values at an earlier time, such as 2026-11-21T09:15:00Z or "2h ago"
     #[arg(long, value_name = "TIME", conflicts_with_all = ["clear", "prompt", "environment", "set"])]
     pub(crate) at: Option<String>,

@@ -3,6 +3,7 @@
 //! Confluent parses such a line as a shell does: `location.rack=r1 custom.note="two words"` is two pairs. Here a value
 //! may also contain unquoted spaces. It then ends before the next word that begins a pair.
 
+use collective_nodes::attributes::assigned_name;
 use collective_nodes::schema;
 
 /// Returns the pairs of a line as `name=value`, without the quotes around a whole value.
@@ -54,7 +55,7 @@ fn end_of_value(text: &str) -> Result<usize, String> {
     for (at, _) in starts {
         let word = text[at..].trim_start().split(char::is_whitespace).next().unwrap_or_default();
         let Some((name, _)) = word.split_once('=') else { continue };
-        let name = schema::canonical(name.trim_end_matches([',', '^', '-']));
+        let name = schema::canonical(assigned_name(name));
         if schema::is_known(name) || schema::is_sealed(name) {
             return Ok(at);
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_inventory::is_no_value;
 use collective_nodes::attributes::GROUPS;
+use collective_nodes::attributes::derived::may_be_derived;
 use collective_nodes::expression::Expression;
 use collective_nodes::schema;
 use serde_json::{Value as Json, json};
@@ -67,7 +68,7 @@ pub(crate) fn csv(site: &Site) -> String {
     let rows = site.nodes.iter().map(|node| {
         let value = |name: &&String| node.attributes.get(*name).and_then(|held| held.value.clone()).unwrap_or_default();
         let literal = |name: &&String| {
-            if schema::is_sealed(name) { value(name) } else { Expression::literal(value(name)) }
+            if may_be_derived(name) { Expression::literal(value(name)) } else { value(name) }
         };
         let values = columns.iter().map(literal).map(cell);
         [cell(node.name.clone()), cell(node.groups.join(","))].into_iter().chain(values).collect::<Vec<String>>()

@@ -54,7 +54,7 @@ fn group_values(
     group: &str,
     found: BTreeMap<String, AttributeValue>,
 ) -> Result<BTreeMap<String, String>, Failure> {
-    let values = found.into_iter().filter_map(|(name, found)| Some((name, found.value?)));
+    let values = found.into_iter().filter_map(|(name, found)| Some((name, found.expression.or(found.value)?)));
     let (secrets, mut values): (BTreeMap<_, _>, BTreeMap<_, _>) = values.partition(|(name, _)| schema::is_sealed(name));
     if args.has_secrets()
         && !secrets.is_empty()
@@ -63,7 +63,7 @@ fn group_values(
         // The pattern matches all secrets, but not `nodes`, which takes a scan of all nodes.
         let found = attributes(cx, args, Target::Group(group), vec!["*.*".to_owned()])?;
         let found = found.into_iter().flat_map(|found| found.attributes);
-        values.extend(found.filter_map(|(name, found)| Some((name.to_string(), found.value?))));
+        values.extend(found.filter_map(|(name, found)| Some((name.to_string(), found.expression.or(found.value)?))));
     }
     Ok(values)
 }

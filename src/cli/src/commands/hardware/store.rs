@@ -256,10 +256,7 @@ fn free_network(node: &EntityAttributes, after: usize) -> usize {
 
 /// Returns whether an attribute gives this text back as it is.
 fn can_be_stored(attribute: &str, text: &str) -> bool {
-    let typed = Expression::literal(text.to_owned());
-    let read =
-        if let Ok(Some(expression)) = Expression::parse(&typed) { expression.text() } else { Some(typed.clone()) };
-    read.as_deref() == Some(text) && schema::check_value(attribute, &typed).is_ok()
+    schema::check_value(attribute, &Expression::literal(text.to_owned())).is_ok()
 }
 
 /// Returns the request that writes the values. In a dump of Confluent, a `value` is never an expression.
