@@ -228,6 +228,33 @@ fn renames_and_revocations_name_the_tokens_that_they_affect() {
 }
 
 #[test]
+fn a_token_inherits_nothing_from_an_earlier_one_of_its_name() {
+    let cluster = Cluster::start(1, Plan::wan);
+    let site = &cluster.sites[0];
+    site.ok(&words("node define n[1-2] bmc=10.0.0.{n1}"));
+    site.ok(&words("wait --managed"));
+    // Each round begins with the reservation and the child of the previous token.
+    let mut earlier = cluster.token("ci all");
+    for child in ["first", "second"] {
+        cluster.run(0, &earlier, &format!("token create {child} look")).good();
+        cluster.run(0, &earlier, "reserve n1 --for 1h repair").good();
+        site.ok(&words("token revoke ci"));
+        let token = cluster.token("ci switch");
+        assert_eq!(cluster.run(0, &token, &format!("token revoke {child}")).code, 77);
+        assert!(!cluster.run(0, &token, "token list").good().contains(child));
+        assert_eq!(cluster.run(0, &token, "power n1 off").code, 107);
+        assert_eq!(cluster.run(0, &token, "release n1").code, 107);
+        for line in ["reserve n2 --for 1h mine", "power n2 off", "release n2", "rights check switch"] {
+            cluster.run(0, &token, line).good();
+        }
+        site.ok(&words("rights check --user token/ci switch"));
+        assert!(site.ok(&words("log --user token/ci n2")).contains("token/ci~"));
+        site.ok(&words("token revoke ci"));
+        earlier = cluster.token("ci all");
+    }
+}
+
+#[test]
 fn ssh_reaches_the_socket_of_the_first_member_that_responds() {
     let site = Site::on_loopback("mgt1");
     let stand_in = r#"while [ "$1" != -- ]; do shift; done

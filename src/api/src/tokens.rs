@@ -11,6 +11,8 @@ use crate::{Right, TokenText};
 pub const TOKEN_USER_PREFIX: &str = "token/";
 /// The beginning of a token. Its name, a dot and the secret follow.
 pub const TOKEN_PREFIX: &str = "clt.";
+/// Separates the ID of a token whose name was used before: from its name in a user name, and from its secret in a token.
+pub const TOKEN_ID_SEPARATOR: char = '~';
 
 schema!(TokensSchema, "collective.tokens/1");
 schema!(CreatedTokenSchema, "collective.token/1");
@@ -19,6 +21,15 @@ schema!(EndpointSchema, "collective.endpoint/1");
 /// Returns the name in a token; none if the text is not a token.
 pub fn token_name(token: &str) -> Option<&str> {
     Some(token.strip_prefix(TOKEN_PREFIX)?.rsplit_once('.')?.0)
+}
+
+/// Returns the user name under which a token acts: `token/NAME`, or `token/NAME~ID` if an earlier token had the name.
+pub fn token_user(token: &str) -> Option<String> {
+    let (name, secret) = token.strip_prefix(TOKEN_PREFIX)?.rsplit_once('.')?;
+    Some(match secret.split_once(TOKEN_ID_SEPARATOR) {
+        Some((id, _)) => format!("{TOKEN_USER_PREFIX}{name}{TOKEN_ID_SEPARATOR}{id}"),
+        None => format!("{TOKEN_USER_PREFIX}{name}"),
+    })
 }
 
 /// API tokens, without their secrets.

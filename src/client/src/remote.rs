@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Refusal, Request, Response, TOKEN_USER_PREFIX, TokenText, token_name};
+use collective_api::{ErrorCode, Refusal, Request, Response, TokenText, token_user};
 use hyper::header::HeaderValue;
 
 use crate::ssh::{self, Login};
@@ -92,7 +92,7 @@ impl Remote {
     /// Returns the user name under which the current member knows this client. For SSH, it needs a connection first.
     pub fn user(&self) -> Option<String> {
         match self.current()? {
-            Host::Https(..) => Some(format!("{TOKEN_USER_PREFIX}{}", token_name(&self.0.token.as_ref()?.0)?)),
+            Host::Https(..) => token_user(&self.0.token.as_ref()?.0),
             Host::Ssh(_) => self.0.ssh_user.get().cloned(),
         }
     }

@@ -324,6 +324,11 @@ impl Values {
         versions.any(|version| version.op.actor == actor && version.value != highest.value).then_some(highest.time)
     }
 
+    /// Returns whether a setting has a value, or had one that a request has cleared in document format 2.
+    pub fn had_setting(&self, name: &str) -> bool {
+        self.versions(&Entity::Settings, name).next().is_some()
+    }
+
     /// Returns every stored version of a value of the entity with this ID, the highest last.
     pub(super) fn versions(
         &self,

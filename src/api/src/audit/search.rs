@@ -52,8 +52,13 @@ impl LogFilter {
     /// Returns whether what a user asked of a member passes.
     pub fn wants_user(&self, user: Option<&str>, member: Option<&MemberName>) -> bool {
         self.user.as_deref().is_none_or(|wanted| {
-            let both = || wanted.rsplit_once('@') == user.zip(member.map(MemberName::as_str));
-            user == Some(wanted) || (user.is_some() && member.is_some() && both())
+            let (name, on) = wanted.rsplit_once('@').unwrap_or_default();
+            // The name of a token stands for all tokens that have had it.
+            let is_user = |name: &str| {
+                let rest = user.and_then(|user| user.strip_prefix(name));
+                rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(crate::TOKEN_ID_SEPARATOR))
+            };
+            is_user(wanted) || (is_user(name) && member.is_some_and(|member| member.as_str() == on))
         })
     }
 

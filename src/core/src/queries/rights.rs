@@ -102,10 +102,8 @@ struct Held<'a> {
 
 impl<'a> Held<'a> {
     fn by(person: &'a Person, values: &'a Values) -> Self {
-        let grants = match person.user.strip_prefix(TOKEN_USER_PREFIX) {
-            Some(token) => tokens::grants(values, token),
-            None => all_grants(values).into_iter().filter(|grant| grant.to.means(person)).collect(),
-        };
+        let grants = tokens::grants(values, &person.user)
+            .unwrap_or_else(|| all_grants(values).into_iter().filter(|grant| grant.to.means(person)).collect());
         Self { person, grants }
     }
 
@@ -231,6 +229,8 @@ pub(crate) fn report(
     right: Option<&Right>,
     nodes: Option<&str>,
 ) -> Result<Rights, Refusal> {
+    let token = person.and_then(|person| tokens::named(values, person));
+    let person = token.as_ref().or(person);
     let mut grants = person.map_or_else(|| all_grants(values), |person| Held::by(person, values).grants);
     grants.retain(|grant| right.is_none_or(|right| grant.right.includes(right)));
     if let Some(person) = person {

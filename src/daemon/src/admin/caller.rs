@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use collective_api::{ErrorCode, Grantee, Needs, Person, Refusal, Request, TOKEN_USER_PREFIX};
+use collective_api::{ErrorCode, Grantee, Needs, Person, Refusal, Request, token_user};
 use collective_client::people::{Account, login_user};
 use collective_client::transport::{COMMAND_HEADER, DEADLINE_HEADER, PRECONDITION_HEADER, UNDOES_HEADER, USER_HEADER};
 use collective_db::{Precondition, Requester};
@@ -200,7 +200,7 @@ impl Caller {
 
     /// Returns the user name of its API token.
     pub(super) fn token_user(&self) -> Option<String> {
-        self.bearer.as_ref().map(|bearer| format!("{TOKEN_USER_PREFIX}{}", bearer.token.name))
+        token_user(&self.bearer.as_ref()?.text.0)
     }
 
     /// Returns the address of a client on another host.

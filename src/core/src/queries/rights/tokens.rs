@@ -2,12 +2,17 @@
 //!
 //! A token is a setting with one line of JSON, followed by a line `RIGHT<tab>NODERANGE` for each right. Its secret has
 //! 256 random bits, so a plain SHA-256 hash protects it.
+//!
+//! Reservations, jobs and child tokens belong to the user name of a token. A token that reuses a name gets a random ID as part
+//! of its user name, so it inherits none of them.
+
+use std::str::Lines;
 
 use collective_api::{
-    ApiToken, CreatedToken, ErrorCode, Grantee, Person, Refusal, Response, Right, TOKEN_PREFIX, TOKEN_USER_PREFIX,
-    TokenRight, TokenText, Tokens, token_name,
+    ApiToken, CreatedToken, ErrorCode, Grantee, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR, TOKEN_PREFIX, TOKEN_USER_PREFIX,
+    TokenRight, TokenText, Tokens, owner_of, token_name,
 };
-use collective_db::{Entity, Put, Values, internal_keys};
+use collective_db::{Entity, Put, ReservationRecord, Values, internal_keys};
 use collective_nodes::attributes::EVERYTHING;
 use collective_types::name::GroupName;
 use collective_types::time::{WallTime, time_text};
@@ -20,8 +25,9 @@ use super::{Grant, Held};
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 
-/// The maximum number of tokens, including expired ones.
-const TOKENS_MAX: usize = 1_000;
+/// The maximum number of valid tokens of one user, and of one administrator.
+const USER_TOKENS_MAX: usize = 100;
+const ADMINISTRATOR_TOKENS_MAX: usize = 1_000;
 /// The maximum lifetime of a token: five years of 365.25 days.
 const TTL_MS_MAX: u64 = 5 * 31_557_600_000;
 const SECRET_BYTES: usize = 32;
@@ -34,6 +40,17 @@ struct Record {
     /// The owner with their groups at the time; none for an administrator.
     limited_by: Option<Person>,
     expires_ms: u64,
+    /// Tells it from earlier tokens of the same name.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+}
+
+impl Record {
+    /// Returns the user name under which the token acts.
+    fn user(&self, name: &str) -> String {
+        let id = self.id.as_ref().map(|id| format!("{TOKEN_ID_SEPARATOR}{id}")).unwrap_or_default();
+        format!("{TOKEN_USER_PREFIX}{name}{id}")
+    }
 }
 
 fn setting(name: &str) -> String {
@@ -49,13 +66,22 @@ fn names(values: &Values) -> impl Iterator<Item = &str> {
     settings.filter_map(|(name, _)| name.strip_prefix(internal_keys::TOKEN_PREFIX))
 }
 
+/// Returns the record of a stored token, and the lines with its rights.
+fn record<'a>(values: &'a Values, name: &str) -> Option<(Record, Lines<'a>)> {
+    let mut lines = values.get(&Entity::Settings, &setting(name))?.lines();
+    Some((serde_json::from_str(lines.next()?).ok()?, lines))
+}
+
+fn records(values: &Values) -> impl Iterator<Item = (&str, Record)> {
+    names(values).filter_map(|name| Some((name, record(values, name)?.0)))
+}
+
 /// Returns a stored token, with those of its rights that its owner still has.
 fn read<'a>(values: &'a Values, name: &str) -> Option<(Record, Vec<Grant<'a>>)> {
-    let mut lines = values.get(&Entity::Settings, &setting(name))?.lines();
-    let record: Record = serde_json::from_str(lines.next()?).ok()?;
+    let (record, lines) = record(values, name)?;
     let grant = |line: &'a str| {
         let (right, noderange) = line.split_once('\t')?;
-        let to = Grantee::User(format!("{TOKEN_USER_PREFIX}{name}"));
+        let to = Grantee::User(record.user(name));
         Some(Grant { to, right: right.parse().ok()?, noderange: Some(noderange).filter(|range| *range != EVERYTHING) })
     };
     let mut grants: Vec<_> = lines.filter_map(grant).collect();
@@ -73,14 +99,22 @@ impl Held<'_> {
     }
 }
 
-/// Returns the rights of a token.
-pub(super) fn grants<'a>(values: &'a Values, name: &str) -> Vec<Grant<'a>> {
-    read(values, name).map(|(_, grants)| grants).unwrap_or_default()
+/// Returns the rights of the token that acts under a user name; `None` if that is not the name of a token.
+pub(super) fn grants<'a>(values: &'a Values, user: &str) -> Option<Vec<Grant<'a>>> {
+    let name = user.strip_prefix(TOKEN_USER_PREFIX)?.split(TOKEN_ID_SEPARATOR).next()?;
+    let token = read(values, name).filter(|(record, _)| record.user(name) == user);
+    Some(token.map(|(_, grants)| grants).unwrap_or_default())
+}
+
+/// Returns the token that a user means by `token/NAME`, with its full user name.
+pub(super) fn named(values: &Values, person: &Person) -> Option<Person> {
+    let name = person.user.strip_prefix(TOKEN_USER_PREFIX)?;
+    Some(Person { user: record(values, name)?.0.user(name), ..Person::default() })
 }
 
 /// Returns the rights of all tokens.
 pub(super) fn all_grants(values: &Values) -> impl Iterator<Item = Grant<'_>> {
-    names(values).flat_map(|name| grants(values, name))
+    names(values).filter_map(|name| read(values, name)).flat_map(|(_, grants)| grants)
 }
 
 fn describe(name: &str, (record, grants): (Record, Vec<Grant<'_>>), now: WallTime) -> ApiToken {
@@ -137,18 +171,22 @@ impl Planner {
                 lines += &format!("\n{right}\t{range}");
             }
         }
-        let entropy = self.extras.as_ref().map(|(_, entropy)| &entropy[..SECRET_BYTES]);
-        let entropy = entropy.ok_or_else(|| {
+        let (_, entropy) = self.extras.as_ref().ok_or_else(|| {
             Refusal::new(ErrorCode::Internal, "cannot create a token: the random number generator failed", "")
         })?;
-        let token = TokenText(format!("{TOKEN_PREFIX}{name}.{}", BASE64URL_NOPAD.encode(entropy)));
+        let (secret, id) = entropy.split_at(SECRET_BYTES);
+        let id = self.was_token_name(name).then(|| HEXLOWER.encode(id));
+        let id_prefix = id.as_ref().map(|id| format!("{id}{TOKEN_ID_SEPARATOR}")).unwrap_or_default();
+        let token = TokenText(format!("{TOKEN_PREFIX}{name}.{id_prefix}{}", BASE64URL_NOPAD.encode(secret)));
         let expires_ms = self.now.0 + ttl_ms;
         let owner = self.requester.as_ref().map_or_else(|| self.name.to_string(), |by| by.user.clone());
-        let record = Record { hash: hash(&token.0), owner, limited_by: self.person().cloned(), expires_ms };
+        let mut puts = self.make_room_for_token(&owner)?;
+        let record = Record { hash: hash(&token.0), owner, limited_by: self.person().cloned(), expires_ms, id };
         let record = serde_json::to_string(&record).expect("strings and numbers can be serialized");
         let created = CreatedToken { schema: Default::default(), token, expires_ms, changed: true };
+        puts.push(Put::setting(setting(name), Some(record + &lines)));
         Ok(PlannedWrite {
-            puts: vec![Put::setting(setting(name), Some(record + &lines))],
+            puts,
             message: format!("token {name} created with {}", listed(rights)),
             output: Some(Box::new(Response::CreatedToken(created))),
             ..PlannedWrite::default()
@@ -170,15 +208,36 @@ impl Planner {
             let message = "only an administrator's token with the right `all` may create tokens";
             return Err(Refusal::new(ErrorCode::Permission, message, "create it on a member"));
         }
-        if read(&self.values, name).is_some() {
+        if record(&self.values, name).is_some_and(|(record, _)| record.expires_ms > self.now.0) {
             let hint = format!("choose another name, or revoke the existing token: collective token revoke {name}");
             return Err(Refusal::new(ErrorCode::Exists, format!("token {name} already exists"), hint));
         }
-        if names(&self.values).count() >= TOKENS_MAX {
-            let message = format!("there are too many tokens: the limit is {TOKENS_MAX}");
-            return Err(Refusal::new(ErrorCode::BadData, message, "revoke the expired ones: collective token list"));
-        }
         Ok(())
+    }
+
+    /// Returns whether an earlier token had this name.
+    fn was_token_name(&self, name: &str) -> bool {
+        let user = format!("{TOKEN_USER_PREFIX}{name}");
+        let has_reserved = |node| ReservationRecord::all_of(&self.values, node).iter().any(|it| owner_of(&it.by) == user);
+        // A revocation in document format 1 has left no trace but what the token owned.
+        self.values.had_setting(&setting(name))
+            || records(&self.values).any(|(_, record)| record.owner == user)
+            || self.values.nodes().any(has_reserved)
+    }
+
+    /// Checks the quota of an owner. Returns the puts that delete their expired tokens, if those fill it.
+    fn make_room_for_token(&self, owner: &str) -> Result<Vec<Put>, Refusal> {
+        let quota = if self.person().is_some() { USER_TOKENS_MAX } else { ADMINISTRATOR_TOKENS_MAX };
+        let own = records(&self.values).filter(|(_, record)| record.owner == owner);
+        let (valid, expired): (Vec<_>, Vec<_>) = own.partition(|(_, record)| record.expires_ms > self.now.0);
+        if valid.len() >= quota {
+            let message = format!("{owner} has too many valid tokens: the limit is {quota}");
+            return Err(Refusal::new(ErrorCode::BadData, message, "revoke unused ones; see: collective token list"));
+        }
+        if valid.len() + expired.len() < quota {
+            return Ok(Vec::new());
+        }
+        Ok(expired.iter().map(|(name, _)| Put::setting(setting(name), None)).collect())
     }
 
     /// Returns the noderanges for which the requester may give a token a right.
@@ -196,7 +255,7 @@ impl Planner {
 
     /// Plans the deletion of a token, by its owner or by a user with the right `all`.
     pub(crate) fn plan_token_revocation(&self, name: &str) -> Result<PlannedWrite, Refusal> {
-        let Some((record, _)) = read(&self.values, name) else {
+        let Some((record, _)) = record(&self.values, name) else {
             // The text may be the token itself.
             let hint = "list the token names: collective token list";
             return Err(Refusal::new(ErrorCode::NotFound, "token not found", hint));
@@ -205,17 +264,11 @@ impl Planner {
             Held::by(person, &self.values).check_everywhere(&Right::All, "revoke the tokens of other users")?;
         }
         let puts = vec![Put::setting(setting(name), None)];
-        let user = format!("{TOKEN_USER_PREFIX}{name}");
-        let created =
-            list(&self.values, self.now).tokens.into_iter().filter(|token| token.owner == user && !token.expired);
-        let notes = created
-            .map(|token| {
-                format!(
-                    "! {name} created a token that stays valid; to revoke it: collective token revoke {}",
-                    token.name
-                )
-            })
-            .collect();
+        let user = record.user(name);
+        let children = records(&self.values).filter(|(_, child)| child.owner == user && child.expires_ms > self.now.0);
+        let note =
+            |(child, _)| format!("! {name} created a token that stays valid; to revoke it: collective token revoke {child}");
+        let notes = children.map(note).collect();
         Ok(PlannedWrite { puts, notes, message: format!("token {name} revoked"), ..PlannedWrite::default() })
     }
 }
