@@ -15,6 +15,13 @@ pub struct Events {
     pub events: Vec<LoggedEvent>,
 }
 
+impl Events {
+    /// Removes the events about discovered machines, for a client that may not see the machines of all nodes.
+    pub fn hide_discovered(&mut self) {
+        self.events.retain(|event| event.kind != EventKind::MachineDiscovered);
+    }
+}
+
 /// The kinds of events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]

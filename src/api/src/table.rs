@@ -205,7 +205,7 @@ table! {
     Converge                           => "converge",             Seat,         SKIP,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Long;
     CatchUp                            => "catch-up",             Seat,         WAIT,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
     Ping { .. }                        => "ping",                 Nothing,      SKIP,      Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
-    Events { .. }                      => "events",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Events { .. }                      => "events",               Nothing,      View,      Anyone, Whole,  Asked,  Reads,   Filtered, Never,   Brief;
     // Members.
     Invite { .. }                      => "invite",               Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
     Invites                            => "invites",              Nothing,      View,      Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
@@ -299,7 +299,7 @@ table! {
     RegisterBootServer { .. }          => "register-boot-server", Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     // Discovery.
     Discover                           => "discover",             Nothing,      Daemon,    Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
-    Sightings                          => "sightings",            Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
+    Sightings                          => "sightings",            Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Filtered, Never,   Brief;
     ForgetSightings                    => "forget-sightings",     Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Brief;
     ReportSightings { .. }             => "report-sightings",     Nothing,      Daemon,    Admin,  Whole,  Any,    Notes,   Open,     Never,   Brief;
     Scan { .. }                        => "scan",                 Nothing,      Daemon,    Admin,  Whole,  Asked,  Notes,   Open,     Never,   Long;

@@ -73,6 +73,8 @@ pub(crate) struct Context {
     pub(crate) trouble: BTreeMap<MemberId, String>,
     /// The members whose latest link was refused because of their release, each with upgrade advice.
     pub(crate) incompatible: BTreeMap<MemberId, String>,
+    /// The machines that the members have discovered, as the daemon last collected them.
+    pub(crate) discovered: std::sync::Arc<Vec<collective_api::DiscoveredMachine>>,
     /// The requesters of requests that are not answered yet.
     pub(crate) requesters: BTreeMap<RequestId, Requester>,
     /// Changes that may affect which member manages which node.

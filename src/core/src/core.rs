@@ -168,6 +168,7 @@ impl Core {
                 relayed: Default::default(),
                 trouble: BTreeMap::new(),
                 incompatible: BTreeMap::new(),
+                discovered: Default::default(),
                 requesters: BTreeMap::new(),
                 changed: Changed { all: true, ..Changed::default() },
                 out: Outbox::default(),

@@ -145,7 +145,9 @@ impl Change<'_> {
                 self.write(&self.others, &[next], &[]).await?;
             }
             Step::Commit { password } => {
-                let now = humantime::format_rfc3339_millis(SystemTime::now());
+                // A restore compares these times, so they must rise whatever the clocks show.
+                let last = humantime::parse_rfc3339(&self.changed).unwrap_or(SystemTime::UNIX_EPOCH);
+                let now = humantime::format_rfc3339_millis(SystemTime::now().max(last + Duration::from_millis(1)));
                 let assignments = [format!("{CURRENT}={password}"), format!("{CHANGED}={now}")];
                 self.write(&self.others, &assignments, &[NEXT]).await?;
                 self.write(&lead, &assignments, &[NEXT, PENDING]).await?;

@@ -181,6 +181,16 @@ impl IdentityIndex {
         self.0.get(key).map_or(&[], Vec::as_slice)
     }
 
+    /// Returns the nodes that have at least one of these keys.
+    pub fn holders_of_any(&self, keys: &BTreeSet<Key>) -> BTreeSet<&NodeName> {
+        keys.iter().flat_map(|key| self.holders(key)).collect()
+    }
+
+    /// Returns the keys that several nodes have.
+    pub fn shared_keys(&self) -> impl Iterator<Item = &Key> {
+        self.0.iter().filter(|(_, nodes)| nodes.len() > 1).map(|(key, _)| key)
+    }
+
     /// Matches each machine, given by its keys. A match must be unique in both directions, except that several NICs of
     /// one node may each match by their own MAC address.
     pub fn match_all(&self, machines: &[BTreeSet<Key>]) -> Vec<Match> {

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::random_commands::end_second;
 use super::{Limited, me, words};
 use crate::actions::action;
-use crate::site::{PATIENCE, wait_until};
+use crate::site::{PATIENCE, run, wait_until};
 
 impl Limited {
     #[track_caller]
@@ -79,6 +79,94 @@ fn a_secret_gets_no_new_destination_by_a_detour() {
         ("attrib undo k1", ""),
         ("node rename k1 k2", "password of k2 is sent"),
     ]);
+}
+
+#[test]
+fn a_node_inherits_no_hash_or_ssh_authority_of_other_nodes() {
+    let site = Limited::with(&["edit --nodes rack1,spare"]);
+    site.as_root(&[
+        "attrib --group everything secret.sshauthority=hush-all crypted.grubpassword=hush-all",
+        "group define finance,empty,shared,spare crypted.rootpassword=hush-root",
+        "group define secure secret.sshauthority=hush-secure",
+        "attrib n3 groups,=finance,secure",
+        "attrib n2,n4 groups,=shared",
+    ]);
+    site.tries(&[
+        ("attrib n1 groups,=finance", "give n1 the crypted.rootpassword of another group"),
+        ("attrib n1 groups,=empty", "give n1 the crypted.rootpassword of another group"),
+        ("attrib n1 groups,=secure", "give n1 the secret.sshauthority of another group"),
+        ("node define n5 groups=rack1,finance", "give n5 the crypted.rootpassword"),
+        ("attrib n2 groups=rack1,shared,finance", ""),
+        ("attrib n2 groups^=shared", "give n2 the crypted.rootpassword"),
+        ("node remove n2", ""),
+        ("attrib undo n2", ""),
+        ("attrib n1 groups,=shared net.ipv4_address=10.9.0.1", ""),
+        ("node define n5 groups=spare net.ipv4_address=10.9.0.5", ""),
+    ]);
+    site.as_root(&[&format!("rights grant {} edit", me())]);
+    site.tries(&[("attrib n1 groups,=finance", ""), ("attrib n1 groups^=finance", "")]);
+    site.as_root(&[&format!("rights grant {} deploy --nodes n1", me())]);
+    site.tries(&[("attrib n1 groups,=finance", "give n1 the crypted.rootpassword")]);
+}
+
+#[test]
+fn the_ports_and_discovered_machines_of_another_rack_are_hidden_and_cannot_be_taken() {
+    let site = Limited::with(&["edit --nodes rack1"]);
+    site.as_root(&[
+        "node define sw2 net.ipv4_address=10.9.0.2",
+        "attrib n[1-4] net.switch=sw2 net.switchport=p{n1} id.serial=S{n1}",
+        "discover saw 52:54:00:00:00:01 --pxe --switch sw2 --port p1",
+        "discover saw 52:54:00:00:00:03 --pxe --switch sw2 --port p3",
+        "discover saw 52:54:00:00:00:04 --pxe --switch sw2 --port p4",
+        "discover saw 52:54:00:00:01:04 --pxe --switch sw2 --port p4",
+        "discover saw 52:54:00:00:00:09 --pxe",
+    ]);
+    let seen = |text: String| ["00:01", "00:03", "00:04", "00:09"].map(|end| text.contains(&format!("52:54:00:00:{end}")));
+    for request in ["discover", "sightings"] {
+        assert_eq!(seen(site.request("users.sock", json!({"request": request}))), [true, false, false, true]);
+    }
+    for (socket, is_seen) in [("admin.sock", true), ("users.sock", false), ("status.sock", false)] {
+        assert_eq!(seen(site.request(socket, json!({"request": "events"}))), [is_seen; 4], "{socket}");
+    }
+    let machine = json!({"node": "n2", "sighting": {"kind": "pxe", "hwaddr": "52:54:00:00:00:03"}});
+    let adoption = site.request("users.sock", json!({"request": "adopt", "machines": [machine]}));
+    assert!(adoption.contains("give n2 the discovered machine of n3"), "{adoption}");
+    site.as_root(&["discover saw 52:54:00:00:01:03 --pxe --switch sw2 --port p3"]);
+    site.tries(&[
+        ("attrib n2 net.hwaddr=52:54:00:00:01:03", "the discovered machine of n3"),
+        ("attrib n2 net.switchport=P3", "the switch port"),
+        ("attrib n2 net.a.switch=10.9.0.2 net.a.switchport=p3", "the switch port 10.9.0.2:p3 of n3"),
+        ("attrib n2 id.serial=s3", "the serial number S3 of n3"),
+        ("discover adopt 52:54:00:00:00:09 --as n2", ""),
+        ("discover adopt", ""),
+    ]);
+    // A duplicate that exists already does not block other changes.
+    site.as_root(&["attrib n2 net.switchport=p3"]);
+    site.tries(&[("attrib n2 id.serial=S22", "")]);
+}
+
+#[test]
+fn tokens_have_a_quota_per_owner_that_expired_ones_do_not_fill() {
+    if !Uid::effective().is_root() {
+        return test_support::skip("only root can act for other users");
+    }
+    let site = Limited::with(&["look"]);
+    let create = |name: &str, ttl_ms: u64| {
+        site.request("users.sock", json!({"request": "create-token", "name": name, "rights": [], "ttl_ms": ttl_ms}))
+    };
+    create("brief", 1);
+    create("reused", 1);
+    let create_as_anna = |name: &str| {
+        let created = run(site.0.client().env("SUDO_USER", "anna").args(["token", "create", name]));
+        assert_eq!(created.code, 0, "{created:?}");
+    };
+    create_as_anna("reused");
+    for number in 0..100 {
+        assert!(create(&format!("job{number}"), 3_600_000).contains("clt."), "{number}");
+    }
+    assert!(create("surplus", 3_600_000).contains("too many valid tokens"));
+    assert!(!site.0.ok(&["token", "list"]).contains("brief"));
+    create_as_anna("urgent");
 }
 
 #[test]

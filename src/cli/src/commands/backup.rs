@@ -9,7 +9,6 @@
 
 mod renamed;
 mod restore;
-mod rotated;
 #[cfg(test)]
 mod tests;
 

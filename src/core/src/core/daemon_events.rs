@@ -1,6 +1,6 @@
 //! Logs the events that the daemon observes: reads of secrets, and newly discovered machines.
 
-use collective_api::{EventKind, Request, Sighting, Target};
+use collective_api::{DiscoveredMachine, EventKind, Request, Sighting, Target};
 use collective_types::time::Now;
 
 use crate::context::About;
@@ -21,6 +21,11 @@ impl Core {
         let about = self.cx.name.clone().map_or_else(About::nothing, About::member);
         self.cx.log(EventKind::SecretRead, about, format!("{by} asked for secrets of {of}"));
         self.cx.out.take()
+    }
+
+    /// Sets the machines that all members have discovered. Users cannot give their own nodes those that match other nodes.
+    pub fn set_discovered(&mut self, machines: Vec<DiscoveredMachine>) {
+        self.cx.discovered = machines.into();
     }
 
     /// Logs the first sighting of a machine and returns the resulting effects.

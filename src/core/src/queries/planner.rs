@@ -1,8 +1,9 @@
 //! `Planner`: a snapshot of the member from which one command is authorized and planned, usually outside the event loop.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
-use collective_api::{Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy};
+use collective_api::{DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy};
 use collective_db::{Actor, Entity, LogicalTime, PRESENT, Put, RENAMED_FROM, Requester, Values, WriteOptions};
 use collective_inventory::Replace;
 use collective_nodes::attributes::{GROUPS, sets_secret};
@@ -49,6 +50,7 @@ pub(crate) struct Planner {
     pub(super) extras: Option<(ElectionSnapshot, [u8; 40])>,
     pub(super) sites: SiteAccess,
     pub(super) memory: Allowance,
+    pub(super) discovered: Arc<Vec<DiscoveredMachine>>,
     key: MemberKey,
     id: RequestId,
     actor: Actor,
@@ -94,6 +96,7 @@ impl CoreView<'_> {
             extras: None,
             sites: SiteAccess::default(),
             memory: Allowance::default(),
+            discovered: Arc::clone(&cx.discovered),
             name: cx.name_of(cx.me),
             key: data.member_key().clone(),
             id,

@@ -3,6 +3,7 @@
 mod adoption;
 mod advice;
 mod conditions;
+mod credentials;
 pub(crate) mod deployments;
 mod group_membership;
 mod import;
@@ -39,6 +40,7 @@ use crate::queries::refusals::{member_named, refuse_attribute};
 use crate::queries::rights::review::{ReviewContext, review};
 use crate::queries::{boot, footprint};
 use advice::notes_on_change;
+use credentials::Replay;
 use names::{note_on_case, note_on_dashes, owners_of, refuse_shared_name, spelt_names};
 use overridden::notes_on_overrides;
 
@@ -64,6 +66,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) is_precaution: bool,
     /// Whether it brings back what was there before.
     pub(crate) is_undo: bool,
+    /// Whether its values come from a file or the history, so that the user may not know what they replace.
+    pub(crate) is_replay: bool,
 }
 
 /// Where the values of a write come from.
@@ -87,6 +91,9 @@ impl Planner {
         let mut plan = PlannedWrite { dry_run, ..self.plan_values(request, dry_run)? };
         if matches!(request, Request::RenameNode { .. } | Request::RenameGroup { .. } | Request::RemoveGroups { .. }) {
             plan.notes.extend(self.notes_on_rights(&plan.puts));
+        }
+        if self.is_undo() {
+            self.keep_credentials(&mut plan, Replay::Undo)?;
         }
         self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
         self.with_secrets(plan)
@@ -113,7 +120,15 @@ impl Planner {
             return Ok(());
         }
         let person = self.person();
-        let context = ReviewContext { person, roster: &self.roster, now: self.now, is_undo: plan.is_undo };
+        let keyring = plan.is_replay.then(|| self.sealer().keyring());
+        let context = ReviewContext {
+            person,
+            roster: &self.roster,
+            now: self.now,
+            is_undo: plan.is_undo,
+            replay_keys: keyring.as_ref(),
+            discovered: &self.discovered,
+        };
         let review = review(&self.values, &plan.puts, context)?;
         plan.notes.extend(review.warnings);
         plan.puts.extend(review.puts);
@@ -250,6 +265,7 @@ impl Planner {
         let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
         let mut plan = self.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
         plan.puts.extend(meant.nodes.iter().filter_map(|node| self.mark_as_gone(node)));
+        plan.bookkeeping.extend(meant.nodes.iter().filter_map(|node| self.remember_rotation(node)));
         plan.notes.extend(self.notes_on_ended(&meant.nodes));
         Ok(plan)
     }

@@ -8,6 +8,8 @@
 mod address_changes;
 mod effect;
 mod grants;
+mod identities;
+mod inherited_secrets;
 pub(crate) mod needs;
 pub(crate) mod read_filter;
 pub(crate) mod review;

@@ -197,6 +197,11 @@ impl Api {
             // Commands that can find nothing to change say so themselves.
             done.changed = done.changed.or(is_change.then_some(true));
         }
+        if let Answer::Whole(Response::Events(found)) = &mut answer
+            && self.is_read_only_for(caller)
+        {
+            found.hide_discovered();
+        }
         if is_write {
             let refused = match &answer {
                 Answer::Whole(Response::Error(refused)) => Some(refused.error.code),

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{Discovered, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting};
+use collective_api::{Discovered, DiscoveredMachine, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting};
 use collective_core::core::{Answer, Stored};
 use collective_db::Requester;
 use collective_nodes::identity::Key;
@@ -39,6 +39,8 @@ pub(super) struct Discovery {
 #[derive(Debug)]
 pub(crate) enum DiscoveryEvent {
     Scanned(Scanned, oneshot::Sender<Answer>),
+    /// The matched machines of all members, for the review of a write.
+    Collected(Vec<DiscoveredMachine>),
     AdoptionEnded,
 }
 
@@ -91,6 +93,7 @@ impl Driver {
                 let _ = answer
                     .send(Response::Discovered(Discovered { machines, malformed, ..Discovered::default() }).into());
             }
+            DiscoveryEvent::Collected(machines) => self.core.set_discovered(machines),
             DiscoveryEvent::AdoptionEnded => {
                 self.discovery.is_adopting = false;
                 if self.discovery.must_adopt_again {
@@ -146,7 +149,7 @@ impl Driver {
         });
     }
 
-    fn gatherer(&self) -> Gatherer {
+    pub(super) fn gatherer(&self) -> Gatherer {
         let core = self.core.parts();
         let members = core.roster().members().map(|member| member.name.clone()).collect();
         Gatherer { to_loop: self.to_loop.clone(), members, stored: core.stored() }
@@ -154,7 +157,7 @@ impl Driver {
 }
 
 /// Collects the sightings of all members outside the loop.
-struct Gatherer {
+pub(super) struct Gatherer {
     to_loop: mpsc::UnboundedSender<LoopEvent>,
     members: BTreeSet<MemberName>,
     stored: Stored,
@@ -190,6 +193,11 @@ impl Gatherer {
             machines
         });
         Discovered { machines: matched.await.unwrap_or_default(), ..all }
+    }
+
+    /// Gives the core the merged list.
+    pub(super) async fn update_core(self) {
+        let _ = self.to_loop.send(LoopEvent::Discovery(DiscoveryEvent::Collected(self.gather().await.machines)));
     }
 
     /// Adopts the machines whose nodes allow it. Returns how long it took to find them.

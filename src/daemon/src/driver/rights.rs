@@ -1,7 +1,9 @@
 //! Authorizes requests of users who are not administrators before they are processed, and filters their responses.
 
-use collective_api::{Needs, Person, Request, Response, Standing, Target};
+use collective_api::{Named, Needs, Person, Request, Response, Right, Standing, Target};
 use collective_core::core::{Answer, ReadFilter};
+use collective_nodes::attributes::assigned_name;
+use collective_nodes::identity;
 use collective_types::name::NodeName;
 use tokio::sync::oneshot;
 
@@ -37,7 +39,10 @@ impl Driver {
     /// Checks the rights of a request outside the event loop, because its noderange may take long to resolve.
     pub(super) fn check_rights(&self, asked: PendingRequest) {
         let (stored, to_loop) = (self.core.parts().stored(), self.to_loop.clone());
-        tokio::spawn(in_background(move || {
+        let needs_discovered = may_identify_machines(&asked.request)
+            && limited(&asked).is_some_and(|person| !self.core.parts().has_right(person, &Right::Edit));
+        let gatherer = needs_discovered.then(|| self.gatherer());
+        let check = move || {
             if let Some(person) = limited(&asked)
                 && let Err(refusal) = stored.check_rights(person, &asked.request)
             {
@@ -49,7 +54,13 @@ impl Driver {
                 _ => Vec::new(),
             };
             let _ = to_loop.send(LoopEvent::Authorized(asked, nodes));
-        }));
+        };
+        tokio::spawn(async move {
+            if let Some(gatherer) = gatherer {
+                gatherer.update_core().await;
+            }
+            in_background(check).await;
+        });
     }
 
     /// Serves a request that is allowed. `nodes` are those whose secrets it reads.
@@ -102,4 +113,12 @@ impl Driver {
 /// Returns the user who sent a request; `None` for an administrator.
 fn limited(asked: &PendingRequest) -> Option<&Person> {
     asked.by.requester.as_ref()?.limited.as_deref()
+}
+
+/// Returns whether a request may tell a node which machine it is, so that its review needs the latest sightings. Other
+/// writes are reviewed against those that were collected last.
+fn may_identify_machines(request: &Request) -> bool {
+    request.is_bulk()
+        || matches!(request.named(), Named::Machines(_))
+        || request.assignments().iter().any(|text| identity::is_identifying(assigned_name(text)))
 }

@@ -14,7 +14,7 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
 use crate::data::manager_records::put_record;
 use crate::queries::planner::Planner;
-use crate::queries::plans::{PlannedWrite, ValueSource, describe};
+use crate::queries::plans::{PlannedWrite, Replay, ValueSource, describe};
 use crate::queries::refusals::refuse_attribute;
 use crate::queries::rights::needs::has_right;
 
@@ -209,6 +209,12 @@ impl Planner {
             }
             plan.puts.extend(puts);
         }
+        let replay = match source {
+            _ if is_undo => Replay::Undo,
+            ValueSource::Past => Replay::Restore,
+            _ => Replay::Import,
+        };
+        self.keep_credentials(&mut plan, replay)?;
         self.complete(&mut plan, source)?;
         changed.iter_mut().for_each(|changed| changed.add(&plan.puts, stored));
         if plan.puts.is_empty() || (dry_run && plan.puts.iter().all(|put| describe(put).is_none())) {

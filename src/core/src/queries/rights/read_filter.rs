@@ -4,16 +4,17 @@
 //! `needs` authorizes what a request names. This filter removes whatever else the response contains, for example nodes
 //! that matched the noderange only in the past, or an earlier node of the same name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{History, Log, Machines, Person, Refusal, Request, Response, Right, Target, UndoPlan};
 use collective_db::{Entity, NAME, PRESENT, Values};
 use collective_nodes::attributes::{self, Nodes};
 use collective_nodes::{noderange, secrets};
-use collective_types::name::{GroupName, NodeName};
+use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::time::{WallTime, time_text};
 
 use super::Held;
+use crate::queries::discovery::KnownMachines;
 use crate::queries::lookups::nodes_of;
 use crate::view::CoreView;
 
@@ -25,6 +26,7 @@ const HIDDEN_SCRIPT: &str = "# Reading this script requires the right `programs`
 pub struct ReadFilter {
     person: Person,
     values: Values,
+    members: BTreeSet<MemberName>,
     request: Request,
 }
 
@@ -37,6 +39,7 @@ impl CoreView<'_> {
         request.is_filtered().then(|| ReadFilter {
             person: person.clone(),
             values: self.data.documents.values().clone(),
+            members: self.cx.roster.members().map(|member| member.name.clone()).collect(),
             request: request.clone(),
         })
     }
@@ -81,6 +84,10 @@ impl ReadFilter {
         if held.has_everywhere(&Right::Look) {
             return response;
         }
+        if let Response::Events(found) = &mut response {
+            found.hide_discovered();
+            return response;
+        }
         self.keep_visible(&held, &mut response).map_or_else(Response::from, |()| response)
     }
 
@@ -110,7 +117,14 @@ impl ReadFilter {
             (Request::Machines { .. }, _) if held.giving(&Right::Look).next().is_none() => {}
             (_, Response::Machines(found)) => visible.trim_reservations(found),
             (_, Response::Discovered(found)) => {
-                found.machines.retain(|machine| machine.node.as_ref().is_none_or(|node| visible.has(node.as_str())));
+                let known = KnownMachines::new(&self.values, &self.members, found.machines.iter().map(|it| &it.sighting));
+                found.machines.retain(|machine| {
+                    let at_address = known.at_address(&machine.sighting, &machine.seen_by);
+                    let holders = known.identities.holders_of_any(&machine.sighting.keys());
+                    // The address counts only if no key matches.
+                    let nodes = if holders.is_empty() { at_address.iter().collect() } else { holders };
+                    nodes.iter().all(|node| visible.has(node.as_str()))
+                });
             }
             _ => {}
         }

@@ -3,19 +3,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Person, Refusal, Right, WARNING_PREFIX};
+use collective_api::{DiscoveredMachine, ErrorCode, Person, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
 use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX};
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::addresses;
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Origin, Owner, Shown, Source};
-use collective_nodes::schema::{self, MONITOR, SERVICE, SERVICE_TIMEOUT};
+use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Origin, Owner, Shown, Source, effective};
+use collective_nodes::schema::{self, MONITOR, SERVICE, SERVICE_TIMEOUT, bmc_password};
+use collective_nodes::secrets::Keyring;
 use collective_types::name::{GroupName, MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
+use zeroize::Zeroizing;
 
 use super::effect::{AffectedNode, Effect};
-use super::{Grant, Held, address_changes, all_grants, covered, secret_routes};
+use super::{Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, secret_routes};
 use crate::queries::lookups::{nodes_of, some_of};
 
 /// The circumstances of a write.
@@ -27,6 +29,10 @@ pub(crate) struct ReviewContext<'a> {
     pub(crate) now: WallTime,
     /// Whether the values come from the history, and not from the user.
     pub(crate) is_undo: bool,
+    /// The keys of secrets, if the write is a restore, undo or import, whose user must hear what it replaces.
+    pub(crate) replay_keys: Option<&'a Keyring>,
+    /// The machines that the members have discovered.
+    pub(crate) discovered: &'a [DiscoveredMachine],
 }
 
 /// The result of a review that allows the write.
@@ -65,10 +71,37 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
     if let Some(held) = &held {
         held.check_programs(&effect, &nodes, context.is_undo)?;
         secret_routes::check(held, &effect, &nodes, &members)?;
+        inherited_secrets::check(held, &effect, &nodes, context.is_undo)?;
+        identities::check(held, &effect, &nodes, context.discovered)?;
     }
     let mut warnings = address_changes::review(held.as_ref(), &effect, &nodes, &members)?;
     warnings.extend(widened_rights(&effect));
+    if let Some(keyring) = context.replay_keys {
+        warnings.extend(replaced_credentials(&effect, keyring));
+    }
     Ok(Review { warnings, puts: secret_routes::removal_records(before, &nodes) })
+}
+
+/// Returns warnings about the nodes that get another BMC password or SSH certificate authority, own or inherited.
+fn replaced_credentials(effect: &Effect<'_>, keyring: &Keyring) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (name, what) in [(bmc_password::CURRENT, "BMC password"), (SSH_AUTHORITY, "SSH certificate authority")] {
+        let read = |value: &str| keyring.read(name, value).map(Zeroizing::new);
+        let mut replaced = Vec::new();
+        for node in &effect.nodes {
+            let (Some(old), Some(new)) = (&node.old, &node.new) else { continue };
+            let before = effective(effect.before, old, name).map_or("", |found| found.value);
+            let after = effective(&effect.after, new, name).map_or("", |found| found.value);
+            if !before.is_empty() && before != after && read(before) != read(after) {
+                replaced.push(new.clone());
+            }
+        }
+        if !replaced.is_empty() {
+            let nodes = some_of(&replaced);
+            warnings.push(format!("{WARNING_PREFIX}this replaces the {what} of {nodes}, but not on the machines themselves"));
+        }
+    }
+    warnings
 }
 
 /// Returns a warning for each right that a rename extends to more nodes, because a noderange selects or excludes by name.
@@ -111,7 +144,9 @@ pub(crate) fn needs_full_review<'a>(
     node: &'a NodeName,
     attributes: &BTreeSet<&str>,
 ) -> bool {
-    let is_sensitive = |name: &str| addresses::is_indexed(name) || secret_routes::is_relevant(name) || is_program(name);
+    let is_sensitive = |name: &str| {
+        addresses::is_indexed(name) || secret_routes::is_relevant(name) || is_program(name) || name == SSH_AUTHORITY
+    };
     attributes.iter().any(|name| matches!(*name, GROUPS | PRESENT) || is_sensitive(name))
         || resolver.depends_on(node, is_sensitive, |input| attributes.contains(input))
 }
@@ -210,7 +245,7 @@ impl Held<'_> {
                 let is_implied = name.starts_with(MONITOR)
                     && match (&node.old, &node.new) {
                         (Some(_), Some(_)) => false,
-                        (None, Some(_)) => is_undo || new.is_some_and(|new| self.is_granted_group(&new.from)),
+                        (None, Some(_)) => is_undo || new.is_some_and(|new| self.is_granted_group(&Right::Edit, &new.from)),
                         (_, None) => true,
                     };
                 if !is_implied && old.map_or("", Shown::text) != new.map_or("", Shown::text) {
@@ -226,10 +261,11 @@ impl Held<'_> {
         Ok(())
     }
 
-    /// Returns whether a value comes from `everything`, or from a group for which the user was granted `edit`.
-    fn is_granted_group(&self, origin: &Origin) -> bool {
+    /// Returns whether a value comes from `everything`, or from a group for which the user was granted a right.
+    pub(super) fn is_granted_group(&self, right: &Right, origin: &Origin) -> bool {
         let Origin::Group(group) = origin else { return false };
-        group.as_str() == EVERYTHING || self.giving(&Right::Edit).any(|grant| grant.noderange == Some(group.as_str()))
+        let mut names = self.giving(right).filter_map(|grant| grant.noderange).flat_map(|range| range.split(','));
+        group.as_str() == EVERYTHING || names.any(|name| name.trim_start_matches('@') == group.as_str())
     }
 
     /// Checks that the write brings no existing node under one of the user's own rights.

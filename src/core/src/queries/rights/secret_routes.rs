@@ -27,6 +27,7 @@ use ring::digest;
 
 use super::Held;
 use super::effect::{AffectedNode, Effect};
+use super::inherited_secrets::is_for_installations;
 use crate::queries::lookups::some_of;
 
 /// The internal attribute of a removed node with the digest of its last routes.
@@ -60,9 +61,9 @@ impl Route {
     }
 }
 
-/// Returns whether actions send the value of an attribute somewhere. Password hashes and the BMC user do not count.
+/// Returns whether actions send the value of an attribute somewhere. The BMC user does not count.
 fn is_transmitted(attribute: &str) -> bool {
-    schema::is_sealed(attribute) && !attribute.starts_with("crypted.") && attribute != "secret.hardwaremanagementuser"
+    schema::is_sealed(attribute) && !is_for_installations(attribute) && attribute != "secret.hardwaremanagementuser"
 }
 
 /// Returns whether routes depend on an attribute.
