@@ -221,10 +221,41 @@ fn a_command_for_a_shell_has_the_attributes_of_each_node() {
     assert_eq!(output.stdout, "n1: 1 it's $(echo n1)\nn2: 2 it's $(echo n2)\n");
     assert!(output.code == 105 && output.stderr.contains("info.note, which is not set for n3"), "{output:?}");
     assert_eq!(confluent(&site, "nodeshell -n -x -t 5 n1 echo {node}").good(), "{node}\n");
+    assert_eq!(site.ok(&["shell", "n1", "wc -c"]), "n1: 0\n", "the command has no input");
 
     // A second command at the same time would find the directory.
     let alone = "mkdir alone && sleep 0.1 && rmdir alone && echo ok";
     assert_eq!(confluent(&site, &format!("nodeshell -f 1 --fold n[1-3] {alone}")).good(), "n[1-3]: ok\n");
+}
+
+#[test]
+fn an_option_is_applied_or_refused_by_its_name() {
+    let site = site_with("n[1-2]");
+    site.ok(&["discover", "saw", "52:54:00:00:00:01"]);
+    let change = site.json(&["attrib", "n[1-2]", "custom.a=1", "custom.b=1"]);
+    let undo = format!("collective attrib undo n[1-2] custom.a --change {}", change["change"].as_str().expect("a label"));
+    for (line, name) in [
+        ("nodediscover clear -e 52:54:00:00:00:02", "--ethaddr"),
+        ("nodediscover clear -n n1", "--node"),
+        ("nodediscover rescan -t pxe-client", "--type"),
+        ("nodediscover list 10.0.0.0/24", "network"),
+        ("nodediscover assign -n n1 -e 52:54:00:00:00:01 -c", "--csv"),
+        ("nodesetboot n1 -u", "--uefi"),
+        ("nodeconsole n1 -v", "--video"),
+        ("nodeshell -n --fold n1 true", "--fold"),
+        ("collective run --list n1 power", "--list"),
+        ("collective attrib n1 custom.a=2 --stale", "--stale"),
+        ("collective attrib n1 custom.a --literal", "--literal"),
+        ("collective node export --format csv --exact-names", "--exact-names"),
+        ("collective node import nodes.csv --password-file x", "--password-file"),
+        (&undo, "custom.a"),
+    ] {
+        let output = confluent(&site, line);
+        assert!(output.code == 64 && output.stderr.contains(name), "{line}: {output:?}");
+    }
+    assert!(site.ok(&["discover"]).contains("52:54:00:00:00:01"));
+    script(&site.home().join("bin/ssh"), "echo \"$@\"");
+    assert!(confluent(&site, "nodeshell -t 5 n1 true").good().contains("ConnectTimeout=5 "));
 }
 
 #[test]

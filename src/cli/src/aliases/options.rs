@@ -14,7 +14,7 @@ use crate::options::Format;
 enum Translation {
     /// It is this option here.
     Becomes(&'static str),
-    /// It has no effect.
+    /// It selects what is always done here.
     Dropped,
     /// It cannot be done; this is the way out.
     Refused(&'static str),
@@ -26,7 +26,7 @@ const SSH: &str = "set Port or HostName in ~/.ssh/config of the daemon's user on
 const PICTURES: &str = "only the serial console is supported; use the BMC's web interface for the graphical console";
 
 /// The command, the letter and the name of each option.
-const OPTIONS: [(&str, char, &str, Translation); 19] = [
+const OPTIONS: [(&str, char, &str, Translation); 20] = [
     ("nodediscover", 's', "serial", Translation::Becomes("--serial")),
     ("nodediscover", 'o', "order", Translation::Becomes("--order")),
     (
@@ -52,7 +52,8 @@ const OPTIONS: [(&str, char, &str, Translation); 19] = [
     ("nodeshell", 'p', "port", Translation::Refused(SSH)),
     ("nodeshell", 's', "substitutename", Translation::Refused(SSH)),
     ("nodeconsole", 'T', "Timestamp", Translation::Becomes("--log")),
-    ("nodeconsole", 'e', "headless", Translation::Dropped),
+    ("nodeconsole", 'e', "headless", Translation::Becomes("--headless")),
+    ("nodeconsole", 'v', "video", Translation::Refused(PICTURES)),
     ("nodeconsole", 'a', "automation", Translation::Refused("pipe the input to the command, or use expect")),
     ("nodeconsole", 's', "screenshot", Translation::Refused(PICTURES)),
     ("nodeconsole", 'i', "interval", Translation::Refused(PICTURES)),

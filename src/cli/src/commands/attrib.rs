@@ -16,11 +16,12 @@ use collective_nodes::schema;
 use collective_types::name::{GroupName, NodeName};
 use collective_types::time::millis;
 
-use self::args::{AttribAction, AttribArgs};
+use self::args::{AttribAction, AttribArgs, WaitArg};
 use crate::aliases::{self, answers};
 use crate::attribute_names::expand_short_names;
 use crate::changes::change_many;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, moment, refuse};
+use crate::options::refuse_unused;
 use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
@@ -94,14 +95,6 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
     if let Some(file) = &args.set {
         assignments.extend(read_assignments(cx, file)?);
     }
-    if args.watch && !assignments.is_empty() {
-        let message = "cannot watch and set attributes at the same time";
-        return Err(refuse(ErrorCode::Usage, message, "omit --watch to set attributes"));
-    }
-    if args.reveal && !assignments.is_empty() {
-        let message = "cannot show and set secrets at the same time";
-        return Err(refuse(ErrorCode::Usage, message, "omit --reveal to set attributes"));
-    }
     if args.at.is_some() && !assignments.is_empty() {
         let message = "cannot set attributes together with --at";
         return Err(refuse(ErrorCode::Usage, message, "to restore earlier values: collective attrib undo NODE"));
@@ -111,6 +104,7 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
             let hint = "for example: collective attrib n1 --if custom.owner=free custom.owner=anna";
             return Err(refuse(ErrorCode::Usage, "--if needs an attribute to set or clear", hint));
         }
+        refuse_unused(&[("--literal", args.literal), ("--wait", args.wait != WaitArg::Majority)], "to read attributes")?;
         return read(cx, &args, target, names);
     }
     if args.literal {
@@ -222,6 +216,10 @@ fn set(
     mut assignments: Vec<String>,
     mut clear: Vec<String>,
 ) -> Result<u8, Failure> {
+    // Confluent's commands print the values that they have set.
+    let blame = args.blame && !cx.is_confluent;
+    let for_reading = [("--watch", args.watch), ("--reveal", args.reveal), ("--stale", args.stale), ("--blame", blame)];
+    refuse_unused(&for_reading, "to change attributes")?;
     expand_short_names(cx, &mut assignments)?;
     expand_short_names(cx, &mut clear)?;
     let mut is_allowed = args.yes;

@@ -11,6 +11,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::timing;
+use crate::options::refuse_unused;
 use crate::context::{Context, Failure, refuse};
 use crate::format::table;
 use crate::render::Form;
@@ -72,7 +73,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: ConfigAction) -> Result<u8, 
             let document = BTreeMap::from([("schema", "collective.config-check/1"), ("state", "ok")]);
             cx.print_document(&document, "the configuration is valid\n")?;
         }
-        ConfigAction::Show { .. } if cx.is_remote() => {
+        ConfigAction::Show { file, .. } if cx.is_remote() => {
+            refuse_unused(&[("a file", file.is_some())], "for another member")?;
             cx.request_and_print(&Request::Configuration, Form::Plain)?;
         }
         ConfigAction::Show { file, origin } => {

@@ -110,7 +110,7 @@ Exit codes:
   130  interrupted with Ctrl-C, which cancels the action")]
 pub(crate) struct RunArgs {
     /// List the actions of this member, or of the managers of NODERANGE
-    #[arg(long)]
+    #[arg(long, conflicts_with = "action")]
     list: bool,
     #[command(flatten)]
     run_options: RunOptions,

@@ -75,6 +75,9 @@ pub(crate) struct ConsoleArgs {
     /// Only show the last N lines
     #[arg(short = 'n', long, value_name = "N", default_value_t = 1_000, requires = "log")]
     limit: usize,
+    /// Confluent's option to behave as without a terminal
+    #[arg(long, hide = true)]
+    headless: bool,
     /// Node name
     node: String,
 }
@@ -82,6 +85,7 @@ pub(crate) struct ConsoleArgs {
 /// Connects with a console, or prints what was recorded of it.
 pub(crate) fn console(cx: &mut Context<'_, '_>, args: ConsoleArgs) -> Result<u8, Failure> {
     let node = one_node(&args.node)?;
+    cx.io.stdin_is_terminal &= !args.headless;
     if args.log {
         return log::print_log(cx, node, args.since.as_deref(), args.limit);
     }

@@ -5,6 +5,7 @@ use collective_api::{DiscoveredMachine, ErrorCode, SightingKind, call, scan_rang
 use collective_inventory::hardware_address;
 
 use crate::context::{Context, Failure, one_node, refuse};
+use crate::options::refuse_unused;
 use crate::timeouts::MANY_TIMEOUT;
 
 const FIELDS: [&str; 7] = ["Node", "Model", "Serial", "UUID", "Mac Address", "Type", "Current IP Addresses"];
@@ -33,7 +34,7 @@ pub(super) struct ConfluentArgs {
     #[arg(short = 't', long = "type")]
     kind: Option<String>,
     /// Select machines by their state
-    #[arg(short = 'd', long, value_parser = ["discovered", "identified", "unidentified"])]
+    #[arg(short = 'd', long, alias = "discoverystate", value_parser = ["discovered", "identified", "unidentified"])]
     state: Option<String>,
     /// The node to assign the machine to, or to list
     #[arg(short, long, required_if_eq_any([("operation", "assign"), ("operation", "reassign")]))]
@@ -72,6 +73,7 @@ fn field(name: &str) -> Result<usize, String> {
 }
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<u8, Failure> {
+    check_options(args)?;
     match args.operation {
         Operation::List => list(cx, args)?,
         Operation::Assign | Operation::Reassign => assign(cx, args)?,
@@ -82,6 +84,28 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ConfluentArgs) -> Result<u8, 
         Operation::Clear => drop(super::clear(cx)?),
     }
     Ok(0)
+}
+
+/// Refuses the options that the operation would ignore.
+fn check_options(args: &ConfluentArgs) -> Result<(), Failure> {
+    let scans = matches!(args.operation, Operation::Rescan | Operation::Register);
+    refuse_unused(&[("a network", args.network.is_some() && !scans)], "except with register")?;
+    if args.operation != Operation::List {
+        let display = [("-f (--fields)", !args.fields.is_empty()), ("-o (--order)", args.order.is_some()), ("-c (--csv)", args.csv)];
+        refuse_unused(&display, "except with list")?;
+    }
+    let filters = [
+        ("-m (--model)", &args.model),
+        ("-s (--serial)", &args.serial),
+        ("-u (--uuid)", &args.uuid),
+        ("-e (--ethaddr)", &args.ethaddr),
+        ("-t (--type)", &args.kind),
+        ("-d (--state)", &args.state),
+        ("-n (--node)", &args.node),
+    ];
+    let is_for_all = scans || args.operation == Operation::Clear;
+    let filters = filters.map(|(name, value)| (name, is_for_all && value.is_some()));
+    refuse_unused(&filters, "with clear, rescan or register, which concern all machines")
 }
 
 fn row(machine: &DiscoveredMachine) -> [String; FIELDS.len()] {

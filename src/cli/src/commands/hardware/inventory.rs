@@ -23,10 +23,10 @@ pub(crate) struct InventoryArgs {
     #[arg(value_name = "ITEM")]
     facts: Vec<String>,
     /// Print JSON in Confluent's format; with --store, the same as -o json
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with = "fold")]
     json: bool,
     /// Store serial number, model, UUID and MAC addresses in attributes and report differences; preview with --dry-run
-    #[arg(long)]
+    #[arg(long, conflicts_with = "fold")]
     store: bool,
 }
 

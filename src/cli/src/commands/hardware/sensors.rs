@@ -24,7 +24,7 @@ pub(crate) struct SensorsArgs {
     #[arg(value_name = "SENSOR")]
     sensors: Vec<String>,
     /// Print CSV with one row per node and one column per sensor
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with = "fold")]
     csv: bool,
     /// Omit sensors without a numeric reading
     #[arg(long)]

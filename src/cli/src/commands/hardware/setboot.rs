@@ -35,12 +35,11 @@ pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     if now && word.is_none() && !(persistent || bios || uefi) {
         return act(cx, "power", MachineArgs { run_options, noderange, word: Some("boot".to_owned()) });
     }
-    if word.is_none() && (now || persistent || bios) {
-        let message = "a boot mode or --persistent requires a boot device; nothing was done";
+    if word.is_none() && (persistent || bios || uefi) {
+        let message = "--bios, --uefi and --persistent require a boot device; nothing was done";
         return Err(refuse(ErrorCode::Usage, message, "specify the device: collective setboot NODES network --uefi"));
     }
-    // Without a device, `--uefi` changes nothing.
-    let options = [(persistent, "persistent"), (bios, "bios"), (uefi && word.is_some(), "uefi")];
+    let options = [(persistent, "persistent"), (bios, "bios"), (uefi, "uefi")];
     let options = options.into_iter().filter(|(is_set, _)| *is_set).map(|(_, option)| option.to_owned());
     let order = Order::new(&noderange, "setboot", word.into_iter().chain(options));
     let run_options = run_options.preceded_by(now.then(|| order.clone()));

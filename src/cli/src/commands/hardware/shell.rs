@@ -20,7 +20,8 @@ use crate::timeouts::MANY_TIMEOUT;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Each node's manager connects over SSH to net.ipv4_address, or else to the node name, with the keys
-of the daemon's user. Put options of `collective` before NODERANGE. To pass --help (or, on a
+of the daemon's user. The command gets no input.
+Put options of `collective` before NODERANGE. To pass --help (or, on a
 terminal, --dry-run) to the remote command, put -- first: collective shell n1 -- dnf --help
 
 Expressions such as {node}, {n1} and {location.rack} are replaced by each node's value, quoted for
@@ -37,7 +38,7 @@ pub(crate) struct ShellArgs {
     #[arg(short, long, value_name = "N")]
     count: Option<NonZeroUsize>,
     /// Do not prefix output lines with the node name
-    #[arg(short, long)]
+    #[arg(short, long, conflicts_with = "fold")]
     nonodeprefix: bool,
     /// Do not expand expressions in braces
     #[arg(short = 'x', long)]
@@ -45,9 +46,9 @@ pub(crate) struct ShellArgs {
     /// Accept values with special characters for this program, which never runs its arguments or input
     #[arg(long, value_name = "PROGRAM")]
     trust: Vec<String>,
-    /// Confluent's connection timeout, which is accepted and ignored.
-    #[arg(short = 't', value_name = "SECONDS", hide = true)]
-    _connect_within: Option<u32>,
+    /// Give up connecting after this time [default: 10]
+    #[arg(short = 't', value_name = "SECONDS")]
+    connect_within: Option<u32>,
     /// Nodes to operate on
     noderange: String,
     /// Command to run in the remote shell
@@ -57,13 +58,14 @@ pub(crate) struct ShellArgs {
 
 /// Runs a command on machines.
 pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
-    let ShellArgs { run_options, login, count, nonodeprefix, noexpression, trust, noderange, command, .. } = args;
+    let ShellArgs { run_options, login, count, nonodeprefix, noexpression, trust, connect_within, noderange, command } = args;
     if !may_be_sent(cx, "shell", &command)? {
         return Ok(0);
     }
     let text = command.join(" ");
     let command = if noexpression { Command::plain(&text) } else { Command::parse(&text, &trust)? };
-    let order = Order::new(&noderange, "shell", [&login, &text]);
+    let arguments = |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
+    let order = Order::new(&noderange, "shell", arguments(text));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
     if is_bare {
@@ -77,8 +79,8 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
         let orders = nodes.into_iter().map(|node| {
             let own = known.get(node.as_str());
             let value = |name: &str| own?.attributes.iter().find(|(it, _)| it.as_str() == name)?.1.value.as_deref();
-            let arguments = command.fill(&node, &value).map(|text| vec![login.clone(), text]);
-            (node, arguments)
+            let filled = command.fill(&node, &value).map(arguments);
+            (node, filled)
         });
         run.ask_each(cx, &order.action, orders.collect(), count)?
     };

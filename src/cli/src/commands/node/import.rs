@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use self::corrections::Corrections;
 use self::progress::Progress;
+use crate::options::refuse_unused;
 use crate::context::{Context, Failure, refuse};
 use crate::options::Format;
 use crate::warnings::confirm_warnings;
@@ -137,6 +138,8 @@ impl From<ImportArg> for FileFormat {
 
 /// Imports an inventory.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
+    let has_stray_password = args.password_file.is_some() && !args.file.is_dir();
+    refuse_unused(&[("--password-file", has_stray_password)], "except with the directory of a Confluent dump")?;
     let corrections = Corrections::of(cx, args)?;
     let file = if args.file.is_dir() { dump_file(&args.file)? } else { args.file.clone() };
     let key = if args.file.is_dir() { dump_key(cx, args)? } else { None };

@@ -293,6 +293,10 @@ impl ReadSnapshot {
         if is_one {
             return undo.plan(past, target, names, Some(change));
         }
+        if let Some(name) = names.first() {
+            let message = format!("cannot undo only {name} on several nodes, or on a removed one; nothing was changed");
+            return Err(Refusal::new(ErrorCode::Usage, message, "name one existing node, or omit the attributes"));
+        }
         let only = self.named_nodes(nodes)?;
         let range = (!nodes.is_empty()).then(|| nodes.clone());
         Ok(undo.takeback(&past, change, only.as_ref())?.into_plan(change, range))
