@@ -233,7 +233,8 @@ fn an_option_is_applied_or_refused_by_its_name() {
     let site = site_with("n[1-2]");
     site.ok(&["discover", "saw", "52:54:00:00:00:01"]);
     let change = site.json(&["attrib", "n[1-2]", "custom.a=1", "custom.b=1"]);
-    let undo = format!("collective attrib undo n[1-2] custom.a --change {}", change["change"].as_str().expect("a label"));
+    let undo =
+        format!("collective attrib undo n[1-2] custom.a --change {}", change["change"].as_str().expect("a label"));
     for (line, name) in [
         ("nodediscover clear -e 52:54:00:00:00:02", "--ethaddr"),
         ("nodediscover clear -n n1", "--node"),

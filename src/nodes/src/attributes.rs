@@ -26,8 +26,8 @@ pub use inheritance::{list_text, listed};
 pub use nodes::Nodes;
 pub use overlay::{Changed, ChangedRow};
 pub use plan::{
-    Assignment, Change, assigned_name, check_managers, parse_assignment, parse_clear, plan, plan_complete, plan_define, plan_remove,
-    sets_secret,
+    Assignment, Change, assigned_name, check_managers, parse_assignment, parse_clear, plan, plan_complete, plan_define,
+    plan_remove, sets_secret,
 };
 pub use redundant::leave_repeated;
 pub use scan::{Scan, Scanned};

@@ -121,7 +121,8 @@ fn the_ports_and_discovered_machines_of_another_rack_are_hidden_and_cannot_be_ta
         "discover saw 52:54:00:00:01:04 --pxe --switch sw2 --port p4",
         "discover saw 52:54:00:00:00:09 --pxe",
     ]);
-    let seen = |text: String| ["00:01", "00:03", "00:04", "00:09"].map(|end| text.contains(&format!("52:54:00:00:{end}")));
+    let seen =
+        |text: String| ["00:01", "00:03", "00:04", "00:09"].map(|end| text.contains(&format!("52:54:00:00:{end}")));
     for request in ["discover", "sightings"] {
         assert_eq!(seen(site.request("users.sock", json!({"request": request}))), [true, false, false, true]);
     }

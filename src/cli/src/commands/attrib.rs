@@ -104,7 +104,10 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
             let hint = "for example: collective attrib n1 --if custom.owner=free custom.owner=anna";
             return Err(refuse(ErrorCode::Usage, "--if needs an attribute to set or clear", hint));
         }
-        refuse_unused(&[("--literal", args.literal), ("--wait", args.wait != WaitArg::Majority)], "to read attributes")?;
+        refuse_unused(
+            &[("--literal", args.literal), ("--wait", args.wait != WaitArg::Majority)],
+            "to read attributes",
+        )?;
         return read(cx, &args, target, names);
     }
     if args.literal {

@@ -11,9 +11,9 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::timing;
-use crate::options::refuse_unused;
 use crate::context::{Context, Failure, refuse};
 use crate::format::table;
+use crate::options::refuse_unused;
 use crate::render::Form;
 
 #[derive(Debug, Subcommand)]

@@ -26,8 +26,8 @@ pub(crate) use self::file::write_file;
 use self::formats::Site;
 use self::site::read_site;
 pub(crate) use self::template::node as node_template;
-use crate::options::refuse_unused;
 use crate::context::{Context, Failure, refuse};
+use crate::options::refuse_unused;
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -102,7 +102,10 @@ pub(crate) fn export(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<u8, 
     if let Some(file) = &args.template {
         return template::export(cx, args, file);
     }
-    refuse_unused(&[("--exact-names", args.exact_names && args.format != ExportFormat::Ansible)], "except for Ansible")?;
+    refuse_unused(
+        &[("--exact-names", args.exact_names && args.format != ExportFormat::Ansible)],
+        "except for Ansible",
+    )?;
     let password = password(cx, args)?;
     let mut site = read_site(cx, args)?;
     if args.format == ExportFormat::Ansible {

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use collective_api::{DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy};
+use collective_api::{
+    DiscoveredMachine, Done, ErrorCode, Lock, Person, ReadBarrier, Refusal, Request, Response, ServedBy,
+};
 use collective_db::{Actor, Entity, LogicalTime, PRESENT, Put, RENAMED_FROM, Requester, Values, WriteOptions};
 use collective_inventory::Replace;
 use collective_nodes::attributes::{GROUPS, sets_secret};

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_api::{Discovered, DiscoveredMachine, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting};
+use collective_api::{
+    Discovered, DiscoveredMachine, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting,
+};
 use collective_core::core::{Answer, Stored};
 use collective_db::Requester;
 use collective_nodes::identity::Key;

@@ -91,7 +91,11 @@ fn check_options(args: &ConfluentArgs) -> Result<(), Failure> {
     let scans = matches!(args.operation, Operation::Rescan | Operation::Register);
     refuse_unused(&[("a network", args.network.is_some() && !scans)], "except with register")?;
     if args.operation != Operation::List {
-        let display = [("-f (--fields)", !args.fields.is_empty()), ("-o (--order)", args.order.is_some()), ("-c (--csv)", args.csv)];
+        let display = [
+            ("-f (--fields)", !args.fields.is_empty()),
+            ("-o (--order)", args.order.is_some()),
+            ("-c (--csv)", args.csv),
+        ];
         refuse_unused(&display, "except with list")?;
     }
     let filters = [

@@ -58,13 +58,15 @@ pub(crate) struct ShellArgs {
 
 /// Runs a command on machines.
 pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
-    let ShellArgs { run_options, login, count, nonodeprefix, noexpression, trust, connect_within, noderange, command } = args;
+    let ShellArgs { run_options, login, count, nonodeprefix, noexpression, trust, connect_within, noderange, command } =
+        args;
     if !may_be_sent(cx, "shell", &command)? {
         return Ok(0);
     }
     let text = command.join(" ");
     let command = if noexpression { Command::plain(&text) } else { Command::parse(&text, &trust)? };
-    let arguments = |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
+    let arguments =
+        |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
     let order = Order::new(&noderange, "shell", arguments(text));
     let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);

@@ -22,9 +22,9 @@ use serde::{Deserialize, Serialize};
 
 use self::corrections::Corrections;
 use self::progress::Progress;
-use crate::options::refuse_unused;
 use crate::context::{Context, Failure, refuse};
 use crate::options::Format;
+use crate::options::refuse_unused;
 use crate::warnings::confirm_warnings;
 
 /// How long an import may take.

@@ -110,7 +110,8 @@ impl Planner {
         let (mut revived, mut lost, mut values) = (BTreeSet::new(), Vec::new(), Vec::new());
         let puts = &plan.puts;
         let written = LazyCell::new(|| written_passwords(puts));
-        let changes = puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
+        let changes =
+            puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
         let after = LazyCell::new(|| Changed::new(&self.values, changes));
         for new in puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_some()) {
             let (Entity::Node(node), Some(rotation)) = (&new.entity, self.remembered_rotation(&new.entity)) else {
@@ -158,7 +159,8 @@ impl Planner {
         let kept: Vec<_> = plan.puts.extract_if(.., loses_authority).map(|put| put.entity).collect();
         let Some(first) = kept.first() else { return Ok(()) };
         let more = if kept.len() > 1 { format!(" and {} more", kept.len() - 1) } else { String::new() };
-        let message = format!("the SSH certificate authority of {first}{more} is kept, because installed nodes trust it");
+        let message =
+            format!("the SSH certificate authority of {first}{more} is kept, because installed nodes trust it");
         let hint = format!("to give it up: collective attrib {} -c {SSH_AUTHORITY}", as_typed(first));
         if replay == Replay::Undo && plan.puts.iter().all(|put| describe(put).is_none()) {
             return Err(Refusal::new(ErrorCode::BadData, format!("nothing is left to undo: {message}"), hint));

@@ -33,7 +33,8 @@ pub(super) fn check(
         let Some(new) = &node.new else { continue };
         for (name, value) in resolver.values(new, is_for_installations) {
             let old = node.old.as_ref().and_then(|old| effective(effect.before, old, name));
-            if value.from != Origin::Own && !value.text().is_empty() && old.is_none_or(|old| old.value != value.text()) {
+            if value.from != Origin::Own && !value.text().is_empty() && old.is_none_or(|old| old.value != value.text())
+            {
                 gained.push((new, name, value));
             }
         }
@@ -47,7 +48,8 @@ pub(super) fn check(
         let mut checked = BTreeSet::new();
         for (node, name, value) in gained.iter().filter(|(node, ..)| after.contains(*node)) {
             let has_it = |other| effective(effect.before, other, name).is_some_and(|it| it.value == value.text());
-            if checked.insert(value.text()) && !held.is_granted_group(&right, &value.from) && !before.iter().any(has_it) {
+            if checked.insert(value.text()) && !held.is_granted_group(&right, &value.from) && !before.iter().any(has_it)
+            {
                 return held.check_everywhere(&Right::Secrets, &format!("give {node} the {name} of another group"));
             }
         }

@@ -117,7 +117,8 @@ impl ReadFilter {
             (Request::Machines { .. }, _) if held.giving(&Right::Look).next().is_none() => {}
             (_, Response::Machines(found)) => visible.trim_reservations(found),
             (_, Response::Discovered(found)) => {
-                let known = KnownMachines::new(&self.values, &self.members, found.machines.iter().map(|it| &it.sighting));
+                let known =
+                    KnownMachines::new(&self.values, &self.members, found.machines.iter().map(|it| &it.sighting));
                 found.machines.retain(|machine| {
                     let at_address = known.at_address(&machine.sighting, &machine.seen_by);
                     let holders = known.identities.holders_of_any(&machine.sighting.keys());

@@ -98,7 +98,9 @@ fn replaced_credentials(effect: &Effect<'_>, keyring: &Keyring) -> Vec<String> {
         }
         if !replaced.is_empty() {
             let nodes = some_of(&replaced);
-            warnings.push(format!("{WARNING_PREFIX}this replaces the {what} of {nodes}, but not on the machines themselves"));
+            warnings.push(format!(
+                "{WARNING_PREFIX}this replaces the {what} of {nodes}, but not on the machines themselves"
+            ));
         }
     }
     warnings
@@ -245,7 +247,9 @@ impl Held<'_> {
                 let is_implied = name.starts_with(MONITOR)
                     && match (&node.old, &node.new) {
                         (Some(_), Some(_)) => false,
-                        (None, Some(_)) => is_undo || new.is_some_and(|new| self.is_granted_group(&Right::Edit, &new.from)),
+                        (None, Some(_)) => {
+                            is_undo || new.is_some_and(|new| self.is_granted_group(&Right::Edit, &new.from))
+                        }
                         (_, None) => true,
                     };
                 if !is_implied && old.map_or("", Shown::text) != new.map_or("", Shown::text) {

@@ -9,8 +9,8 @@
 use std::str::Lines;
 
 use collective_api::{
-    ApiToken, CreatedToken, ErrorCode, Grantee, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR, TOKEN_PREFIX, TOKEN_USER_PREFIX,
-    TokenRight, TokenText, Tokens, owner_of, token_name,
+    ApiToken, CreatedToken, ErrorCode, Grantee, Person, Refusal, Response, Right, TOKEN_ID_SEPARATOR, TOKEN_PREFIX,
+    TOKEN_USER_PREFIX, TokenRight, TokenText, Tokens, owner_of, token_name,
 };
 use collective_db::{Entity, Put, ReservationRecord, Values, internal_keys};
 use collective_nodes::attributes::EVERYTHING;
@@ -218,7 +218,8 @@ impl Planner {
     /// Returns whether an earlier token had this name.
     fn was_token_name(&self, name: &str) -> bool {
         let user = format!("{TOKEN_USER_PREFIX}{name}");
-        let has_reserved = |node| ReservationRecord::all_of(&self.values, node).iter().any(|it| owner_of(&it.by) == user);
+        let has_reserved =
+            |node| ReservationRecord::all_of(&self.values, node).iter().any(|it| owner_of(&it.by) == user);
         // A revocation in document format 1 has left no trace but what the token owned.
         self.values.had_setting(&setting(name))
             || records(&self.values).any(|(_, record)| record.owner == user)
@@ -266,8 +267,9 @@ impl Planner {
         let puts = vec![Put::setting(setting(name), None)];
         let user = record.user(name);
         let children = records(&self.values).filter(|(_, child)| child.owner == user && child.expires_ms > self.now.0);
-        let note =
-            |(child, _)| format!("! {name} created a token that stays valid; to revoke it: collective token revoke {child}");
+        let note = |(child, _)| {
+            format!("! {name} created a token that stays valid; to revoke it: collective token revoke {child}")
+        };
         let notes = children.map(note).collect();
         Ok(PlannedWrite { puts, notes, message: format!("token {name} revoked"), ..PlannedWrite::default() })
     }
