@@ -89,9 +89,9 @@ fn an_inherited_password_is_replaced_only_with_a_warning() {
     let (site, backup) = start();
     assert!(!run(&site, &format!("restore {backup}")).contains("BMC password"));
     run(&site, "attrib --group rack bmcpass=hush-by-hand");
-    assert!(run(&site, &format!("restore {backup}")).contains("! this replaces the BMC password of n[1-3]"));
+    assert!(run(&site, &format!("restore {backup}")).contains("warning: this replaces the BMC password of n[1:3]"));
     run(&site, "group define other bmcpass=hush-other");
-    assert!(import(&site, "n1,other,,").contains("! this replaces the BMC password of n1,"));
+    assert!(import(&site, "n1,other,,").contains("warning: this replaces the BMC password of n1,"));
 }
 
 #[test]

@@ -76,6 +76,12 @@ pub struct Io<'a> {
     pub read_secret: fn(&str) -> io::Result<String>,
 }
 
+/// Refuses the first of these options that was given, because it would have no effect. `when` ends the message.
+pub(super) fn refuse_unused(options: &[(&str, bool)], when: &str) -> Result<(), Failure> {
+    let Some((name, _)) = options.iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
+    Err(refuse(ErrorCode::Usage, format!("{name} cannot be used {when}; nothing was done"), format!("omit {name}")))
+}
+
 /// Creates a refusal of the command line.
 pub(super) fn refuse(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Failure {
     Failure::Refused(Refusal::new(code, message, hint))

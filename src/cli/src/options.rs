@@ -4,9 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use collective_api::ErrorCode;
-
-use crate::context::{Failure, refuse};
 
 /// Flags that every command takes.
 #[derive(Clone, Debug, Args)]
@@ -66,12 +63,6 @@ pub(super) enum Color {
     Always,
     /// Never
     Never,
-}
-
-/// Refuses the first of these options that was given, because it would have no effect. `when` ends the message.
-pub(super) fn refuse_unused(options: &[(&str, bool)], when: &str) -> Result<(), Failure> {
-    let Some((name, _)) = options.iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
-    Err(refuse(ErrorCode::Usage, format!("{name} cannot be used {when}; nothing was done"), format!("omit {name}")))
 }
 
 /// Parses a duration such as `5s` or `1h30m`.

@@ -541,7 +541,7 @@ mod tests {
             ("net.eth0.psk", "custom.nodesecret.net.eth0.psk"),
             ("bmcpas", bmc_password::CURRENT),
             ("hardwaremanagement.password", bmc_password::CURRENT),
-            ("hardwaremanagement.pasword", bmc_password::CURRENT),
+            ("hardwaremanagement.pasword", "custom.nodesecret.hardwaremanagement.pasword"),
             ("discovery.passwordrule", "discovery.passwordrules"),
         ] {
             assert_eq!(meant_attribute(typed).as_deref(), Some(meant), "{typed}");

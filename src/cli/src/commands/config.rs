@@ -11,9 +11,8 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::timing;
-use crate::context::{Context, Failure, refuse};
+use crate::context::{Context, Failure, refuse, refuse_unused};
 use crate::format::table;
-use crate::options::refuse_unused;
 use crate::render::Form;
 
 #[derive(Debug, Subcommand)]

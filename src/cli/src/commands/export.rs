@@ -26,8 +26,7 @@ pub(crate) use self::file::write_file;
 use self::formats::Site;
 use self::site::read_site;
 pub(crate) use self::template::node as node_template;
-use crate::context::{Context, Failure, refuse};
-use crate::options::refuse_unused;
+use crate::context::{Context, Failure, refuse, refuse_unused};
 
 /// How long reading everything may take.
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(120);

@@ -4,8 +4,7 @@ use clap::{Args, ValueEnum};
 use collective_api::{DiscoveredMachine, ErrorCode, SightingKind, call, scan_range};
 use collective_inventory::hardware_address;
 
-use crate::context::{Context, Failure, one_node, refuse};
-use crate::options::refuse_unused;
+use crate::context::{Context, Failure, one_node, refuse, refuse_unused};
 use crate::timeouts::MANY_TIMEOUT;
 
 const FIELDS: [&str; 7] = ["Node", "Model", "Serial", "UUID", "Mac Address", "Type", "Current IP Addresses"];

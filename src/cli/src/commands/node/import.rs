@@ -22,9 +22,8 @@ use serde::{Deserialize, Serialize};
 
 use self::corrections::Corrections;
 use self::progress::Progress;
-use crate::context::{Context, Failure, refuse};
+use crate::context::{Context, Failure, refuse, refuse_unused};
 use crate::options::Format;
-use crate::options::refuse_unused;
 use crate::warnings::confirm_warnings;
 
 /// How long an import may take.
