@@ -242,6 +242,8 @@ fn an_option_is_applied_or_refused_by_its_name() {
         ("nodediscover list 10.0.0.0/24", "network"),
         ("nodediscover assign -n n1 -e 52:54:00:00:00:01 -c", "--csv"),
         ("nodesetboot n1 -u", "--uefi"),
+        ("nodedeploy n1 -c -m 1", "--maxnodes"),
+        ("collective deploy n1 debian12 --cancel", "PROFILE"),
         ("nodeconsole n1 -v", "--video"),
         ("nodeshell -n --fold n1 true", "--fold"),
         ("collective run --list n1 power", "--list"),

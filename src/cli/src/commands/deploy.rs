@@ -39,10 +39,10 @@ pub(crate) struct DeployArgs {
     #[command(flatten)]
     run_options: RunOptions,
     /// Only arm the deployment; do not set the boot device or reboot
-    #[arg(short, long, requires = "profile")]
+    #[arg(short, long, alias = "prepareonly", requires = "profile")]
     prepare: bool,
     /// Cancel the deployments of these nodes; an installer that runs already is not stopped
-    #[arg(short, long, alias = "clear", requires = "noderange", conflicts_with_all = ["prepare", "dry_run", "wait"])]
+    #[arg(short, long, alias = "clear", requires = "noderange", conflicts_with_all = ["prepare", "dry_run", "wait", "profile", "maxnodes", "at_once", "every"])]
     cancel: bool,
     /// Show the progress until all deployments have ended; the exit code is 1 unless all are done
     #[arg(short, long, conflicts_with = "dry_run")]
