@@ -10,7 +10,6 @@ use collective_db::{
     ChangeHistory, ChangeId, Entity, PRESENT, Precondition, RENAMED_FROM, RENAMED_TO, Values, Writing,
 };
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODES, Source};
-use collective_nodes::expression::Expression;
 use collective_nodes::schema::{self, CANDIDATES, MANAGER};
 use collective_nodes::secrets::{self, sealed_with};
 use collective_types::name::{GroupName, NodeName};
@@ -339,10 +338,6 @@ impl Undo<'_> {
                 if self.now.get(&writing.entity, GROUPS).unwrap_or_default() != list {
                     back.assignments.push(format!("{name}={list}"));
                 }
-            }
-            // An import stores text whose braces are not valid in a typed value.
-            Some(old) if !schema::is_sealed(name) && Expression::parse(old).is_err() => {
-                back.assignments.push(format!("{name}:={old}"));
             }
             Some(old) => back.assignments.push(format!("{name}={old}")),
             None => back.clear.push(name.clone()),
