@@ -14,12 +14,36 @@ pub(super) enum Power {
 }
 
 impl Power {
-    /// Returns whether the machine is on afterwards; none if it stays as it is.
-    pub(super) const fn wanted(self) -> Option<bool> {
+    /// Returns the state of the machine afterwards; none if it stays as it is.
+    pub(super) const fn wanted(self) -> Option<PowerState> {
         match self {
-            Self::On => Some(true),
-            Self::Off | Self::ShutDown => Some(false),
+            Self::On => Some(PowerState::On),
+            Self::Off | Self::ShutDown => Some(PowerState::Off),
             Self::Reset | Self::Diagnose => None,
+        }
+    }
+}
+
+/// The power state that a BMC reports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PowerState {
+    Off,
+    On,
+    PoweringOn,
+    PoweringOff,
+}
+
+impl PowerState {
+    pub(super) const fn is_transition(self) -> bool {
+        matches!(self, Self::PoweringOn | Self::PoweringOff)
+    }
+
+    pub(super) const fn words(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::On => "on",
+            Self::PoweringOn => "powering on",
+            Self::PoweringOff => "powering off",
         }
     }
 }
@@ -72,7 +96,9 @@ pub(super) struct Drive {
 
 /// A BMC, whichever protocol it uses.
 pub(super) trait Controller {
-    fn is_on(&mut self) -> Result<bool, BmcError>;
+    fn power_state(&mut self) -> Result<PowerState, BmcError>;
+    /// Returns whether the power state shows transitions. If not, a machine that is about to come on shows as off.
+    fn reports_transitions(&self) -> bool;
     /// Sends a command for the power. The machine may follow later.
     fn switch(&mut self, power: Power) -> Result<(), BmcError>;
     /// Returns whether it can reset a machine without switching it off first.

@@ -17,6 +17,7 @@
 //! | `BMC_CONSOLE` | the console protocol, `ipmi` (SOL) or `ssh`; the default is the one that the BMC offers |
 //! | `BMC_SSH_PIN` | the fingerprint of the BMC's SSH host key |
 //! | `BMC_LOGIN_NOTICE` | a line to print on standard error after a successful login |
+//! | `BMC_WAIT_NOTICE` | a line to print on standard error while waiting for the node to change its power state |
 //!
 //! The result goes to standard output, one line for each sensor, event or field, and errors go to standard error. `console`
 //! connects standard input and output to the serial console until the input ends.
@@ -30,6 +31,7 @@ mod interrupt;
 mod ipmi;
 mod model;
 mod password;
+mod power;
 mod redfish;
 mod scan;
 mod selection;
@@ -173,6 +175,8 @@ struct Access {
     ssh_pin: Option<String>,
     /// The line to print on standard error after the login.
     login_notice: Option<String>,
+    /// The line to print on standard error while waiting for the node.
+    wait_notice: Option<String>,
     timeouts: Timeouts,
     interrupt: Arc<Interrupt>,
 }
@@ -210,6 +214,7 @@ impl Access {
             console: text("BMC_CONSOLE"),
             ssh_pin: text("BMC_SSH_PIN"),
             login_notice: text("BMC_LOGIN_NOTICE"),
+            wait_notice: text("BMC_WAIT_NOTICE"),
             timeouts: TIMEOUTS,
             interrupt: Arc::default(),
         })
@@ -218,6 +223,13 @@ impl Access {
     /// Tells the caller that the credentials work, so that it can start other jobs that waited to know this.
     fn report_login(&self) {
         if let Some(notice) = &self.login_notice {
+            eprintln!("{notice}");
+        }
+    }
+
+    /// Tells the caller that only polling is left, so that it can start other commands for this BMC.
+    fn report_waiting(&self) {
+        if let Some(notice) = &self.wait_notice {
             eprintln!("{notice}");
         }
     }
@@ -287,7 +299,7 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
     let task = Task::parse(words)?;
     let mut controller = log_in(access, next.as_ref(), open)?;
     access.report_login();
-    task.perform(&mut *controller, access.timeouts)
+    task.perform(&mut *controller, access)
 }
 
 /// Logs in with `access`, and with `next` if that is rejected.

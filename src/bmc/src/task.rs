@@ -1,13 +1,12 @@
 //! Parses the command line into a task, and runs it against a BMC. The output is the same for Redfish and IPMI.
 
-use std::time::Instant;
-
 use collective_types::power::POWER_QUERIES;
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Mode, Power};
 use super::model;
+use super::power::PowerControl;
 use super::selection::Selection;
-use super::{Answer, BmcError, Timeouts, lines, usage};
+use super::{Access, Answer, BmcError, lines, usage};
 
 /// The words for devices. The first one of each is printed; the others are those of Confluent and ipmitool.
 const DEVICES: [(&str, Device); 14] = [
@@ -84,17 +83,15 @@ impl Task {
         })
     }
 
-    pub(super) fn perform(self, controller: &mut dyn Controller, timeouts: Timeouts) -> Result<Answer, BmcError> {
+    pub(super) fn perform(self, controller: &mut dyn Controller, access: &Access) -> Result<Answer, BmcError> {
         let done = |text: &str| Ok((format!("{text}\n"), 0));
+        let on_wait = || access.report_waiting();
+        let mut control = PowerControl::new(&mut *controller, access.timeouts, &on_wait);
         match self {
-            Self::Status => done(on_or_off(controller.is_on()?)),
-            Self::Switch(power) => switch(controller, power, timeouts),
-            Self::Boot if controller.is_on()? => switch(controller, Power::Reset, timeouts),
-            Self::Boot => switch(controller, Power::On, timeouts),
-            Self::Cycle if controller.is_on()? => {
-                cycle(controller, Instant::now() + timeouts.machine, timeouts).and_then(|()| done("on->cycle"))
-            }
-            Self::Cycle => switch(controller, Power::On, timeouts),
+            Self::Status => done(control.status()?),
+            Self::Switch(power) => done(control.switch(power)?),
+            Self::Boot => done(control.boot()?),
+            Self::Cycle => done(control.cycle()?),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),
             Self::SetDevice(boot) => {
                 let is_doubtful = boot.mode != Mode::AsShown && !controller.has_modes()?;
@@ -171,61 +168,8 @@ const fn word_for(light: Light) -> &'static str {
     }
 }
 
-const fn on_or_off(is_on: bool) -> &'static str {
-    if is_on { "on" } else { "off" }
-}
-
 fn name_of(device: Device) -> &'static str {
     DEVICES.iter().find(|(_, known)| *known == device).map_or("", |(name, _)| name)
-}
-
-/// Switches the power and waits until the machine has followed.
-fn switch(controller: &mut dyn Controller, power: Power, timeouts: Timeouts) -> Result<Answer, BmcError> {
-    let was_on = controller.is_on()?;
-    let until = Instant::now() + timeouts.machine;
-    let answer = match power.wanted() {
-        Some(wanted) => {
-            if was_on != wanted {
-                reach(controller, power, wanted, until, timeouts)?;
-            }
-            on_or_off(wanted)
-        }
-        None if !was_on => return Err(BmcError::Refused("the node is powered off".to_owned())),
-        None if power == Power::Reset && !controller.can_reset()? => {
-            cycle(controller, until, timeouts)?;
-            "on->reset"
-        }
-        None => {
-            controller.switch(power)?;
-            if power == Power::Reset { "on->reset" } else { "on->diag" }
-        }
-    };
-    Ok((format!("{answer}\n"), 0))
-}
-
-/// Switches a machine off and on again.
-fn cycle(controller: &mut dyn Controller, until: Instant, timeouts: Timeouts) -> Result<(), BmcError> {
-    reach(controller, Power::Off, false, until, timeouts)?;
-    // IPMI asks for a second without power.
-    std::thread::sleep(timeouts.pause * 2);
-    reach(controller, Power::On, true, until, timeouts)
-}
-
-fn reach(
-    controller: &mut dyn Controller,
-    power: Power,
-    wanted: bool,
-    until: Instant,
-    timeouts: Timeouts,
-) -> Result<(), BmcError> {
-    controller.switch(power)?;
-    while controller.is_on()? != wanted {
-        if Instant::now() > until {
-            return Err(BmcError::Refused(format!("still {} after a minute", on_or_off(!wanted))));
-        }
-        std::thread::sleep(timeouts.pause);
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -249,54 +193,6 @@ mod tests {
         ] {
             assert_eq!(parsed(theirs), Ok(parsed(ours).expect(ours)));
         }
-    }
-
-    /// A machine that follows at once, and remembers what it was told.
-    struct Switch(Vec<Power>);
-
-    impl Controller for Switch {
-        fn is_on(&mut self) -> Result<bool, BmcError> {
-            Ok(self.0.last() == Some(&Power::On))
-        }
-        fn switch(&mut self, power: Power) -> Result<(), BmcError> {
-            self.0.push(power);
-            Ok(())
-        }
-        fn device(&mut self) -> Result<Option<Device>, BmcError> {
-            Err(BmcError::silent())
-        }
-        fn set_device(&mut self, _: Boot) -> Result<(), BmcError> {
-            Err(BmcError::silent())
-        }
-        fn identify(&mut self, _: Light) -> Result<(), BmcError> {
-            Err(BmcError::silent())
-        }
-        fn sensors(&mut self) -> Result<model::SensorReport, BmcError> {
-            Err(BmcError::silent())
-        }
-        fn events(&mut self) -> Result<model::Log, BmcError> {
-            Err(BmcError::silent())
-        }
-        fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
-            Err(BmcError::silent())
-        }
-        fn restart(&mut self) -> Result<(), BmcError> {
-            Err(BmcError::silent())
-        }
-        fn inventory(&mut self) -> Result<model::Inventory, BmcError> {
-            Err(BmcError::silent())
-        }
-    }
-
-    #[test]
-    fn a_cycle_takes_the_power_away_and_ends_with_a_machine_that_is_on() {
-        let mut machine = Switch(Vec::new());
-        let timeouts = Timeouts { pause: std::time::Duration::ZERO, ..crate::TIMEOUTS };
-        for answer in ["on\n", "on->cycle\n"] {
-            let task = parsed("power cycle").expect("a task");
-            assert_eq!(task.perform(&mut machine, timeouts), Ok((answer.to_owned(), 0)));
-        }
-        assert_eq!(machine.0, [Power::On, Power::Off, Power::On]);
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub(crate) mod users;
 
 use self::message::{APP, CHASSIS, Request, Source};
 use super::BmcError;
-use super::interface::{Boot, Controller, Device, Light, Mode, Power};
+use super::interface::{Boot, Controller, Device, Light, Mode, Power, PowerState};
 use super::model::{Inventory, Log, SensorReport};
 
 pub(super) use link::random;
@@ -64,9 +64,14 @@ const DEVICES: [(u8, Device); 7] = [
 ];
 
 impl Controller for Session {
-    fn is_on(&mut self) -> Result<bool, BmcError> {
+    fn power_state(&mut self) -> Result<PowerState, BmcError> {
         let [status] = self.read([Request::new(CHASSIS, 0x01, &[])])?;
-        status.accepted()?.first().map(|state| state & 1 == 1).ok_or_else(BmcError::cut_short)
+        let flags = *status.accepted()?.first().ok_or_else(BmcError::cut_short)?;
+        Ok(if flags & 1 == 1 { PowerState::On } else { PowerState::Off })
+    }
+
+    fn reports_transitions(&self) -> bool {
+        false
     }
 
     fn switch(&mut self, power: Power) -> Result<(), BmcError> {

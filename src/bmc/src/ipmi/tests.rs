@@ -266,6 +266,13 @@ fn power_is_switched_with_either_cipher_suite_and_any_password() {
 }
 
 #[test]
+fn a_node_that_shows_as_off_still_gets_the_command_to_power_off() {
+    let (port, fake) = Fake::default().start();
+    assert_eq!(ask(port, "power off"), said("off"));
+    assert!(fake.lock().expect("whole").got.contains(&(0, 2)));
+}
+
+#[test]
 fn the_next_boot_device_is_set_and_shown() {
     let (port, _fake) = Fake::default().start();
     for device in ["network", "hd", "cd", "setup", "floppy", "default"] {

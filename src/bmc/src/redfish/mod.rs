@@ -36,7 +36,7 @@ mod wire;
 
 use serde_json::{Value, json};
 
-use super::interface::{Boot, Controller, Device, Drive, Light, Power};
+use super::interface::{Boot, Controller, Device, Drive, Light, Power, PowerState};
 use super::model::{Fact, FirmwareReport, Inventory, Log, Part, SensorReport, Severity, State, Unread, not_read};
 use super::{Access, Answer, BmcError, printable};
 use document::{Document, Fields as _, id_of};
@@ -203,8 +203,12 @@ fn unread(gaps: &[Gap]) -> Vec<Unread> {
 }
 
 impl Controller for Machine<'_> {
-    fn is_on(&mut self) -> Result<bool, BmcError> {
-        power::is_on(self)
+    fn power_state(&mut self) -> Result<PowerState, BmcError> {
+        power::state(self)
+    }
+
+    fn reports_transitions(&self) -> bool {
+        true
     }
 
     fn switch(&mut self, power: Power) -> Result<(), BmcError> {

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::Machine;
 use super::document::{Document, Fields as _};
 use super::service::{Reply, Service};
-use crate::interface::Power;
+use crate::interface::{Power, PowerState};
 use crate::{BmcError, printable};
 
 /// What resets a machine that is on.
@@ -25,15 +25,16 @@ const fn kinds_for(power: Power) -> &'static [&'static str] {
     }
 }
 
-/// Returns whether the system is on. The chassis is often on although the system is off.
-pub(super) fn is_on(machine: &mut Machine<'_>) -> Result<bool, BmcError> {
+/// Returns the state of the system. The chassis is often on although the system is off.
+pub(super) fn state(machine: &mut Machine<'_>) -> Result<PowerState, BmcError> {
     let began = Instant::now();
     let timeouts = machine.service.access.timeouts;
     loop {
-        // On the way to a state, the machine is still in the other one.
         match machine.system_now()?.text("/PowerState") {
-            Some("On" | "PoweringOff" | "Paused") => return Ok(true),
-            Some("Off" | "PoweringOn") => return Ok(false),
+            Some("On" | "Paused") => return Ok(PowerState::On),
+            Some("Off") => return Ok(PowerState::Off),
+            Some("PoweringOn") => return Ok(PowerState::PoweringOn),
+            Some("PoweringOff") => return Ok(PowerState::PoweringOff),
             // A BMC that starts does not know yet.
             _ if began.elapsed() < timeouts.recovery => std::thread::sleep(timeouts.pause),
             _ => return Err(BmcError::Refused("the BMC does not report the node's power state".to_owned())),
@@ -67,7 +68,7 @@ pub(super) fn switch(machine: &mut Machine<'_>, power: Power) -> Result<(), BmcE
         if !matches!(reply, Reply::Refused { status: 400 | 409, .. }) {
             return reply.accepted();
         }
-        if power.wanted().is_some() && power.wanted() == Some(is_on(machine)?) {
+        if power.wanted().is_some() && power.wanted() == Some(state(machine)?) {
             return Ok(());
         }
         if began.elapsed() > timeouts.recovery {

@@ -278,6 +278,15 @@ fn a_command_is_done_when_the_machine_has_followed() {
     assert_eq!(trouble(ask(&fake, "power shutdown")), "still on after a minute");
 }
 
+#[test]
+fn a_system_that_is_powering_on_is_not_off() {
+    let fake = Fake::good();
+    fake.state().edit(SYSTEM, "/PowerState", "PoweringOn".into());
+    assert_eq!(ask(&fake, "power"), said("on"));
+    assert_eq!(ask(&fake, "power off"), said("off"));
+    assert_eq!(resets(&fake), ["ForceOff"]);
+}
+
 /// Quirk 8.
 #[test]
 fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {

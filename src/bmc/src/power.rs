@@ -1,0 +1,267 @@
+//! Power control on any BMC: sends commands, and waits until the node has reached the requested state.
+//!
+//! A node in transition satisfies no request, because fencing relies on `off` meaning that the node is off and stays so.
+
+use std::thread::sleep;
+use std::time::Instant;
+
+use super::interface::{Controller, Power, PowerState};
+use super::{BmcError, Timeouts};
+
+/// How many further polls must show a node as off if its BMC does not report transitions. They outlast the second without
+/// power that IPMI requires in a cycle.
+const CONFIRMATIONS: u32 = 3;
+
+/// One power operation on a node.
+pub(super) struct PowerControl<'a> {
+    controller: &'a mut dyn Controller,
+    timeouts: Timeouts,
+    /// When to stop waiting for the node.
+    until: Instant,
+    /// Called before each wait for the node.
+    on_wait: &'a dyn Fn(),
+}
+
+impl<'a> PowerControl<'a> {
+    pub(super) fn new(controller: &'a mut dyn Controller, timeouts: Timeouts, on_wait: &'a dyn Fn()) -> Self {
+        Self { controller, timeouts, until: Instant::now() + timeouts.machine, on_wait }
+    }
+
+    /// Returns `off` or `on`. A node in transition may have power, so it counts as on.
+    pub(super) fn status(&mut self) -> Result<&'static str, BmcError> {
+        Ok(if self.controller.power_state()? == PowerState::Off { "off" } else { "on" })
+    }
+
+    /// Carries out a command, and returns the word for its result.
+    pub(super) fn switch(&mut self, power: Power) -> Result<&'static str, BmcError> {
+        let state = self.controller.power_state()?;
+        match (power, state) {
+            (Power::Off, PowerState::Off) if !self.controller.reports_transitions() => self.keep_off().map(|()| "off"),
+            (Power::Off | Power::ShutDown, _) => self.reach(power, state).map(|()| "off"),
+            (Power::On, _) => self.reach(power, state).map(|()| "on"),
+            (Power::Reset | Power::Diagnose, PowerState::Off) => {
+                Err(BmcError::Refused("the node is powered off".to_owned()))
+            }
+            (Power::Reset, _) => self.reset(state),
+            (Power::Diagnose, _) => self.controller.switch(power).map(|()| "on->diag"),
+        }
+    }
+
+    /// Resets a node, or powers it on if it is off.
+    pub(super) fn boot(&mut self) -> Result<&'static str, BmcError> {
+        match self.controller.power_state()? {
+            PowerState::Off => self.reach(Power::On, PowerState::Off).map(|()| "on"),
+            state => self.reset(state),
+        }
+    }
+
+    /// Powers a node off unless it is, and then on.
+    pub(super) fn cycle(&mut self) -> Result<&'static str, BmcError> {
+        match self.controller.power_state()? {
+            PowerState::Off => self.reach(Power::On, PowerState::Off).map(|()| "on"),
+            state => self.off_and_on(state).map(|()| "on->cycle"),
+        }
+    }
+
+    fn reset(&mut self, state: PowerState) -> Result<&'static str, BmcError> {
+        // After a reset during a transition, the node might end up off.
+        if state == PowerState::On && self.controller.can_reset()? {
+            self.controller.switch(Power::Reset)?;
+        } else {
+            self.off_and_on(state)?;
+        }
+        Ok("on->reset")
+    }
+
+    fn off_and_on(&mut self, state: PowerState) -> Result<(), BmcError> {
+        self.reach_despite_silence(Power::Off, state)?;
+        // IPMI asks for a second without power.
+        sleep(self.timeouts.pause * 2);
+        self.reach_despite_silence(Power::On, PowerState::Off)
+    }
+
+    /// Like [`Self::reach`], but starts over when the BMC misses an answer. Giving up within a cycle would leave the node off.
+    fn reach_despite_silence(&mut self, power: Power, state: PowerState) -> Result<(), BmcError> {
+        let mut result = self.reach(power, state);
+        while matches!(result, Err(BmcError::Silent(_))) && Instant::now() < self.until {
+            sleep(self.timeouts.pause);
+            result = self.controller.power_state().and_then(|state| self.reach(power, state));
+        }
+        result
+    }
+
+    /// Brings a node from `state` to the state in which `power` ends.
+    fn reach(&mut self, power: Power, mut state: PowerState) -> Result<(), BmcError> {
+        let wanted = power.wanted().expect("only commands that end in a state are awaited");
+        if power == Power::Off && state.is_transition() {
+            // A forced power off must not wait for a shutdown that hangs. If the BMC rejects or ignores it now, it is
+            // repeated after the transition.
+            self.send_optional(power)?;
+        }
+        let mut is_sent = false;
+        while state != wanted {
+            if !is_sent && !state.is_transition() {
+                self.controller.switch(power)?;
+                is_sent = true;
+            } else if Instant::now() > self.until {
+                return Err(BmcError::Refused(format!("still {} after a minute", state.words())));
+            } else {
+                (self.on_wait)();
+                sleep(self.timeouts.pause);
+            }
+            state = self.controller.power_state()?;
+        }
+        Ok(())
+    }
+
+    /// Makes sure that a node which shows as off is not about to come on, as in a power cycle that another tool has begun.
+    fn keep_off(&mut self) -> Result<(), BmcError> {
+        self.send_optional(Power::Off)?;
+        for _ in 0..CONFIRMATIONS {
+            sleep(self.timeouts.pause);
+            let state = self.controller.power_state()?;
+            if state != PowerState::Off {
+                return self.reach(Power::Off, state);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a command that the BMC may reject in the node's present state.
+    fn send_optional(&mut self, power: Power) -> Result<(), BmcError> {
+        match self.controller.switch(power) {
+            Err(BmcError::Refused(_)) => Ok(()),
+            result => result,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+    use std::time::Duration;
+
+    use super::PowerState::{Off, On, PoweringOff, PoweringOn};
+    use super::*;
+    use crate::interface::{Boot, Device, Light};
+    use crate::model::{Inventory, Log, SensorReport};
+
+    /// A node that first goes through some states, whatever it is told. Afterwards it follows commands at once.
+    struct Node {
+        /// The answers to the next polls; none for a poll that gets no answer.
+        script: VecDeque<Option<PowerState>>,
+        state: PowerState,
+        reports_transitions: bool,
+        commands: Vec<Power>,
+    }
+
+    impl Node {
+        fn new(script: impl IntoIterator<Item = Option<PowerState>>) -> Self {
+            Self { script: script.into_iter().collect(), state: Off, reports_transitions: true, commands: Vec::new() }
+        }
+
+        fn run(&mut self, operation: &str) -> Result<&'static str, BmcError> {
+            let timeouts = Timeouts { pause: Duration::ZERO, machine: Duration::from_secs(2), ..crate::TIMEOUTS };
+            let mut control = PowerControl::new(self, timeouts, &|| {});
+            match operation {
+                "status" => control.status(),
+                "boot" => control.boot(),
+                "cycle" => control.cycle(),
+                "on" => control.switch(Power::On),
+                "off" => control.switch(Power::Off),
+                "shutdown" => control.switch(Power::ShutDown),
+                other => panic!("no operation {other}"),
+            }
+        }
+    }
+
+    impl Controller for Node {
+        fn power_state(&mut self) -> Result<PowerState, BmcError> {
+            if let Some(answer) = self.script.pop_front() {
+                self.state = answer.ok_or_else(BmcError::silent)?;
+            }
+            Ok(self.state)
+        }
+        fn reports_transitions(&self) -> bool {
+            self.reports_transitions
+        }
+        fn switch(&mut self, power: Power) -> Result<(), BmcError> {
+            self.commands.push(power);
+            self.state = power.wanted().unwrap_or(self.state);
+            Ok(())
+        }
+        fn device(&mut self) -> Result<Option<Device>, BmcError> {
+            Err(BmcError::silent())
+        }
+        fn set_device(&mut self, _: Boot) -> Result<(), BmcError> {
+            Err(BmcError::silent())
+        }
+        fn identify(&mut self, _: Light) -> Result<(), BmcError> {
+            Err(BmcError::silent())
+        }
+        fn sensors(&mut self) -> Result<SensorReport, BmcError> {
+            Err(BmcError::silent())
+        }
+        fn events(&mut self) -> Result<Log, BmcError> {
+            Err(BmcError::silent())
+        }
+        fn clear_events(&mut self) -> Result<Vec<String>, BmcError> {
+            Err(BmcError::silent())
+        }
+        fn restart(&mut self) -> Result<(), BmcError> {
+            Err(BmcError::silent())
+        }
+        fn inventory(&mut self) -> Result<Inventory, BmcError> {
+            Err(BmcError::silent())
+        }
+    }
+
+    #[test]
+    fn a_transition_satisfies_no_request() {
+        let rows: [(&[PowerState], &str, &str, &[Power], PowerState); 11] = [
+            (&[PoweringOn], "status", "on", &[], PoweringOn),
+            (&[PoweringOff], "status", "on", &[], PoweringOff),
+            (&[PoweringOn], "off", "off", &[Power::Off], Off),
+            (&[PoweringOn, PoweringOn, On], "off", "off", &[Power::Off, Power::Off], Off),
+            (&[PoweringOff], "off", "off", &[Power::Off], Off),
+            (&[PoweringOff, PoweringOff, Off], "on", "on", &[Power::On], On),
+            (&[PoweringOn, PoweringOn, On], "on", "on", &[], On),
+            (&[PoweringOn, On], "shutdown", "off", &[Power::ShutDown], Off),
+            (&[PoweringOff, Off], "shutdown", "off", &[], Off),
+            (&[PoweringOff], "boot", "on->reset", &[Power::Off, Power::On], On),
+            (&[PoweringOn], "cycle", "on->cycle", &[Power::Off, Power::On], On),
+        ];
+        for (states, operation, answer, commands, end) in rows {
+            let mut node = Node::new(states.iter().copied().map(Some));
+            assert_eq!(node.run(operation), Ok(answer), "{operation} in {states:?}");
+            assert_eq!((&node.commands[..], node.state), (commands, end), "{operation} in {states:?}");
+        }
+    }
+
+    #[test]
+    fn a_transition_that_never_ends_is_an_error() {
+        let stuck = Node::new([Some(PoweringOn)]).run("on");
+        assert_eq!(stuck, Err(BmcError::Refused("still powering on after a minute".to_owned())));
+    }
+
+    #[test]
+    fn off_is_confirmed_if_the_bmc_hides_transitions() {
+        let mut node = Node { reports_transitions: false, ..Node::new([Off, Off, On].map(Some)) };
+        assert_eq!(node.run("off"), Ok("off"));
+        assert_eq!((node.commands, node.state, node.script.len()), (vec![Power::Off, Power::Off], Off, 0));
+    }
+
+    #[test]
+    fn a_cycle_ends_with_the_node_on_although_the_bmc_misses_answers() {
+        let mut node = Node::new([Some(On), None, None, Some(Off), None]);
+        assert_eq!(node.run("cycle"), Ok("on->cycle"));
+        assert_eq!((node.commands, node.state), (vec![Power::Off, Power::On], On));
+    }
+
+    #[test]
+    fn a_cycle_only_powers_on_a_node_that_is_off() {
+        let mut node = Node::new([]);
+        assert_eq!(node.run("cycle"), Ok("on"));
+        assert_eq!(node.commands, [Power::On]);
+    }
+}
