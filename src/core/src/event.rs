@@ -429,7 +429,7 @@ pub enum Work {
     /// List the actions that this member has, one a line.
     ListActions,
     /// Tell whether an action may change machines: the status is 1 if so, and otherwise 0. The output has the lines
-    /// [`Work::URGENT`] and [`Work::LIGHT`] if they apply.
+    /// [`Work::URGENT`], [`Work::LIGHT`] and [`Work::SHUTDOWN`] if they apply.
     Classify {
         /// The name of the action.
         action: String,
@@ -455,6 +455,8 @@ impl Work {
     pub const URGENT: &str = "urgent";
     /// The answer to [`Work::Classify`] for a call of a management controller, which mostly waits.
     pub const LIGHT: &str = "light";
+    /// The answer to [`Work::Classify`] for a graceful shutdown, behind which no forced operation may wait.
+    pub const SHUTDOWN: &str = "shutdown";
 
     /// Returns whether it is done for a node. Otherwise the job names the member itself.
     pub const fn is_for_node(&self) -> bool {

@@ -156,7 +156,11 @@ impl Jobs for Commands {
                 let action = Actions::find(&self.actions_dir, &self.shared, action);
                 let changes = action.as_ref().is_ok_and(|action| action.changes_with(arguments));
                 let words = action.iter().flat_map(|action| {
-                    [(Work::URGENT, action.is_urgent_with(arguments)), (Work::LIGHT, action.is_light_with(arguments))]
+                    [
+                        (Work::URGENT, action.is_urgent_with(arguments)),
+                        (Work::LIGHT, action.is_light_with(arguments)),
+                        (Work::SHUTDOWN, action.is_shutdown_with(arguments)),
+                    ]
                 });
                 let output = words.filter(|(_, applies)| *applies).map(|(word, _)| word.to_owned()).collect();
                 return done(ActionResult { status: Some(i32::from(changes)), output, ..result_of(job, member) });

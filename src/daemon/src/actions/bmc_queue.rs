@@ -1,6 +1,6 @@
 //! Assigns jobs to per-BMC queues, which limit the number of concurrent sessions on each BMC.
 //!
-//! A BMC supports only a few sessions, so it gets one call at a time from each of three queues. A console makes four.
+//! A BMC supports only a few sessions, so it gets one call at a time from each of its queues.
 
 use collective_nodes::addresses::bmc_key;
 use collective_types::power::POWER_QUERIES;
@@ -10,6 +10,9 @@ use collective_types::power::POWER_QUERIES;
 pub enum Queue {
     /// Calls that change something. They must not overtake each other.
     Changes,
+    /// Graceful shutdowns, which wait up to a minute for an operating system. Each also holds the queue of changes, but only
+    /// until its command is sent, so that a forced operation does not wait for it.
+    Shutdowns,
     /// Questions with one short answer, such as whether the machine is on.
     Questions,
     /// Calls that read all parts or events, which may take a minute.
@@ -24,6 +27,7 @@ impl Queue {
             ["inventory" | "sensors" | "health" | "firmware", ..] | ["events"] => Self::Surveys,
             ["power" | "bootdev" | "certificate" | "media"] | ["media", "list"] => Self::Questions,
             ["power", word] if POWER_QUERIES.contains(&word) => Self::Questions,
+            ["power", "shutdown" | "soft" | "softoff"] => Self::Shutdowns,
             _ => Self::Changes,
         }
     }
@@ -41,6 +45,11 @@ impl Device {
     pub fn new(host: &str, port: &str, queue: Queue) -> Self {
         Self { address: bmc_key(host, port), queue }
     }
+
+    /// Returns the BMC's queue of changes if this is its queue of shutdowns.
+    pub(super) fn changes_of_shutdown(&self) -> Option<Self> {
+        (self.queue == Queue::Shutdowns).then(|| Self { address: self.address.clone(), queue: Queue::Changes })
+    }
 }
 
 #[cfg(test)]
@@ -52,6 +61,7 @@ mod tests {
         for (queue, lines) in [
             (Queue::Surveys, &["inventory", "inventory model", "sensors fans", "health", "firmware", "events "][..]),
             (Queue::Questions, &["power", "power status", "bootdev   "]),
+            (Queue::Shutdowns, &["power shutdown", "power soft", "power softoff"]),
             (Queue::Changes, &["power off", "bootdev hd", "events clear", "identify on", "restart", "new"]),
         ] {
             for line in lines {

@@ -296,6 +296,11 @@ impl Action {
         self.name == POWER_ACTION || self.queue_with(arguments).is_some_and(|queue| queue != Queue::Surveys)
     }
 
+    /// Returns whether it is a graceful shutdown through a BMC, which waits for the operating system.
+    pub fn is_shutdown_with(&self, arguments: &[String]) -> bool {
+        self.queue_with(arguments) == Some(Queue::Shutdowns)
+    }
+
     /// Returns whether it is a call of a management controller, which mostly waits for answers.
     pub fn is_light_with(&self, arguments: &[String]) -> bool {
         self.queue_with(arguments).is_some()

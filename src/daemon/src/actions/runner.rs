@@ -21,6 +21,9 @@ use super::{Device, Job, Outcome, Stop, Stream};
 /// How many calls of management controllers run in place of one other job. They wait for answers most of the time.
 const CALLS_A_JOB: u32 = 4;
 
+/// The line that `bmc` is asked to print on standard error while it only waits for a node to shut down.
+const WAIT_NOTICE: &str = "--waiting--";
+
 /// How often a queued job checks whether it may still run. The interval is long because many jobs can be queued.
 const LOOK_AGAIN: Duration = Duration::from_millis(500);
 
@@ -40,6 +43,7 @@ pub struct Runner(Arc<Inner>);
 struct Inner {
     usual: Lane,
     urgent: Lane,
+    shutdowns: Lane,
     /// Consoles stay open for hours and take no places. They only take turns to start.
     consoles: Lane,
     /// The queues of the devices that have jobs.
@@ -98,6 +102,7 @@ impl Runner {
             guard,
             usual: Lane::new(permits),
             urgent: Lane::new(permits),
+            shutdowns: Lane::new(permits),
             consoles: Lane::new(0),
             devices: Mutex::default(),
             jobs_max: concurrent.max(1) + queued,
@@ -135,36 +140,45 @@ impl Runner {
     /// Runs a job as [`Self::run_unless`] does, but not before `ready` completes. That is awaited once the job has its device.
     pub(crate) async fn run_when(
         &self,
-        job: Job,
+        mut job: Job,
         ready: impl Future<Output = ()>,
         withdrawn: impl Future<Output = ()>,
         unwanted: impl Future<Output = ()>,
-        on_line: impl FnMut(Stream, &str),
+        mut on_line: impl FnMut(Stream, &str),
     ) -> Result<Outcome, Busy> {
         let (ticket, mut control) = self.enter(&job)?;
+        let changes = job.device.as_ref().and_then(Device::changes_of_shutdown);
+        if changes.is_some() {
+            job.env.insert("BMC_WAIT_NOTICE".to_owned(), WAIT_NOTICE.to_owned());
+        }
         let mut work = pin!(async {
-            let device = job.device.as_ref().map(|device| self.0.queue_of(device));
-            let ((_places, permit), _device) = tokio::select! {
+            let ((_places, permit), _device, mut change_permit) = tokio::select! {
                 biased;
                 stop = ended(&mut control) => return too_late(stop),
                 () = withdrawn => return too_late(Stop::Cancelled),
-                permit = async {
+                permits = async {
                     // Whoever waits for a device keeps no others from running.
-                    let permit = match &device {
-                        Some(device) => device.acquire().await.ok(),
-                        None => None,
-                    };
+                    let device_permit = self.0.wait_for(job.device.as_ref()).await;
+                    let change_permit = self.0.wait_for(changes.as_ref()).await;
                     ready.await;
                     let lane = if job.is_urgent { &self.0.urgent } else { &self.0.usual };
-                    let (lane, share) = match (&device, &job.terminal) {
+                    let (lane, share) = match (&job.device, &job.terminal) {
                         (_, Some(_)) => (&self.0.consoles, 0),
+                        (Some(_), None) if changes.is_some() => (&self.0.shutdowns, 1),
                         (Some(_), None) => (lane, 1),
                         (None, None) => (lane, CALLS_A_JOB),
                     };
-                    (lane.enter(share).await, permit)
-                } => permit,
+                    (lane.enter(share).await, device_permit, change_permit)
+                } => permits,
             };
-            supervise(job, &mut control, self.0.guard.as_deref(), permit, on_line).await
+            let observe = |stream, line: &str| {
+                if changes.is_some() && stream == Stream::Stderr && line == WAIT_NOTICE {
+                    drop(change_permit.take());
+                } else {
+                    on_line(stream, line);
+                }
+            };
+            supervise(job, &mut control, self.0.guard.as_deref(), permit, observe).await
         });
         tokio::select! {
             biased;
@@ -229,6 +243,11 @@ impl Runner {
 }
 
 impl Inner {
+    /// Waits for a job's turn at a device, if it has one.
+    async fn wait_for(&self, device: Option<&Device>) -> Option<OwnedSemaphorePermit> {
+        self.queue_of(device?).acquire_owned().await.ok()
+    }
+
     /// Returns the queue of a device, which takes one job at a time.
     fn queue_of(&self, device: &Device) -> Arc<Semaphore> {
         let mut devices = self.devices.lock().unwrap_or_else(PoisonError::into_inner);

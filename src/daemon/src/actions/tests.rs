@@ -524,3 +524,21 @@ async fn one_call_at_a_time_reaches_a_device_and_others_go_on() {
     assert!(one.max(same) >= Duration::from_millis(600), "{one:?} {same:?}");
     assert!(other < one.max(same), "{other:?}");
 }
+
+#[tokio::test]
+async fn a_change_waits_for_the_command_of_a_shutdown_but_not_for_its_end() {
+    let (runner, dir) = (runner(), tempfile::tempdir().expect("writable"));
+    let call = |queue, script: &str| {
+        let job = shell(script, &[&dir.path().to_string_lossy()], now() + LONG);
+        Job { device: Some(Device::new("bmc1", "", queue)), ..job }
+    };
+    let script = "sleep 0.3; : >$1/sent; echo $BMC_WAIT_NOTICE >&2; until [ -e $1/forced ]; do sleep 0.05; done";
+    let mut lines = Vec::new();
+    let (shutdown, forced) = tokio::join!(
+        biased;
+        runner.run(call(Queue::Shutdowns, script), |_, line| lines.push(line.to_owned())),
+        runner.run(call(Queue::Changes, "mv $1/sent $1/forced"), |_, _| ()),
+    );
+    assert!(forced.expect("there is room").is_success() && shutdown.expect("there is room").is_success());
+    assert_eq!(lines, [""; 0]);
+}

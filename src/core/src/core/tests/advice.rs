@@ -61,6 +61,26 @@ fn an_action_goes_on_when_the_time_of_its_requester_is_over() {
 }
 
 #[test]
+fn a_forced_operation_starts_while_shutdowns_take_all_their_places() {
+    let mut lone = Lone::start();
+    lone.define("n[1-200]");
+    lone.finish_saves();
+    lone.set("everything", "collective.managercandidates=mgt1");
+    let run = |lone: &mut Lone, nodes: &str, class: &[&str]| {
+        lone.finish_saves();
+        lone.class = class.iter().map(|&word| word.to_owned()).collect();
+        lone.request(Request::run(nodes, "power", Vec::new()));
+        for _ in 0..50 {
+            lone.finish_saves();
+            lone.wake_after(Duration::from_millis(20));
+        }
+        lone.ran.len()
+    };
+    assert_eq!(run(&mut lone, "n[1-199]", &[Work::URGENT, Work::LIGHT, Work::SHUTDOWN]), 128);
+    assert_eq!(run(&mut lone, "n200", &[Work::URGENT, Work::LIGHT]), 129);
+}
+
+#[test]
 fn who_asked_for_an_action_is_told_that_its_member_was_stopped() {
     let mut lone = Lone::start();
     lone.run_on_its_node(60_000);

@@ -125,7 +125,7 @@ impl Actions {
                     batch.receipt = if succeeded { Receipt::Unneeded } else { Receipt::Needed };
                     let is = |word| result.output.iter().any(|line| line == word);
                     if is(Work::URGENT) && batch.lane == Lane::Usual {
-                        batch.lane = Lane::Urgent;
+                        batch.lane = if is(Work::SHUTDOWN) { Lane::Shutdowns } else { Lane::Urgent };
                     }
                     if is(Work::LIGHT) {
                         batch.weight = Weight::Light;

@@ -14,7 +14,8 @@ use crate::ownership::actions::{Actions, Lane};
 impl Actions {
     /// Returns the nodes on which an action runs here that should end before another member takes them.
     pub(crate) fn busy_nodes(&self) -> BTreeSet<NodeName> {
-        let waited_for = self.jobs.values().filter(|job| matches!(job.lane, Lane::Usual | Lane::Urgent));
+        let waited_for =
+            self.jobs.values().filter(|job| matches!(job.lane, Lane::Usual | Lane::Urgent | Lane::Shutdowns));
         waited_for.map(|job| job.name.clone()).collect()
     }
 

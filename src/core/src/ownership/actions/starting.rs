@@ -30,6 +30,8 @@ pub(super) enum Lane {
     Usual,
     /// Switching, and other short calls.
     Urgent,
+    /// Graceful shutdowns, which wait for operating systems.
+    Shutdowns,
     Monitors,
     Consoles,
 }
@@ -37,7 +39,7 @@ pub(super) enum Lane {
 impl Lane {
     const fn places(self) -> usize {
         match self {
-            Self::Usual | Self::Urgent => 128,
+            Self::Usual | Self::Urgent | Self::Shutdowns => 128,
             Self::Monitors => 64,
             Self::Consoles => usize::MAX,
         }
