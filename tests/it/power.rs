@@ -243,7 +243,7 @@ fn a_batch_that_runs_when_the_member_of_the_user_dies_has_an_unknown_result() {
     std::fs::write(gate, "").expect("our own directory");
 
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("the action may still be running; for details: collective log 'n1'"), "{said}");
+    assert!(said.contains("unknown (indeterminate)") && said.contains("for details: collective log 'n1'"), "{said}");
     assert!(said.contains("n2: not started: ") && said.contains("1 of 2 nodes failed; to retry: "), "{said}");
 }
 

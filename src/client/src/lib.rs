@@ -4,6 +4,7 @@
 
 mod body;
 mod call;
+mod liveness;
 pub mod people;
 mod relay;
 pub mod remote;
@@ -19,7 +20,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use collective_api::{ErrorCode, Refusal, Request, Response};
+use collective_api::{CONSOLE_ACTION, ErrorCode, Refusal, Request, Response};
 use http_body_util::channel::Channel;
 use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::body::Incoming;
@@ -30,6 +31,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::liveness::{Probe, SILENT_SECONDS_MAX, unless_silent};
 use crate::remote::Remote;
 use crate::transport::{
     ADMIN_SOCKET, COMMAND_HEADER, DATABASE_BYTES_MAX, DEADLINE_HEADER, PRECONDITION_HEADER, RESTORE_HEADER,
@@ -48,7 +50,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Message = hyper::Request<Full<Bytes>>;
 
-/// Why there is no answer. After [`Timeout`](Self::Timeout), [`Broken`](Self::Broken) and
+/// Why there is no answer. After [`Timeout`](Self::Timeout), [`Broken`](Self::Broken), [`Silent`](Self::Silent) and
 /// [`Indeterminate`](Self::Indeterminate), it is unknown whether something changed. In all other cases, nothing did.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -98,16 +100,19 @@ pub enum ClientError {
     /// The connection ended before the answer.
     #[error("the daemon closed the connection without responding: {0}")]
     Broken(String),
+    /// The member died or hangs: it did not react to probes while the request waited.
+    #[error("the daemon has shown no sign of life for {SILENT_SECONDS_MAX}s")]
+    Silent,
     /// There was no answer in time.
     #[error("no response within {}", humantime::format_duration(*.0))]
     Timeout(Duration),
     /// No member on another host could be used. Nothing was changed.
     #[error("cannot reach a member: {0}")]
     Hosts(String),
-    /// A member on another host did not respond to a change, which may have taken effect.
+    /// A member did not respond to a change, which may have taken effect.
     #[error("the outcome on {host} is unknown (indeterminate): {cause}")]
     Indeterminate {
-        /// The member's host.
+        /// The member's host or socket.
         host: String,
         /// What went wrong.
         cause: String,
@@ -141,7 +146,9 @@ impl From<ClientError> for Refusal {
             ClientError::Version { .. } => {
                 (ErrorCode::VersionMismatch, "install the same version of both, then restart collectived")
             }
-            ClientError::Broken(_) => (ErrorCode::Unreachable, "see the daemon's log: journalctl -u collectived -e"),
+            ClientError::Broken(_) | ClientError::Silent => {
+                (ErrorCode::Unreachable, "see the daemon's log: journalctl -u collectived -e")
+            }
             ClientError::Timeout(_) => {
                 (ErrorCode::TimedOut, "a change may still take effect; increase --timeout, or check: collective status")
             }
@@ -185,25 +192,32 @@ struct Connection {
     /// A second handle of the socket. The task that drives `sender` notices a closed socket only while its runtime runs.
     socket: File,
     idle_since: Instant,
+    /// None over SSH, where the proxy and `ssh` itself watch the member.
+    probe: Option<Probe>,
 }
 
 impl Connection {
     /// Connects as [`Client::connect`] describes. Also returns whether the socket is read-only.
     async fn open(path: &Path) -> Result<(Self, bool), ClientError> {
-        let (stream, read_only) = dial_permitted(path).await?;
+        let (stream, dialed) = dial_permitted(path).await?;
+        let read_only = dialed != path && dialed.ends_with(STATUS_SOCKET);
         let socket = stream.as_fd().try_clone_to_owned().map_err(|error| explain(path, error))?;
-        Ok((Self::over(stream, socket).await.map_err(|error| foreign(path, &error))?, read_only))
+        Ok((
+            Self::over(stream, socket, Some(Probe::Socket(dialed))).await.map_err(|error| foreign(path, &error))?,
+            read_only,
+        ))
     }
 
     /// Speaks HTTP on a stream. `socket` is a second handle of the socket below it.
     async fn over(
         stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
         socket: OwnedFd,
+        probe: Option<Probe>,
     ) -> hyper::Result<Self> {
         let (sender, connection) = handshake(TokioIo::new(stream)).await?;
         // This task ends when the sender is dropped or the daemon closes the connection. A request reports the error.
         tokio::spawn(connection);
-        Ok(Self { sender, socket: socket.into(), idle_since: Instant::now() })
+        Ok(Self { sender, socket: socket.into(), idle_since: Instant::now(), probe })
     }
 
     /// Returns whether another request can be sent. An open, idle socket has nothing to read.
@@ -262,7 +276,12 @@ impl Client {
     pub async fn request(&mut self, request: &Request, limit: Duration) -> Result<Response, ClientError> {
         match self.remote.clone() {
             Some(remote) => self.request_with_failover(&remote, request, limit).await,
-            None => self.request_once(request, limit).await,
+            None => match self.request_once(request, limit).await {
+                Err(cause @ (ClientError::Broken(_) | ClientError::Silent)) if !request.is_repeatable() => {
+                    Err(ClientError::Indeterminate { host: self.path.display().to_string(), cause: cause.to_string() })
+                }
+                result => result,
+            },
         }
     }
 
@@ -282,7 +301,7 @@ impl Client {
             message.headers_mut().insert(RESTORE_HEADER, HeaderValue::from_static("1"));
         }
         let retry_until = Instant::now() + QUEUE_TIMEOUT.min(limit / 2);
-        let exchange = self.exchange(&message, retry_until);
+        let exchange = self.exchange(&message, retry_until, !is_for_console(request));
         timeout(limit + GRACE, exchange).await.unwrap_or(Err(ClientError::Timeout(limit)))
     }
 
@@ -313,26 +332,39 @@ impl Client {
     }
 
     /// Sends a message and reads its answer. Until `retry_until`, repeats it if the daemon reports that it did not process it.
-    async fn exchange(&mut self, message: &Message, retry_until: Instant) -> Result<Response, ClientError> {
+    async fn exchange(
+        &mut self,
+        message: &Message,
+        retry_until: Instant,
+        is_probed: bool,
+    ) -> Result<Response, ClientError> {
         loop {
-            let (connection, answer) = self.send(message).await?;
+            let (connection, answer) = self.send(message, is_probed).await?;
             if answer.headers().contains_key(header::RETRY_AFTER) && Instant::now() < retry_until {
                 drop((connection, answer));
                 sleep(RETRY_PAUSE).await;
                 continue;
             }
-            let response = self.read_answer(answer).await?;
+            let probe = if is_probed { connection.probe.as_ref() } else { None };
+            let response = unless_silent(probe, self.read_answer(answer)).await??;
             self.connection = Some(Connection { idle_since: Instant::now(), ..connection });
             return Ok(response);
         }
     }
 
     /// Sends one message. If the connection has ended before anything was sent, this opens a new one.
-    async fn send(&mut self, message: &Message) -> Result<(Connection, hyper::Response<Incoming>), ClientError> {
+    async fn send(
+        &mut self,
+        message: &Message,
+        is_probed: bool,
+    ) -> Result<(Connection, hyper::Response<Incoming>), ClientError> {
         if let Some(mut connection) = self.connection.take().filter(Connection::is_usable)
             && connection.sender.ready().await.is_ok()
         {
-            match connection.sender.try_send_request(message.clone().map(Either::Left)).await {
+            let probe = if is_probed { connection.probe.as_ref() } else { None };
+            let sent =
+                unless_silent(probe, connection.sender.try_send_request(message.clone().map(Either::Left))).await?;
+            match sent {
                 Ok(answer) => return Ok((connection, answer)),
                 Err(mut error) => {
                     if error.take_message().is_none() {
@@ -342,7 +374,8 @@ impl Client {
             }
         }
         let mut connection = self.reconnect().await?;
-        let answer = connection.sender.send_request(message.clone().map(Either::Left)).await;
+        let probe = if is_probed { connection.probe.as_ref() } else { None };
+        let answer = unless_silent(probe, connection.sender.send_request(message.clone().map(Either::Left))).await?;
         Ok((connection, answer.map_err(|error| foreign(&self.path, &error))?))
     }
 
@@ -366,6 +399,17 @@ impl Client {
     }
 }
 
+/// Returns whether a request holds or polls a console. These need no probes, because the polls have short timeouts, and a
+/// thousand consoles may be open.
+fn is_for_console(request: &Request) -> bool {
+    match request {
+        Request::At { question, .. } => is_for_console(question),
+        Request::Run { action, .. } => action == CONSOLE_ACTION,
+        Request::Console(_) => true,
+        _ => false,
+    }
+}
+
 /// Decodes an answer. Frequent ones, and those that grow with the number of nodes, are recognised by their first bytes. For
 /// the others, one kind after another is tried, which takes several times the memory of the answer.
 fn read(text: &[u8]) -> Result<Response, serde_json::Error> {
@@ -386,11 +430,11 @@ fn read(text: &[u8]) -> Result<Response, serde_json::Error> {
     }
 }
 
-/// Connects to a socket, or to the one beside it that this user may use. Also returns whether that is read-only.
-async fn dial_permitted(path: &Path) -> Result<(UnixStream, bool), ClientError> {
+/// Connects to a socket, or to the one beside it that this user may use. Also returns the path of that socket.
+async fn dial_permitted(path: &Path) -> Result<(UnixStream, PathBuf), ClientError> {
     match dial(path).await {
         Err(ClientError::Permission(denied)) => socket_beside(path, denied).await,
-        other => Ok((other?, false)),
+        other => Ok((other?, path.to_owned())),
     }
 }
 
@@ -428,20 +472,22 @@ fn explain(path: &Path, error: io::Error) -> ClientError {
     }
 }
 
-/// Connects to an open socket beside an admin socket that this user may not use. Returns also whether it only reads.
-async fn socket_beside(path: &Path, denied: PathBuf) -> Result<(UnixStream, bool), ClientError> {
+/// Connects to an open socket beside an admin socket that this user may not use. Also returns its path.
+async fn socket_beside(path: &Path, denied: PathBuf) -> Result<(UnixStream, PathBuf), ClientError> {
     if path.file_name().is_none_or(|name| name != ADMIN_SOCKET) {
         return Err(ClientError::Permission(denied));
     }
-    match dial(&path.with_file_name(USERS_SOCKET)).await {
-        Ok(stream) => return Ok((stream, false)),
+    let users = path.with_file_name(USERS_SOCKET);
+    match dial(&users).await {
+        Ok(stream) => return Ok((stream, users)),
         // No right would help.
         Err(dead @ ClientError::Refused(_)) => return Err(dead),
         Err(_) => {}
     }
     // Whatever is wrong with the status socket, the user must know about the permissions of the admin socket.
-    let stream = dial(&path.with_file_name(STATUS_SOCKET)).await;
-    stream.map(|stream| (stream, true)).map_err(|_| ClientError::Permission(denied))
+    let status = path.with_file_name(STATUS_SOCKET);
+    let stream = dial(&status).await;
+    stream.map(|stream| (stream, status)).map_err(|_| ClientError::Permission(denied))
 }
 
 /// Distinguishes a program that does not speak HTTP from a daemon that closed the connection.
@@ -469,7 +515,8 @@ mod tests {
         let denied = explain(&admin, io::ErrorKind::PermissionDenied.into());
         let ClientError::Permission(path) = denied else { panic!("{denied:?}") };
 
-        let (_stream, read_only) = socket_beside(&admin, path).await.expect("listening");
+        let (_stream, dialed) = socket_beside(&admin, path).await.expect("listening");
+        let read_only = dialed.ends_with(STATUS_SOCKET);
         let mut client = Client {
             path: admin,
             read_only,
@@ -559,7 +606,7 @@ mod tests {
             listener
         });
         let answer = runtime.block_on(client.request(&Request::Leave, LIMIT));
-        assert!(matches!(answer, Err(ClientError::Broken(_))), "{answer:?}");
+        assert!(matches!(answer, Err(ClientError::Indeterminate { .. })), "{answer:?}");
         let listener = server.join().expect("both requests arrived");
         listener.set_nonblocking(true).expect("a socket");
         assert!(listener.accept().is_err(), "the unanswered request was repeated");

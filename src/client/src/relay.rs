@@ -9,6 +9,7 @@ use http_body_util::{BodyExt, Either, Full, Limited};
 use hyper::header;
 
 use crate::Client;
+use crate::liveness::unless_silent;
 use crate::transport::BOOT_RELAY_ROUTE;
 
 const CHUNK_BYTES: usize = 256 << 10;
@@ -41,17 +42,19 @@ impl Client {
             _ => self.reconnect().await.map_err(io::Error::other)?,
         };
         let response = connection.sender.send_request(request);
+        let probe = connection.probe.as_ref();
         while let Some((_, reader)) = &mut content {
             let mut chunk = Vec::with_capacity(CHUNK_BYTES);
             // A service that rejects the content stops reading, and its response says why.
             if reader.take(CHUNK_BYTES as u64).read_to_end(&mut chunk)? == 0
-                || chunks.send_data(chunk.into()).await.is_err()
+                || unless_silent(probe, chunks.send_data(chunk.into())).await.map_err(io::Error::other)?.is_err()
             {
                 break;
             }
         }
         drop(chunks);
-        let (head, body) = response.await.map_err(io::Error::other)?.into_parts();
+        let response = unless_silent(probe, response).await.map_err(io::Error::other)?;
+        let (head, body) = response.map_err(io::Error::other)?.into_parts();
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(io::Error::other)?.to_bytes();
         if head.status.is_success() {
             return Ok(body);

@@ -13,6 +13,7 @@ use std::time::Duration;
 use collective_api::{ErrorCode, Refusal, Request, Response, TokenText, token_user};
 use hyper::header::HeaderValue;
 
+use crate::liveness::Probe;
 use crate::ssh::{self, Login};
 use crate::tls::Trust;
 use crate::transport::HTTPS_PORT;
@@ -131,15 +132,15 @@ impl Remote {
     async fn connect_to(&self, host: &Host) -> std::io::Result<Connection> {
         let connection = match host {
             Host::Https(host, port) => {
-                let stream = self.0.trust.connect(host, *port).await?;
+                let (stream, endpoint) = self.0.trust.connect(host, *port).await?;
                 let socket = stream.get_ref().0.as_fd().try_clone_to_owned()?;
-                Connection::over(stream, socket).await
+                Connection::over(stream, socket, Some(Probe::Https(endpoint))).await
             }
             Host::Ssh(login) => {
                 let (stream, user) = ssh::connect(login).await?;
                 self.0.ssh_user.get_or_init(|| user);
                 let socket = stream.as_fd().try_clone_to_owned()?;
-                Connection::over(stream, socket).await
+                Connection::over(stream, socket, None).await
             }
         };
         connection.map_err(std::io::Error::other)
@@ -192,13 +193,17 @@ impl Client {
             remote.leave(&host);
             attempts -= 1;
             match result {
-                Err(cause @ (ClientError::Broken(_) | ClientError::Timeout(_))) if !request.is_repeatable() => {
+                Err(cause @ (ClientError::Broken(_) | ClientError::Silent | ClientError::Timeout(_)))
+                    if !request.is_repeatable() =>
+                {
                     return Err(ClientError::Indeterminate { host, cause: cause.to_string() });
                 }
                 Err(ClientError::Broken(cause)) if plans_a_write(request) && attempts > 0 => {
                     let why = "the request was not sent to another member, because it may have caused the failure";
                     return Err(ClientError::Broken(format!("{host}: {cause}; {why}")));
                 }
+                // A dry run may also have made its member hang.
+                Err(ClientError::Silent) if !plans_a_write(request) && attempts > 0 => {}
                 Ok(_) | Err(ClientError::Broken(_) | ClientError::Timeout(_)) if attempts > 0 => {}
                 result => return result,
             }

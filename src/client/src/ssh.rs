@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::process::Command;
 
+use crate::liveness::{Probe, unless_silent};
 use crate::{Client, ClientError, dial_permitted};
 
 /// The line with which the proxy says that it is connected. The name of its user follows.
@@ -40,13 +41,23 @@ pub(crate) async fn connect(login: &Login) -> io::Result<(UnixStream, String)> {
     let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
     let socket = login.socket.iter().map(|path| format!(" --socket '{}'", path.replace('\'', r"'\''")));
     let mut ssh = Command::new("ssh");
-    ssh.args(["-T", "-e", "none", "-o", "ConnectTimeout=5", "-o", "ServerAliveInterval=10"])
-        .args(login.user.iter().flat_map(|user| ["-l", user]))
-        .args(login.port.map(|port| format!("-p{port}")))
-        .args(["--", &login.host, &format!("collective proxy{}", socket.collect::<String>())])
-        .stdin(OwnedFd::from(theirs.try_clone()?))
-        .stdout(OwnedFd::from(theirs))
-        .stderr(Stdio::piped());
+    ssh.args([
+        "-T",
+        "-e",
+        "none",
+        "-o",
+        "ConnectTimeout=5",
+        "-o",
+        "ServerAliveInterval=2",
+        "-o",
+        "ServerAliveCountMax=3",
+    ])
+    .args(login.user.iter().flat_map(|user| ["-l", user]))
+    .args(login.port.map(|port| format!("-p{port}")))
+    .args(["--", &login.host, &format!("collective proxy{}", socket.collect::<String>())])
+    .stdin(OwnedFd::from(theirs.try_clone()?))
+    .stdout(OwnedFd::from(theirs))
+    .stderr(Stdio::piped());
     let mut child = ssh.spawn().map_err(|error| io::Error::other(format!("cannot run ssh: {error}")))?;
     // The command holds the other end, which must close when ssh exits.
     drop(ssh);
@@ -80,14 +91,14 @@ async fn read_greeting(stream: &mut UnixStream) -> Option<String> {
     None
 }
 
-/// Relays the standard streams of this process to a socket until the daemon closes it.
+/// Relays the standard streams of this process to a socket until the daemon closes it or hangs.
 ///
 /// # Errors
 /// The socket cannot be used, or the daemon does not respond.
 pub async fn proxy(path: &Path, stdout: &mut dyn Write) -> Result<(), Refusal> {
     // The socket of a daemon that hangs still accepts connections. The client can fail over only before it sends a change.
     Client::connect(path).await?.request(&Request::Show, PROBE_TIMEOUT).await?;
-    let (stream, _) = dial_permitted(path).await?;
+    let (stream, dialed) = dial_permitted(path).await?;
     let uid = Uid::effective();
     let user = User::from_uid(uid).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
     let (mut responses, mut requests) = stream.into_split();
@@ -108,5 +119,6 @@ pub async fn proxy(path: &Path, stdout: &mut dyn Write) -> Result<(), Refusal> {
         tokio::io::copy(&mut tokio::fs::File::from_std(stdin?), &mut requests).await?;
         requests.shutdown().await
     });
-    relay.await.map_err(|source| ClientError::Io { path: path.to_owned(), source }.into())
+    let relayed = unless_silent(Some(&Probe::Socket(dialed)), relay).await?;
+    relayed.map_err(|source| ClientError::Io { path: path.to_owned(), source }.into())
 }

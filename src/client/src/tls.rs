@@ -1,11 +1,13 @@
 //! TLS connections to the HTTPS API, whose certificate is verified by its fingerprint or by a certificate authority.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
+use nix::sys::socket::{setsockopt, sockopt};
 use ring::digest::{SHA256, digest};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -19,6 +21,8 @@ use tokio_rustls::client::TlsStream;
 
 /// How long a host may take to accept a connection and complete the handshake.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
+/// The interval of TCP keepalive packets.
+const KEEP_ALIVE_SECONDS: u32 = 3;
 
 /// Returns the SHA-256 fingerprint of a certificate in DER format.
 pub fn fingerprint(certificate: &[u8]) -> String {
@@ -34,8 +38,31 @@ pub struct Trust {
     pub ca_file: Option<PathBuf>,
 }
 
+/// The address that a connection has reached, for further connections to the same member.
+#[derive(Clone, Debug)]
+pub(crate) struct Endpoint {
+    pub(crate) address: SocketAddr,
+    name: ServerName<'static>,
+    config: Arc<ClientConfig>,
+}
+
+impl Endpoint {
+    pub(crate) async fn handshake(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+        stream.set_nodelay(true)?;
+        TlsConnector::from(Arc::clone(&self.config)).connect(self.name.clone(), stream).await
+    }
+}
+
+/// Lets TCP notice that the host has forgotten a connection. After a reboot, or after a virtual IP has moved, probes succeed
+/// although no response will come.
+fn keep_alive(stream: &TcpStream) -> nix::Result<()> {
+    setsockopt(stream, sockopt::KeepAlive, &true)?;
+    setsockopt(stream, sockopt::TcpKeepIdle, &KEEP_ALIVE_SECONDS)?;
+    setsockopt(stream, sockopt::TcpKeepInterval, &KEEP_ALIVE_SECONDS)
+}
+
 impl Trust {
-    pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<TlsStream<TcpStream>> {
+    pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<(TlsStream<TcpStream>, Endpoint)> {
         let verifier = Arc::new(self.verifier()?);
         let config = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider));
         let config = config.with_safe_default_protocol_versions().map_err(io::Error::other)?;
@@ -43,8 +70,9 @@ impl Trust {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connect = async {
             let stream = TcpStream::connect((host, port)).await?;
-            stream.set_nodelay(true)?;
-            TlsConnector::from(Arc::new(config)).connect(name, stream).await
+            keep_alive(&stream)?;
+            let endpoint = Endpoint { address: stream.peer_addr()?, name, config: Arc::new(config) };
+            io::Result::Ok((endpoint.handshake(stream).await?, endpoint))
         };
         let result = tokio::time::timeout(CONNECT_WITHIN, connect).await;
         let result = result.unwrap_or_else(|_| Err(io::Error::other("timed out while connecting")));

@@ -67,8 +67,12 @@ fn probes() -> Router<Api> {
     Router::new().route("/livez", get(livez).options(livez)).route("/readyz", get(readyz).options(readyz))
 }
 
-async fn livez() -> &'static str {
-    "ok\n"
+/// `GET /livez`: answers at once, or with `?loop` when the event loop has answered, too.
+async fn livez(State(api): State<Api>, caller: Caller, uri: Uri) -> (StatusCode, &'static str) {
+    if uri.query() == Some("loop") && api.latest_event(caller.deadline).await.is_none() {
+        return (StatusCode::SERVICE_UNAVAILABLE, "the event loop does not respond\n");
+    }
+    (StatusCode::OK, "ok\n")
 }
 
 /// `GET /v1/openapi.json`.

@@ -221,7 +221,10 @@ pub(super) async fn serve_client(
         let inner = inner.clone();
         let connection = Arc::clone(&connection);
         async move {
-            connection.begin_request().await;
+            // A client with many requests in progress must not take the wait for a hung member.
+            if request.uri().path() != "/livez" {
+                connection.begin_request().await;
+            }
             let mut response = inner.call(request).await?;
             if !connection.end_request() {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
