@@ -132,3 +132,36 @@ fn idle_connections_of_a_user_get_a_clear_error_past_the_limit() {
     });
     collective(&["-s", &users.to_string_lossy(), "show"]).good();
 }
+
+#[test]
+fn events_resume_after_a_restart_and_report_the_gap() {
+    let mut site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "n1"]);
+    let file = site.home().join("followed");
+    let mut client = site.client();
+    client.args(["events", "-f", "-o", "jsonl"]).stdout(std::fs::File::create(&file).expect("our own directory"));
+    let mut follower = client.stderr(Stdio::null()).spawn().expect("it starts");
+    let followed = || std::fs::read_to_string(&file).expect("it exists");
+    site.ok(&["attrib", "n1", "custom.before=1"]);
+    wait_until("it follows", PATIENCE, || followed().contains("custom.before"));
+    let cursor = site.json(&["events"])["cursor"].to_string();
+
+    site.stop();
+    site.start();
+    wait_until("it takes writes", PATIENCE, || site.run(&["attrib", "n1", "custom.after=1"]).code == 0);
+
+    wait_until("it resumes", PATIENCE, || followed().contains("custom.after"));
+    follower.kill().and_then(|()| follower.wait()).expect("our own child");
+    assert_eq!(followed().matches(r#""kind":"gap""#).count(), 1, "{}", followed());
+    let latest = site.json(&["events"])["cursor"].to_string();
+    site.ok(&["attrib", "n1", "custom.last=1"]);
+    for (query, header, is_from_cursor) in [(&cursor[..], "", true), ("0", &cursor, true), (&cursor, &latest, false)] {
+        let mut stream = UnixStream::connect(site.status_socket()).expect("listening");
+        write!(stream, "GET /v1/events/stream?after={query} HTTP/1.1\r\nhost: x\r\nlast-event-id: {header}\r\n\r\n")
+            .expect("room");
+        let lines = BufReader::new(stream).lines().map(|line| line.expect("an open stream"));
+        let text: String = lines.take_while(|line| !line.contains("custom.last")).collect();
+        let found = [r#""kind":"gap""#, "custom.after"].map(|part| text.contains(part));
+        assert_eq!(found, [is_from_cursor; 2], "{text}");
+    }
+}

@@ -13,6 +13,12 @@ pub struct Events {
     pub schema: EventsSchema,
     /// Oldest first.
     pub events: Vec<LoggedEvent>,
+    /// The value of `after` for the next request. None from release 0.4.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub cursor: Option<u64>,
+    /// An event of the kind `gap`, if events after the requested one may be missing.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub gap: Option<Box<LoggedEvent>>,
 }
 
 impl Events {
@@ -69,10 +75,12 @@ pub enum EventKind {
     MachineChanged,
     /// This member saw a BMC or NIC for the first time.
     MachineDiscovered,
+    /// Events may be missing here. This is never logged, and only sent to clients that follow events.
+    Gap,
 }
 
 impl EventKind {
-    /// All kinds, in the order in which they are documented.
+    /// All kinds that are logged, in the order in which they are documented.
     pub const ALL: [Self; 21] = [
         Self::MemberJoin,
         Self::MemberLeave,
@@ -138,6 +146,7 @@ impl EventKind {
             Self::NetworkUp => "network-up",
             Self::MachineChanged => "machine-changed",
             Self::MachineDiscovered => "machine-discovered",
+            Self::Gap => "gap",
         }
     }
 
@@ -152,7 +161,7 @@ impl EventKind {
 pub struct LoggedEvent {
     /// `collective.event/1`.
     pub schema: EventSchema,
-    /// The number of the event. It counts from 1 with each start of the daemon.
+    /// The number of the event. Numbers grow with the time, so they keep their order across restarts and members.
     pub seq: u64,
     /// The member on which it happened, in a list of several members' events.
     #[serde(skip_serializing_if = "Option::is_none", default)]

@@ -137,7 +137,6 @@ pub(crate) struct Outbox {
     refuses_since: Option<Instant>,
     /// Recent events, for `collective events`.
     pub(crate) log: EventLog,
-    last_entry: u64,
     last_number: u64,
 }
 
@@ -333,12 +332,12 @@ impl Context {
 
     /// Logs an event, for administrators and hooks.
     pub(crate) fn log(&mut self, kind: EventKind, about: About, message: String) {
+        let position = self.roster.ids().position(|id| id == self.me).unwrap_or_default();
         let out = &mut self.out;
-        out.last_entry += 1;
         let event = LoggedEvent {
             seen_by: None,
             schema: Default::default(),
-            seq: out.last_entry,
+            seq: out.log.next_seq(self.now.wall, position),
             time: time_text(self.now.wall),
             kind,
             member: about.member,

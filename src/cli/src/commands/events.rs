@@ -1,20 +1,24 @@
 //! `collective events`: prints or follows the event log of one member or of all members.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use clap::Args;
-use collective_api::{ErrorCode, EventKind, Events, LoggedEvent, Response, call};
+use collective_api::{ErrorCode, EventKind, Events, LoggedEvent, Refusal, Response, call};
 use collective_types::name::MemberName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, moment, refuse};
 use crate::membership::live_members;
 use crate::options::Format;
-use crate::polling::pause;
+use crate::polling::{is_transient, pause};
 use crate::render::Form;
 
 /// How often `events -f` checks for new events.
 const FOLLOW_INTERVAL: Duration = Duration::from_millis(250);
+/// How long `events -f` waits for a member to come back, unless `--timeout` sets another time.
+const RECONNECT_WITHIN: Duration = Duration::from_secs(60);
+/// Release 0.4 counts its events from 1, and stays below this number. Later releases derive theirs from the time.
+const COUNTED_MAX: u64 = 1 << 40;
 
 #[derive(Debug, Args)]
 pub(crate) struct EventsArgs {
@@ -42,60 +46,127 @@ pub(crate) struct EventsArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &EventsArgs) -> Result<u8, Failure> {
     let since = args.since.as_deref().map(|text| moment(text, "--since")).transpose()?;
     let kinds = args.kind.iter().map(|word| kind(word)).collect::<Result<Vec<_>, _>>()?;
-    let mut limit = args.limit;
-    let mut members = if args.all { live_members(cx)? } else { vec![None] };
-    let mut seen: BTreeMap<Option<MemberName>, u64> = BTreeMap::new();
-    seen.extend(args.after.map(|after| (None, after)));
+    let mut reader = Reader { is_of_all: args.all, kinds, limit: args.limit, since, cursors: BTreeMap::new() };
+    reader.cursors.extend(args.after.map(|after| (None, after)));
+    let mut found = reader.read(cx)?;
+    if !args.follow {
+        cx.print(&Response::Events(found), Form::Plain)?;
+        return Ok(0);
+    }
+    if cx.format == Format::Json {
+        // Output that is read while it grows has one document on each line.
+        cx.format = Format::Jsonl;
+    }
+    reader.limit = None;
     loop {
-        let mut found = Events::default();
-        for member in &members {
-            let of = call::Events { after: seen.get(member).copied(), kinds: kinds.clone(), limit };
-            let mut events = events_of(cx, member.as_ref(), of)?;
-            seen.extend(events.last().map(|event| (member.clone(), event.seq)));
-            events.iter_mut().for_each(|event| event.seen_by.clone_from(member));
-            found.events.extend(events);
+        if cx.format == Format::Jsonl
+            && let Some(gap) = found.gap.take()
+        {
+            found.events.insert(0, *gap);
         }
-        found.events.retain(|event| is_since(event, since));
-        found.events.sort_by(|a, b| a.time.cmp(&b.time));
-        let surplus = limit.map_or(0, |limit| found.events.len().saturating_sub(limit));
-        found.events.drain(..surplus);
-        let nothing = found.events.is_empty();
-        if args.follow && cx.format == Format::Json {
-            // Output that is read while it grows has one document on each line.
-            cx.format = Format::Jsonl;
-        }
-        if !(nothing && args.follow) {
+        if !found.events.is_empty() {
             cx.print(&Response::Events(found), Form::Plain)?;
             cx.io.stdout.flush()?;
         }
-        if !args.follow {
-            return Ok(0);
-        }
-        limit = None;
         pause(FOLLOW_INTERVAL)?;
-        if args.all {
-            members = live_members(cx)?;
+        found = reader.read_patiently(cx)?;
+    }
+}
+
+/// Reads events, each time after those of the last time.
+struct Reader {
+    is_of_all: bool,
+    kinds: Vec<EventKind>,
+    limit: Option<usize>,
+    since: Option<SystemTime>,
+    /// Where to continue, by member. None is the member that answers.
+    cursors: BTreeMap<Option<MemberName>, u64>,
+}
+
+impl Reader {
+    /// Like [`Self::read`], but waits for a member that restarts.
+    fn read_patiently(&mut self, cx: &mut Context<'_, '_>) -> Result<Events, Failure> {
+        let until = Instant::now() + cx.timeout.unwrap_or(RECONNECT_WITHIN);
+        let mut is_reported = false;
+        loop {
+            match self.read(cx) {
+                Err(Failure::Refused(refusal)) if is_temporary(&refusal) && Instant::now() < until => {
+                    if !is_reported {
+                        cx.note(&format!("{}; retrying", refusal.message))?;
+                        is_reported = true;
+                    }
+                    pause(FOLLOW_INTERVAL)?;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns the new events, and warns of gaps.
+    fn read(&mut self, cx: &mut Context<'_, '_>) -> Result<Events, Failure> {
+        let members = if self.is_of_all { live_members(cx)? } else { vec![None] };
+        let mut all = Events::default();
+        for member in members {
+            let mut found = match (self.read_member(cx, &member), &member) {
+                // The events of the others are still shown.
+                (Err(Failure::Refused(refusal)), Some(name)) => {
+                    cx.note(&format!("{name}: {}", refusal.message))?;
+                    continue;
+                }
+                (found, _) => found?,
+            };
+            found.events.iter_mut().chain(found.gap.as_deref_mut()).for_each(|event| event.seen_by.clone_from(&member));
+            if let Some(gap) = found.gap {
+                let prefix = member.as_ref().map(|name| format!("{name}: ")).unwrap_or_default();
+                writeln!(cx.io.stderr, "! {prefix}{}", gap.message)?;
+                all.gap = Some(gap);
+            }
+            if member.is_none() {
+                all.cursor = found.cursor;
+            }
+            all.events.extend(found.events);
+        }
+        all.events.retain(|event| is_since(event, self.since));
+        all.events.sort_by(|a, b| a.time.cmp(&b.time));
+        let surplus = self.limit.map_or(0, |limit| all.events.len().saturating_sub(limit));
+        all.events.drain(..surplus);
+        Ok(all)
+    }
+
+    fn read_member(&mut self, cx: &mut Context<'_, '_>, member: &Option<MemberName>) -> Result<Events, Failure> {
+        let after = self.cursors.get(member).copied();
+        let mut found = self.request(cx, member, after)?;
+        // After a failover to a member that runs release 0.4, no event would ever follow this number.
+        if found.cursor.is_none() && found.events.is_empty() && after.is_some_and(|after| after > COUNTED_MAX) {
+            let all = self.request(cx, member, None)?;
+            if all.events.last().is_some_and(|event| event.seq <= COUNTED_MAX) {
+                writeln!(cx.io.stderr, "! events may be missing or repeated, because the member has changed")?;
+                found = all;
+            }
+        }
+        if let Some(cursor) = found.cursor.or(found.events.last().map(|event| event.seq)) {
+            self.cursors.insert(member.clone(), cursor);
+        }
+        Ok(found)
+    }
+
+    fn request(
+        &self,
+        cx: &mut Context<'_, '_>,
+        member: &Option<MemberName>,
+        after: Option<u64>,
+    ) -> Result<Events, Failure> {
+        let call = call::Events { after, kinds: self.kinds.clone(), limit: self.limit };
+        match member {
+            Some(member) => cx.call(call::At { member: member.clone(), call }, ANSWER_TIMEOUT),
+            None => cx.call(call, ANSWER_TIMEOUT),
         }
     }
 }
 
-/// Returns the events of a member; none if it does not respond, so that the events of the others are still shown.
-fn events_of(
-    cx: &mut Context<'_, '_>,
-    member: Option<&MemberName>,
-    call: call::Events,
-) -> Result<Vec<LoggedEvent>, Failure> {
-    let Some(member) = member else {
-        return Ok(cx.call(call, ANSWER_TIMEOUT)?.events);
-    };
-    match cx.call(call::At { member: member.clone(), call }, ANSWER_TIMEOUT) {
-        Ok(found) => Ok(found.events),
-        Err(Failure::Refused(refusal)) => {
-            cx.note(&format!("{member}: {}", refusal.message))?;
-            Ok(Vec::new())
-        }
-        Err(failure) => Err(failure),
-    }
+/// Returns whether following may succeed later. A member needs quorum to check a token.
+fn is_temporary(refusal: &Refusal) -> bool {
+    is_transient(refusal) || refusal.code == ErrorCode::NoQuorum
 }
 
 /// Parses the name of a kind of event.

@@ -362,7 +362,7 @@ fn follow_goes_on_after_the_last_event_it_saw() {
         Request::Events { after: Some(41), .. } => Refusal::new(ErrorCode::Unreachable, "stopped", "").into(),
         _ => done(""),
     });
-    let answer = daemon.run("collective events -f -o json");
-    assert_eq!((answer.code, answer.err.as_str()), (69, ""));
+    let answer = daemon.run("collective events -f -o json --timeout 1s");
+    assert_eq!((answer.code, answer.err.as_str()), (69, "stopped; retrying\n"));
     assert_eq!(answer.out.lines().count(), 2, "{answer:?}");
 }

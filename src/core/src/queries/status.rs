@@ -316,17 +316,7 @@ impl CoreView<'_> {
     }
 
     pub(crate) fn events(&self, after: Option<u64>, kinds: &[EventKind], limit: Option<usize>) -> Events {
-        let chosen: Vec<_> = self
-            .cx
-            .out
-            .log
-            .iter()
-            .filter(|event| after.is_none_or(|after| event.seq > after))
-            .filter(|event| kinds.is_empty() || kinds.contains(&event.kind))
-            .cloned()
-            .collect();
-        let skip = limit.map_or(0, |limit| chosen.len().saturating_sub(limit));
-        Events { schema: Default::default(), events: chosen.into_iter().skip(skip).collect() }
+        self.cx.out.log.read(after, kinds, limit, self.cx.now.wall)
     }
 
     /// Returns the refusal for missing quorum. It states since when, and which members are missing.

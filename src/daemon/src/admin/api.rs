@@ -100,11 +100,9 @@ impl Api {
     pub(super) async fn latest_event(&self, within: Duration) -> Option<u64> {
         let mut latest = self.latest_event.lock().await;
         if latest.read_at.is_none_or(|at| at.elapsed() >= LATEST_EVENT_TTL) {
-            // The known event is included, so that a restart of the numbering is noticed.
-            let request = Request::Events { after: latest.seq.checked_sub(1), kinds: Vec::new(), limit: Some(1) };
+            let request = Request::Events { after: Some(latest.seq), kinds: Vec::new(), limit: Some(0) };
             let Response::Events(found) = self.ask_as_daemon(request, within).await? else { return None };
-            let seq = found.events.last().map_or(0, |event| event.seq);
-            *latest = LatestEvent { seq, read_at: Some(Instant::now()) };
+            *latest = LatestEvent { seq: found.cursor.unwrap_or_default(), read_at: Some(Instant::now()) };
         }
         Some(latest.seq)
     }

@@ -45,8 +45,8 @@ const BODY_COPIES: usize = 3;
 const JSON_VALUE_BYTES: usize = 400;
 /// How often a stream checks for new events.
 const STREAM_INTERVAL: Duration = Duration::from_millis(250);
-/// How often an idle stream sends a comment, so that a disconnected client is noticed.
-const STREAM_KEEP_ALIVE: Duration = Duration::from_secs(15);
+/// How often an idle stream sends a comment, so that either end notices the loss of the other.
+const STREAM_KEEP_ALIVE: Duration = Duration::from_secs(3);
 
 /// The connection of a request. It is missing if another server than [`serve`] runs the [`router`].
 type ClientConnection = Option<Extension<Arc<Connection>>>;
@@ -485,6 +485,11 @@ async fn event_stream(
         Ok(_) => (None, Vec::new()),
         Err(refusal) => return answer(refusal),
     };
+    // A client that reconnects repeats its first URL, so the header is more recent than `after`.
+    let after = match last_event_id(&headers) {
+        Ok(id) => id.or(after),
+        Err(refusal) => return answer(refusal),
+    };
     if let Some(connection) = connection
         && let Err(refusal) = connection.change_kind(Kind::Events)
     {
@@ -496,6 +501,15 @@ async fn event_stream(
     let content = if lines { "application/x-ndjson" } else { "text/event-stream" };
     let headers = [(header::CONTENT_TYPE, content), (header::CACHE_CONTROL, "no-store"), (header::SERVER, SERVER)];
     (headers, Body::from_stream(stream::unfold(follower, Follower::next))).into_response()
+}
+
+/// Returns the number of the last event that a client of server-sent events has received.
+fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
+    let Some(value) = headers.get("last-event-id").filter(|value| !value.is_empty()) else { return Ok(None) };
+    match value.to_str().ok().and_then(|text| text.parse().ok()) {
+        Some(id) => Ok(Some(id)),
+        None => Err(Refusal::new(ErrorCode::Usage, "Last-Event-ID is not the number of an event", "")),
+    }
 }
 
 /// A client that follows events.
@@ -523,7 +537,8 @@ impl Follower {
         let request = Request::Events { after: self.after, kinds: self.kinds.clone(), limit: None };
         let Response::Events(found) = self.api.ask(request, &self.caller).await.whole() else { return None };
         self.caught_up_to = Some(latest);
-        Some(found.events)
+        self.after = found.cursor;
+        Some(found.gap.map(|gap| *gap).into_iter().chain(found.events).collect())
     }
 
     /// Waits for the next piece of the stream; `None` ends the stream.
@@ -531,7 +546,6 @@ impl Follower {
         loop {
             let mut text = String::new();
             for event in &self.new_events().await? {
-                self.after = Some(event.seq);
                 let data = serde_json::to_string(event).unwrap_or_default();
                 if self.lines {
                     text.push_str(&format!("{data}\n"));

@@ -55,7 +55,7 @@ impl Handler for Fake {
                 };
                 // Two events, then no more.
                 let events = (after.unwrap_or(0) + 1..=2).map(event).collect();
-                Response::Events(Events { events, ..Events::default() })
+                Response::Events(Events { events, cursor: Some(2), ..Events::default() })
             }
             Request::Import(Import { document, .. }) => {
                 Response::Done(Done { message: document.len().to_string(), ..Done::default() })

@@ -24,7 +24,7 @@ pub(super) fn watch(cx: &mut Context<'_, '_>, request: &Request, form: Form) -> 
         match last_change(cx, Some(last)) {
             Ok(None) => continue,
             Ok(Some(seq)) => last = seq,
-            // A restarted daemon counts its events from the beginning.
+            // A restarted daemon of release 0.4 counts its events from the beginning.
             Err(Failure::Refused(refusal)) if is_transient(&refusal) => {
                 last = 0;
                 continue;
@@ -71,10 +71,13 @@ fn read_remaining(cx: &mut Context<'_, '_>, request: &Request, shown: &Attribute
     read(cx, &request)
 }
 
-/// Returns the number of the last event about changed attributes.
+/// Returns the number after which to continue, if attributes may have changed after an event.
 fn last_change(cx: &mut Context<'_, '_>, after: Option<u64>) -> Result<Option<u64>, Failure> {
     let request = call::Events { after, kinds: vec![EventKind::AttributeChanged], limit: Some(1) };
     let found = cx.call(request, ANSWER_TIMEOUT)?;
+    if found.gap.is_some() {
+        return Ok(found.cursor);
+    }
     Ok(found.events.last().map(|event| event.seq))
 }
 
