@@ -361,6 +361,18 @@ fn sensors_are_as_freeipmi_shows_them() {
 }
 
 #[test]
+fn a_ping_needs_no_login() {
+    if is_missing("ipmi_sim") {
+        return;
+    }
+    let simulator = Simulator::start(&[], "");
+    let mut ping = simulator.bmc("ping");
+    assert_eq!(run(ping.env("BMC_PASSWORD", "wrong")).good(), "the BMC answers\n");
+    drop(simulator);
+    assert_eq!(run(&mut ping).code, 69);
+}
+
+#[test]
 fn health_names_the_part_that_has_failed_and_what_was_not_read() {
     if is_missing("ipmi_sim") {
         return;

@@ -48,6 +48,7 @@ mod restoring;
 mod rights;
 mod rolling;
 mod search;
+mod second_opinion;
 mod secret_leaks;
 mod secrets;
 mod service;

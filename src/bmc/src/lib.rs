@@ -54,7 +54,7 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc identify on|off|blink
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
-       bmc health | firmware | restart | certificate
+       bmc health | firmware | restart | certificate | ping
        bmc events [clear]
        bmc media [list|attach URL|detach]
        bmc console
@@ -120,6 +120,8 @@ impl BmcError {
 }
 
 const IPMI_PORT: u16 = 623;
+/// How long `ping` waits for an answer. It does not log in.
+const PING_WITHIN: Duration = Duration::from_secs(2);
 
 /// The protocol that a BMC speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -288,6 +290,13 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
             Method::Redfish => redfish::certificate(access),
             Method::Ipmi => Err(BmcError::Refused("IPMI has no certificates".to_owned())),
         };
+    }
+    if words == ["ping"] {
+        match access.method {
+            Method::Redfish => redfish::ping(access, PING_WITHIN)?,
+            Method::Ipmi => ipmi::ping(access, PING_WITHIN)?,
+        }
+        return Ok(("the BMC answers\n".to_owned(), 0));
     }
     if let ["password", words @ ..] = words {
         return password::change(access, password::Change::parse(words)?, &mut password::ask_caller);

@@ -91,7 +91,7 @@ fn probe_all(targets: impl Iterator<Item = SocketAddrV4> + Send, results: &Mutex
 /// Probes one address. Redfish has precedence, because it reveals more.
 fn probe(target: SocketAddrV4) -> Probe {
     let until = Instant::now() + SILENT_FOR;
-    let ping = ipmi::Ping::send(SocketAddrV4::new(*target.ip(), IPMI_PORT));
+    let ping = ipmi::Ping::send(SocketAddrV4::new(*target.ip(), IPMI_PORT).into());
     let mut found = redfish::probe(target, SILENT_FOR);
     if !matches!(found, Probe::Found(_)) {
         match ping.map_or(Probe::Nothing, |ping| ping.receive(until)) {

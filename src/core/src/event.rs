@@ -436,6 +436,14 @@ pub enum Work {
         /// Its arguments.
         arguments: Vec<String>,
     },
+    /// Ping the BMC that an action would use for the job's node, which another member may manage. The status is that of
+    /// `bmc ping`.
+    PingBmc {
+        /// The name of the action.
+        action: String,
+        /// Its arguments.
+        arguments: Vec<String>,
+    },
     /// Write down what was done or is about to be done.
     Keep {
         /// Lines of audit records.
@@ -457,6 +465,8 @@ impl Work {
     pub const LIGHT: &str = "light";
     /// The answer to [`Work::Classify`] for a graceful shutdown, behind which no forced operation may wait.
     pub const SHUTDOWN: &str = "shutdown";
+    /// The error in the result of an action whose BMC did not answer the login, so that nothing was done. The core removes it.
+    pub const BMC_UNREACHED: &str = "the BMC was not reached";
 
     /// Returns whether it is done for a node. Otherwise the job names the member itself.
     pub const fn is_for_node(&self) -> bool {

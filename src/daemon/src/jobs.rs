@@ -120,6 +120,23 @@ impl Commands {
         }
     }
 
+    /// Finds out whether this member reaches the BMC that an action would use.
+    fn ping_bmc(&self, job: &Job, action: &str, arguments: &[String], authority: &Authority, done: Done) {
+        let attribute = |name: &str| job.attributes.get(name).cloned();
+        let action = Actions::find(&self.actions_dir, &self.shared, action);
+        let command = action.and_then(|action| action.prepare(&job.node, arguments, authority, &attribute));
+        let mut result = ActionResult::new(job.node.clone(), Some(authority.member.clone()));
+        let Some(ping) = command.ok().and_then(actions::ping_instead_of) else { return done(result) };
+        let runner = self.runner.clone();
+        tokio::spawn(async move {
+            if let Ok(Outcome { status: Status::Exited(status), stopped: None, .. }) = runner.run(ping, |_, _| ()).await
+            {
+                result.status = Some(status);
+            }
+            done(result);
+        });
+    }
+
     /// Works on this member's audit records, beside the loop.
     fn keep_or_read(&self, job: Job, member: MemberName, done: Done) {
         let notes = Arc::clone(&self.notes);
@@ -165,6 +182,7 @@ impl Jobs for Commands {
                 let output = words.filter(|(_, applies)| *applies).map(|(word, _)| word.to_owned()).collect();
                 return done(ActionResult { status: Some(i32::from(changes)), output, ..result_of(job, member) });
             }
+            Work::PingBmc { action, arguments } => return self.ping_bmc(&job, action, arguments, &authority, done),
             Work::Answer { .. } | Work::Keep { .. } | Work::ReadReceipts(_) => {
                 return self.keep_or_read(job, member, done);
             }
@@ -215,6 +233,8 @@ impl Jobs for Commands {
         let (monitors, passwords) = (self.monitors.clone(), self.passwords.clone());
         let consoles = has_terminal.then(|| self.consoles.clone());
         let is_recorded = !matches!(attribute("console.logging").as_deref(), Some("none" | "memory"));
+        // A password change may have stored a password before its login.
+        let may_be_repeated = !has_terminal && !bmc_passwords::is_change(&command);
         counts.action_begins();
         tokio::spawn(async move {
             let mut captured = actions::Captured::default();
@@ -282,6 +302,9 @@ impl Jobs for Commands {
                 monitors.on_looked(&action, node);
             } else if changes {
                 monitors.look_again(&action, node);
+            }
+            if may_be_repeated && result.error.is_none() && login.as_ref().is_some_and(Login::is_unanswered) {
+                result.error = Some(Refusal::new(ErrorCode::Unreachable, Work::BMC_UNREACHED, ""));
             }
             done(result);
         });

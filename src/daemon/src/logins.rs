@@ -11,6 +11,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::future::pending;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ use crate::actions::{Busy, Job, Outcome, Runner, Status, Stream};
 
 /// The exit status of `bmc` for a rejected login.
 pub(super) const REJECTED: i32 = 104;
+/// The exit status of `bmc` for a BMC that does not answer.
+const NO_ANSWER: i32 = 69;
 /// The line that `bmc` is asked to print on standard error once it has logged in.
 const LOGIN_NOTICE: &str = "bmc: logged in";
 /// Any other program is assumed to have logged in when it has run for this long.
@@ -102,6 +105,8 @@ pub(super) struct Login {
     account: Arc<Account>,
     purpose: Purpose,
     began: Instant,
+    /// Whether `bmc` has given up because the login got no answer.
+    is_unanswered: Arc<AtomicBool>,
 }
 
 impl Logins {
@@ -130,7 +135,7 @@ impl Logins {
                 state.consoles.pause.take_if(|pause| pause.since < other_used);
             });
         }
-        Some(Login { account: Arc::clone(account), purpose, began })
+        Some(Login { account: Arc::clone(account), purpose, began, is_unanswered: Arc::default() })
     }
 
     fn prune(&mut self) {
@@ -181,6 +186,11 @@ impl Login {
         let message = format!("{LOGIN_PAUSED} until the credentials change or `collective power` succeeds: {reason}");
         let hint = "correct bmcuser and bmcpass; or correct the account on the BMC, then run: collective power NODE";
         Some(Refusal::new(ErrorCode::ProofFailed, message, hint))
+    }
+
+    /// Returns whether the job has ended without an answer to its login, so that it has sent no command.
+    pub(super) fn is_unanswered(&self) -> bool {
+        self.is_unanswered.load(Ordering::Relaxed)
     }
 
     /// Returns the rejection that keeps this job from logging in.
@@ -267,6 +277,8 @@ impl Login {
             outcome = runner.run_when(job, ready, withdrawn, unwanted, observe) => outcome?,
             never = assume_login => never,
         };
+        let is_unanswered = is_bmc && !evidence.has_logged_in && outcome.status == Status::Exited(NO_ANSWER);
+        self.is_unanswered.store(is_unanswered, Ordering::Relaxed);
         // The turn is still held, so the next job sees this result.
         match outcome.status {
             Status::Exited(REJECTED) => self.pause(node.as_ref(), evidence.last_error),

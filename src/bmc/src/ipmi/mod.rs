@@ -38,7 +38,7 @@ use super::interface::{Boot, Controller, Device, Light, Mode, Power, PowerState}
 use super::model::{Inventory, Log, SensorReport};
 
 pub(super) use link::random;
-pub(super) use ping::Ping;
+pub(super) use ping::{Ping, ping};
 pub(super) use sel::meaning;
 pub(super) use session::Session;
 pub(super) use sol::relay;

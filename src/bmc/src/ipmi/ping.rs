@@ -1,12 +1,13 @@
 //! Detects a BMC with Get Channel Authentication Capabilities (IPMI 2.0, section 22.13), which needs no session.
 
-use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
 use super::message::{APP, Heard, Request};
 use crate::scan::Probe;
+use crate::{Access, BmcError};
 
 const AUTHENTICATION_CAPABILITIES: u8 = 0x38;
 /// This channel with the data of IPMI 2.0, and the privilege level of an administrator.
@@ -19,8 +20,9 @@ pub(crate) struct Ping(UdpSocket);
 
 impl Ping {
     /// Sends the query twice, because UDP may lose it.
-    pub(crate) fn send(to: SocketAddrV4) -> Option<Self> {
-        let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+    pub(crate) fn send(to: SocketAddr) -> Option<Self> {
+        let any: IpAddr = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+        let socket = UdpSocket::bind((any, 0)).ok()?;
         socket.connect(to).ok()?;
         let message = request().encode(0);
         let packet = [&HEADER[..], &[message.len() as u8], &message].concat();
@@ -40,6 +42,15 @@ impl Ping {
             _ => Probe::Malformed,
         }
     }
+}
+
+/// Checks that a BMC answers at one of its addresses.
+pub(crate) fn ping(access: &Access, within: Duration) -> Result<(), BmcError> {
+    let addresses = (access.host.as_str(), access.port).to_socket_addrs().into_iter().flatten();
+    let pings: Vec<_> = addresses.filter_map(Ping::send).collect();
+    let until = Instant::now() + within;
+    let has_answered = pings.into_iter().any(|ping| matches!(ping.receive(until), Probe::Found(_)));
+    if has_answered { Ok(()) } else { Err(BmcError::silent()) }
 }
 
 fn request() -> Request {

@@ -34,6 +34,8 @@ mod tests;
 mod tree;
 mod wire;
 
+use std::time::Duration;
+
 use serde_json::{Value, json};
 
 use super::interface::{Boot, Controller, Device, Drive, Light, Power, PowerState};
@@ -51,6 +53,11 @@ const CLEAR_LOG: &str = "LogService.ClearLog";
 /// Returns the fingerprint of the BMC's certificate, as `collective node import` reads it behind a node's name.
 pub(super) fn certificate(access: &Access) -> Result<Answer, BmcError> {
     Ok((format!("pubkeys.tls_hardwaremanager: {}\n", connection::fingerprint_at(access)?), 0))
+}
+
+/// Checks that the BMC with the expected certificate answers.
+pub(super) fn ping(access: &Access, within: Duration) -> Result<(), BmcError> {
+    connection::Connection::open(access, &mut connection::Offer::Usual, within).map(drop)
 }
 
 /// One machine behind a BMC.

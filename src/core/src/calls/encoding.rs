@@ -16,6 +16,7 @@ use crate::event::Work;
 const HAND_OVER: &str = "--hand-over";
 const ANSWER: &str = "--answer";
 const MAY_BEGIN: &str = "--may-begin";
+const PING_BMC: &str = "--ping-bmc";
 const PROBE: &str = "--probe";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
@@ -61,6 +62,14 @@ pub(crate) struct RequestedBy {
     pub(crate) part_of: Option<NodeName>,
 }
 
+/// The question whether a member reaches the BMC that an action uses for a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct BmcPing {
+    pub(crate) node: NodeName,
+    pub(crate) action: String,
+    pub(crate) arguments: Vec<String>,
+}
+
 /// What a member is asked about itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum MemberQuery {
@@ -84,6 +93,7 @@ pub(crate) enum RemoteCall {
     Keep(Vec<String>, Duration),
     /// Say whether somebody still waits for this member's call with this number: it is about to begin on these nodes.
     MayBegin(u64, Vec<NodeName>),
+    PingBmc(BmcPing),
     /// Send more results of its call with this number.
     Continue(u64),
     /// Respond only if no response to its call with this number is pending.
@@ -150,6 +160,11 @@ pub(crate) fn may_begin(call: u64, nodes: Vec<NodeName>) -> RemoteCommand {
     command(MAY_BEGIN, vec![call.to_string()], nodes, Duration::ZERO)
 }
 
+/// Returns the command to ping a BMC.
+pub(crate) fn ping_bmc(ping: BmcPing, within: Duration) -> RemoteCommand {
+    command(PING_BMC, [vec![ping.action], ping.arguments].concat(), Some(ping.node), within)
+}
+
 /// Returns the question whether a response to a call is still pending.
 pub(super) fn probe(call: u64) -> RemoteCommand {
     command(PROBE, vec![call.to_string()], None, Duration::ZERO)
@@ -179,6 +194,13 @@ impl From<RemoteCommand> for RemoteCall {
         let first = arguments.first().map_or("", String::as_str);
         if let Some(question) = question_of(&action, &arguments) {
             return Self::Ask(question, within);
+        }
+        if let (PING_BMC, [node], [action, arguments @ ..]) = (&*action, &nodes[..], &arguments[..]) {
+            return Self::PingBmc(BmcPing {
+                node: node.clone(),
+                action: action.clone(),
+                arguments: arguments.to_vec(),
+            });
         }
         let task = match (&*action, first.parse(), MemberName::new(first)) {
             (KEEP, ..) => return Self::Keep(arguments, within),

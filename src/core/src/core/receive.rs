@@ -97,10 +97,11 @@ impl Core {
     }
 
     fn on_call(&mut self, from: MemberId, id: u64, order: RemoteCall) {
-        let Self { cx, actions, questions, .. } = self;
+        let Self { cx, actions, questions, data, .. } = self;
         match order {
             RemoteCall::Begin(order) => actions.on_run_call(cx, from, id, order),
             RemoteCall::Keep(lines, within) => actions.on_keep_call(cx, from, id, lines, within),
+            RemoteCall::PingBmc(ping) => actions.on_ping_call(cx, data, from, id, ping),
             RemoteCall::Stop(id) => actions.stop_call(cx, from, id),
             RemoteCall::Probe(call) => actions.on_probe(cx, from, id, call),
             RemoteCall::MayBegin(call, nodes) => actions.on_may_begin(cx, from, id, call, nodes),

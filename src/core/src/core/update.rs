@@ -28,6 +28,9 @@ impl Core {
         if std::mem::take(&mut self.cx.changed.has_new_names) {
             self.ownership.on_new_names();
         }
+        // This comes first, so that the nodes of the jobs that it ends are no longer busy below.
+        let Self { cx, leases, data, ownership, states, actions, .. } = self;
+        actions.update_second_opinions(cx, leases, data, ownership, states);
         if self.cx.removed.is_none() {
             self.peers.probe(&mut self.cx);
             self.heed_later_run();

@@ -12,6 +12,7 @@ mod partial_results;
 mod reserved;
 mod routing;
 mod running;
+mod second_opinion;
 mod starting;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,12 +28,13 @@ use crate::calls::encoding::{self, ActionRequest, RequestedBy, Task};
 use crate::calls::{self, Asker, Call, Calls, Unsent};
 use crate::context::Context;
 use crate::data::Data;
-use crate::event::{Effect, JobId, RequestId};
+use crate::event::{Effect, JobId, RequestId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 use crate::ownership::actions::audit::{Begun, InternalJob, Keeping, Receipt};
 use crate::ownership::actions::partial_results::PartialResults;
 use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
+use crate::ownership::actions::second_opinion::SecondOpinions;
 use crate::ownership::actions::starting::{Lane, Permission, Running, Weight};
 use crate::ownership::states::{Found, States};
 use crate::peers::Peers;
@@ -59,6 +61,7 @@ pub(crate) struct Actions {
     keeping: Calls<Keeping>,
     /// The questions whether batches may begin on more nodes, each with its batch.
     permissions: Calls<u64>,
+    second_opinions: SecondOpinions,
     unsent: Unsent,
     /// When the ends are written down at the latest.
     ends_due: Option<Instant>,
@@ -283,7 +286,17 @@ impl Actions {
             self.on_duty_done(cx, duty, result);
             return;
         }
+        let is_unreached = result.error.take_if(|error| error.message == Work::BMC_UNREACHED).is_some();
         self.note_end(cx, id, &result);
+        if is_unreached {
+            self.second_opinions.begin(cx, id, result);
+        } else {
+            self.finish_job(cx, id, result, states);
+        }
+    }
+
+    /// Frees the place of a job, and passes its result on.
+    fn finish_job(&mut self, cx: &mut Context, id: JobId, mut result: ActionResult, states: &mut States) {
         let Some(Running { batch, node, name, lane, .. }) = self.jobs.remove(&id) else { return };
         if lane == Lane::Consoles && name != node {
             let message = format!("the console was closed because {node} was renamed to {name}");
@@ -414,7 +427,7 @@ impl Actions {
         let batches = self.batches.values().flat_map(|batch| [Some(batch.until), batch.strays.due()]).flatten();
         let keeping = self.keeping.iter().map(|call| call.purpose.until);
         let probes = [self.elsewhere.probe_due(), self.permissions.probe_due()];
-        let others = [self.early_due(), self.ends_due, self.has_more.then_some(now)];
+        let others = [self.early_due(), self.ends_due, self.second_opinions.next_due(), self.has_more.then_some(now)];
         batches.chain(keeping).chain(probes.into_iter().chain(others).flatten()).min()
     }
 }

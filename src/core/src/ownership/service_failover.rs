@@ -1,4 +1,5 @@
-//! Moves a node to another candidate when one of its services keeps failing on its manager.
+//! Moves a node to another candidate when one of its services keeps failing on its manager, or when its manager cannot reach
+//! its BMC.
 //!
 //! The manager hands the node over through its manager record, as for a fail-back, so members of every release elect the same
 //! successor, and the services stop before they start there. In the same write, it adds itself to the node's failure history.
@@ -15,7 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::context::Context;
 use crate::data::Data;
-use crate::election::Expressions;
+use crate::election::{Expressions, Reason};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
 
@@ -75,30 +76,58 @@ impl FailureHistory {
     }
 }
 
+/// The other candidates that are available for a node of this member, the best first.
+#[derive(Debug)]
+pub(super) struct Standbys {
+    pub(super) eligible: Vec<MemberName>,
+    /// Those from which the node has failed over too recently.
+    pub(super) backing_off: Vec<MemberName>,
+    /// Whether `collective.manager` names this member.
+    pub(super) is_pinned: bool,
+}
+
 impl Ownership {
     /// Hands a node over to the best other candidate, if there is one that is not backing off.
     pub(super) fn fail_over(&mut self, cx: &mut Context, leases: &Leases, data: &mut Data, node: &NodeName) {
+        let Some(standbys) = self.standbys(cx, leases, data, node) else { return };
+        let Some(successor) = standbys.eligible.first() else { return };
+        let puts = self.failing_over(cx, data, node, successor);
+        if !puts.is_empty() {
+            // If the write fails, the service's next failure repeats it.
+            data.write_in_background(cx, puts);
+        }
+    }
+
+    /// Returns the standbys of a node; none unless this member manages it and is to keep it.
+    pub(super) fn standbys(&self, cx: &Context, leases: &Leases, data: &Data, node: &NodeName) -> Option<Standbys> {
         let electorate = self.electorate(cx, data);
         let election = self.verdict(cx, leases, data, node, &electorate, &mut Expressions::default());
         if !self.is_acting(node) || election.desired != cx.name {
-            return;
+            return None;
         }
+        let history = FailureHistory::of(cx, data, node);
+        let mut others: Vec<_> = election
+            .ranked
+            .into_iter()
+            .filter(|ranked| ranked.ruled_out.is_none() && Some(&ranked.member) != cx.name.as_ref())
+            .map(|ranked| ranked.member)
+            .collect();
+        // Members without failures come first, in the order of their rank; then the one with the oldest failure.
+        others.sort_by_key(|member| history.get(cx, member).map(|failures| failures.at_ms));
+        let (backing_off, eligible) = others
+            .into_iter()
+            .partition(|member| history.get(cx, member).is_some_and(|failures| failures.is_backing_off(cx.now.wall.0)));
+        Some(Standbys { eligible, backing_off, is_pinned: election.reason == Reason::Pinned })
+    }
+
+    /// Returns the values that hand a node over, and add this member to its failure history.
+    pub(super) fn failing_over(&mut self, cx: &Context, data: &Data, node: &NodeName, to: &MemberName) -> Vec<Put> {
+        let Some(record) = self.handing_over(cx, data, node, to) else { return Vec::new() };
         let now_ms = cx.now.wall.0;
         let mut history = FailureHistory::of(cx, data, node);
-        // Members without failures come first, in the order of their rank; then the one with the oldest failure.
-        let successor = election
-            .ranked
-            .iter()
-            .filter(|ranked| ranked.ruled_out.is_none() && Some(&ranked.member) != cx.name.as_ref())
-            .map(|ranked| (&ranked.member, history.get(cx, &ranked.member)))
-            .filter(|(_, failures)| !failures.is_some_and(|failures| failures.is_backing_off(now_ms)))
-            .min_by_key(|(_, failures)| failures.map(|failures| failures.at_ms));
-        let Some((successor, _)) = successor else { return };
-        let Some(record) = self.handing_over(cx, data, node, successor) else { return };
         let own = history.0.entry(cx.me.to_string()).or_insert(Failures { at_ms: now_ms, count: 0 });
         *own = Failures { at_ms: now_ms, count: own.count.saturating_add(1) };
-        // If the write fails, the service's next failure repeats it.
-        data.write_in_background(cx, vec![history.put(node), record]);
+        vec![history.put(node), record]
     }
 
     /// Ends the backoff of all members, because the services of a node are healthy here or have other values.

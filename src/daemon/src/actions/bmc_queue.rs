@@ -5,6 +5,8 @@
 use collective_nodes::addresses::bmc_key;
 use collective_types::power::POWER_QUERIES;
 
+use super::Job;
+
 /// The queues of a BMC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Queue {
@@ -17,6 +19,8 @@ pub enum Queue {
     Questions,
     /// Calls that read all parts or events, which may take a minute.
     Surveys,
+    /// Pings, which need no session.
+    Pings,
 }
 
 impl Queue {
@@ -50,6 +54,16 @@ impl Device {
     pub(super) fn changes_of_shutdown(&self) -> Option<Self> {
         (self.queue == Queue::Shutdowns).then(|| Self { address: self.address.clone(), queue: Queue::Changes })
     }
+}
+
+/// Returns a job that pings the BMC which another job calls; none if that calls no BMC.
+pub fn ping_instead_of(mut job: Job) -> Option<Job> {
+    let device = Device { queue: Queue::Pings, ..job.device.take()? };
+    job.argv.truncate(1);
+    job.argv.push("ping".to_owned());
+    job.env.retain(|name, _| !["BMC_USER", "BMC_PASSWORD", "BMC_NEXT_PASSWORD", "BMC_KG"].contains(&name.as_str()));
+    // It does not act for the node, so its deadline does not follow a claim.
+    Some(Job { node: None, device: Some(device), is_urgent: true, ..job })
 }
 
 #[cfg(test)]

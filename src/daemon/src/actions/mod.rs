@@ -36,7 +36,7 @@ use std::time::Duration;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::Instant;
 
-pub use bmc_queue::{Device, Queue};
+pub use bmc_queue::{Device, Queue, ping_instead_of};
 pub use clock::now;
 pub use deadline::{KILL_BEFORE, TERM_BEFORE};
 pub use definition::{Action, ActionError, Actions, Definitions, Problem, of_text};

@@ -287,6 +287,14 @@ fn a_system_that_is_powering_on_is_not_off() {
     assert_eq!(resets(&fake), ["ForceOff"]);
 }
 
+#[test]
+fn a_ping_needs_the_expected_certificate_and_sends_no_request() {
+    let fake = Fake::good();
+    assert_eq!(ask(&fake, "ping"), said("the BMC answers"));
+    assert!(ask_as(&Access { pin: Some("00".to_owned()), ..access(&fake) }, "ping").is_err());
+    assert!(fake.state().read.is_empty());
+}
+
 /// Quirk 8.
 #[test]
 fn a_refused_command_succeeds_if_the_state_is_reached_or_later() {

@@ -67,7 +67,9 @@ pub(super) enum InternalJob {
     Keep(u64),
     /// Writes down how actions ended. Nobody waits for it.
     KeepEnds,
-    /// Writes down the lines of another member's call.
+    /// Pings the BMC that a job of this member did not reach.
+    Ping(JobId),
+    /// Serves another member's call.
     Call(MemberId, u64),
 }
 
@@ -139,6 +141,7 @@ impl Actions {
             InternalJob::Keep(key) if succeeded => self.on_line_kept(key, cx.me),
             // If this member's disk fails, the others may still be a majority.
             InternalJob::Keep(_) | InternalJob::KeepEnds => {}
+            InternalJob::Ping(id) => self.second_opinions.note(id, cx.name_of(cx.me), Some(&result)),
             InternalJob::Call(from, id) => self.unsent.answer(cx, from, id, vec![result]),
         }
     }

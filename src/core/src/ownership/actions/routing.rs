@@ -244,6 +244,7 @@ impl Actions {
                 }
                 self.on_keeping_response(cx, from, response);
                 self.on_permission(cx, from, response);
+                self.second_opinions.on_response(cx, from, response);
             }
         }
     }

@@ -1,0 +1,251 @@
+//! Asks other candidates for a second opinion when this member cannot reach a BMC, and moves the node to one that can.
+//!
+//! ```text
+//!   no login ─> this member and some standbys ping the BMC ─┬─ only a standby reaches it ─> hand over, and run it there
+//!                                                           └─ otherwise ─> the failure, with what was found
+//! ```
+//! A ping needs no login and changes nothing, so it needs no claim. This member pings too, because the BMC may only have been
+//! restarting. The move is a [failover](crate::ownership::service_failover), whose backoff prevents flapping.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use collective_api::{ActionResult, ErrorCode, Refusal};
+use collective_protocols::message::RemoteResponse;
+use collective_types::identity::MemberId;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::Instant;
+
+use super::audit::InternalJob;
+use super::{Actions, attributes_for_job};
+use crate::calls::encoding::{self, BmcPing, Task};
+use crate::calls::{Arrived, Calls};
+use crate::context::Context;
+use crate::data::Data;
+use crate::event::{Effect, Job, JobId, Work};
+use crate::leases::Leases;
+use crate::ownership::Ownership;
+use crate::ownership::service_failover::Standbys;
+use crate::ownership::states::States;
+
+/// How many standbys are asked.
+const ASKED_MAX: usize = 5;
+/// How long the pings may take. One takes two seconds without an answer.
+const PING_WITHIN: Duration = Duration::from_secs(6);
+/// The exit status of a ping without an answer.
+const NO_ANSWER: i32 = 69;
+
+/// The jobs whose results wait for a second opinion. They keep their places meanwhile, which limits the number of pings.
+#[derive(Debug, Default)]
+pub(super) struct SecondOpinions {
+    inquiries: BTreeMap<JobId, Inquiry>,
+    calls: Calls<JobId>,
+}
+
+#[derive(Debug)]
+struct Inquiry {
+    /// The result of the job that did not reach the BMC.
+    result: ActionResult,
+    /// This member and the standbys that were asked; empty until they are.
+    findings: BTreeMap<MemberName, Finding>,
+    until: Instant,
+}
+
+/// What a member has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Finding {
+    Pending,
+    Reaches,
+    NoAnswer,
+    /// It could not try, for example because it runs release 0.4.
+    Unknown,
+}
+
+/// What follows from the findings.
+#[derive(Debug, PartialEq, Eq)]
+enum Verdict {
+    MoveTo(MemberName),
+    /// The node stays. This is added to the error.
+    Stay(Option<String>),
+}
+
+impl SecondOpinions {
+    /// Holds back the result of a job that did not reach its BMC.
+    pub(super) fn begin(&mut self, cx: &Context, id: JobId, result: ActionResult) {
+        self.inquiries.insert(id, Inquiry { result, findings: BTreeMap::new(), until: cx.now.boot + PING_WITHIN });
+    }
+
+    /// Takes in the result of a member's ping.
+    pub(super) fn note(&mut self, id: JobId, member: MemberName, result: Option<&ActionResult>) {
+        let finding = match result.and_then(|result| result.status) {
+            Some(0) => Finding::Reaches,
+            Some(NO_ANSWER) => Finding::NoAnswer,
+            _ => Finding::Unknown,
+        };
+        if let Some(inquiry) = self.inquiries.get_mut(&id) {
+            inquiry.findings.insert(member, finding);
+        }
+    }
+
+    /// Takes in a response, if it is the result of a ping.
+    pub(super) fn on_response(&mut self, cx: &mut Context, from: MemberId, response: &RemoteResponse) {
+        if let Some(Arrived::Last(id, results)) = self.calls.on_response(cx, from, response) {
+            self.note(id, cx.name_of(from), results.first());
+        }
+    }
+
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.inquiries.values().map(|inquiry| inquiry.until).min()
+    }
+}
+
+impl Actions {
+    /// Pings a BMC for the manager of its node.
+    pub(crate) fn on_ping_call(&mut self, cx: &mut Context, data: &Data, from: MemberId, call: u64, ping: BmcPing) {
+        self.ping(cx, data, ping, InternalJob::Call(from, call));
+    }
+
+    fn ping(&mut self, cx: &mut Context, data: &Data, ping: BmcPing, duty: InternalJob) {
+        let BmcPing { node, action, arguments } = ping;
+        let id = JobId(cx.next_number());
+        let attributes = attributes_for_job(data.documents.values(), &node, || data.keyring(cx.me));
+        let job = Job { node, work: Work::PingBmc { action, arguments }, token: String::new(), attributes };
+        self.duties.insert(id, duty);
+        cx.out.push(Effect::Run { id, job, until: cx.now.boot + PING_WITHIN });
+    }
+
+    /// Sends the pings of new inquiries, and concludes those that are complete.
+    pub(crate) fn update_second_opinions(
+        &mut self,
+        cx: &mut Context,
+        leases: &Leases,
+        data: &mut Data,
+        ownership: &mut Ownership,
+        states: &mut States,
+    ) {
+        let mut puts = Vec::new();
+        for (id, mut inquiry) in std::mem::take(&mut self.second_opinions.inquiries) {
+            let is_pending = inquiry.findings.values().any(|finding| *finding == Finding::Pending);
+            if is_pending && cx.now.boot < inquiry.until {
+                self.second_opinions.inquiries.insert(id, inquiry);
+                continue;
+            }
+            self.second_opinions.calls.give_up(|call| call.purpose == id);
+            // The job is gone if its client is.
+            let Some(node) = self.jobs.get(&id).map(|job| job.name.clone()) else { continue };
+            // Another job on the node may have found out first.
+            let standbys = if ownership.is_leaving(&node) { None } else { ownership.standbys(cx, leases, data, &node) };
+            let Some(standbys) = standbys else {
+                self.finish_job(cx, id, for_next_manager(inquiry.result), states);
+                continue;
+            };
+            if inquiry.findings.is_empty() {
+                inquiry.findings = self.ask_standbys(cx, data, id, &node, &standbys);
+                if !inquiry.findings.is_empty() {
+                    self.second_opinions.inquiries.insert(id, inquiry);
+                    continue;
+                }
+            }
+            let mut result = inquiry.result;
+            match decide(&cx.name_of(cx.me), &inquiry.findings, &standbys) {
+                Verdict::MoveTo(successor) => {
+                    puts.extend(ownership.failing_over(cx, data, &node, &successor));
+                    result = for_next_manager(result);
+                }
+                Verdict::Stay(Some(remark)) => add_to_error(&mut result, &remark),
+                Verdict::Stay(None) => {}
+            }
+            self.finish_job(cx, id, result, states);
+        }
+        if !puts.is_empty() {
+            data.write_in_background(cx, puts);
+        }
+    }
+
+    /// Lets this member and some standbys ping the BMC of a job. Returns who was asked; nobody if there is no standby.
+    fn ask_standbys(
+        &mut self,
+        cx: &mut Context,
+        data: &Data,
+        id: JobId,
+        node: &NodeName,
+        standbys: &Standbys,
+    ) -> BTreeMap<MemberName, Finding> {
+        let mut findings = BTreeMap::new();
+        let task = self.jobs.get(&id).and_then(|job| self.batches.get(&job.batch)).map(|batch| batch.task.clone());
+        let Some(Task::Run { action, arguments }) = task else { return findings };
+        let ping = BmcPing { node: node.clone(), action, arguments };
+        for name in standbys.eligible.iter().chain(&standbys.backing_off).take(ASKED_MAX) {
+            if let Some(member) = cx.roster.by_name(name).map(|member| member.id) {
+                self.second_opinions.calls.begin(cx, member, encoding::ping_bmc(ping.clone(), PING_WITHIN), id);
+                findings.insert(name.clone(), Finding::Pending);
+            }
+        }
+        if !findings.is_empty() {
+            findings.insert(cx.name_of(cx.me), Finding::Pending);
+            self.ping(cx, data, ping, InternalJob::Ping(id));
+        }
+        findings
+    }
+}
+
+fn decide(me: &MemberName, findings: &BTreeMap<MemberName, Finding>, standbys: &Standbys) -> Verdict {
+    if findings.get(me) != Some(&Finding::NoAnswer) {
+        return Verdict::Stay(None);
+    }
+    let reaches = |member: &&MemberName| findings.get(*member) == Some(&Finding::Reaches);
+    let remark = match (standbys.eligible.iter().find(reaches), findings.keys().find(reaches)) {
+        (_, Some(other)) if standbys.is_pinned => {
+            format!("{other} reaches it, but collective.manager pins the node to {me}")
+        }
+        (Some(successor), _) => return Verdict::MoveTo(successor.clone()),
+        (None, Some(other)) => format!("{other} reaches it, but the node cannot move there yet"),
+        (None, None) => {
+            let (silent, unknown): (Vec<_>, Vec<_>) =
+                findings.keys().partition(|member| findings[*member] == Finding::NoAnswer);
+            let list = |members: &[&MemberName]| members.iter().map(|it| it.as_str()).collect::<Vec<_>>().join(", ");
+            let untried =
+                if unknown.is_empty() { String::new() } else { format!("; {} could not try", list(&unknown)) };
+            format!("no member reaches it (tried from {}{untried})", list(&silent))
+        }
+    };
+    Verdict::Stay(Some(remark))
+}
+
+/// Returns the result that has an action routed again. That is safe, because nothing was sent to the BMC.
+fn for_next_manager(result: ActionResult) -> ActionResult {
+    let message = "the BMC does not answer the manager, and the node is moving to another member";
+    ActionResult::not_run(result.node, result.manager, Refusal::new(ErrorCode::TryAgain, message, "try again"))
+}
+
+/// Extends the last line of standard error, which clients and monitors show as the cause.
+fn add_to_error(result: &mut ActionResult, remark: &str) {
+    if let Some(line) = result.stderr.last().and_then(|index| result.output.get_mut(*index)) {
+        *line = format!("{line}; {remark}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Finding::{NoAnswer, Pending, Reaches, Unknown};
+    use super::*;
+
+    #[test]
+    fn a_node_moves_only_if_this_member_fails_and_an_eligible_standby_succeeds() {
+        let [a, b, c] = ["a", "b", "c"].map(|name| MemberName::new(name).expect("a name"));
+        let stay = |remark: &str| Verdict::Stay(Some(remark.to_owned()));
+        for (found, is_pinned, expected) in [
+            ([NoAnswer, Reaches, Reaches], false, Verdict::MoveTo(c.clone())),
+            ([Reaches, Reaches, Reaches], false, Verdict::Stay(None)),
+            ([Pending, Reaches, Reaches], false, Verdict::Stay(None)),
+            ([NoAnswer, NoAnswer, Reaches], true, stay("c reaches it, but collective.manager pins the node to a")),
+            ([NoAnswer, Reaches, NoAnswer], false, stay("b reaches it, but the node cannot move there yet")),
+            ([NoAnswer, NoAnswer, NoAnswer], false, stay("no member reaches it (tried from a, b, c)")),
+            ([NoAnswer, Unknown, Pending], false, stay("no member reaches it (tried from a; b, c could not try)")),
+        ] {
+            let standbys = Standbys { eligible: vec![c.clone()], backing_off: vec![b.clone()], is_pinned };
+            let findings = [a.clone(), b.clone(), c.clone()].into_iter().zip(found).collect();
+            assert_eq!(decide(&a, &findings, &standbys), expected, "{found:?}");
+        }
+    }
+}
