@@ -83,6 +83,13 @@ groups:
         annotations:
           summary: One more failure stops writing and managing
           action: Run `collective members`, and start or replace the one that is down
+      - alert: CollectiveTokenExpiry
+        expr: max by (job) (collective_finding{code=~"token-expiring|token-expired", severity="warning"}) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: An API token expires within 14 days, or has expired
+          action: Run `collective token list`, then replace or revoke the token
       - alert: CollectiveNetworkDown
         expr: max by (job) (collective_finding{code="network-down"}) == 1
         for: 5m

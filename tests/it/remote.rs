@@ -125,6 +125,21 @@ fn missing_expired_and_revoked_tokens_get_401_and_are_never_logged() {
     }
 }
 
+#[test]
+fn the_health_check_and_a_metric_warn_before_a_token_expires() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["token", "create", "lasting"]);
+    site.ok(&["token", "create", "brief", "--expires", "1h"]);
+    site.ok(&["check"]);
+    site.ok(&["token", "revoke", "brief"]);
+    let expires_ms =
+        site.json(&["token", "create", "fence", "--expires", "5d"])["expires_ms"].as_f64().expect("a time");
+    let check = site.run(&["check"]);
+    assert!(check.code == 1 && check.stdout.contains("1 API token will expire within 14 days"), "{check:?}");
+    let metrics = crate::metrics::get(&site, "/metrics");
+    assert!(metrics.contains(&format!("collective_token_expiry_timestamp_seconds {}", expires_ms / 1e3)), "{metrics}");
+}
+
 fn test_time_ms() -> u64 {
     std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_millis().try_into().expect("in range")
 }

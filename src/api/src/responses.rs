@@ -159,6 +159,9 @@ pub struct Status {
     /// The states and reservations of machines. `collective status` adds them from [`Request::Machines`].
     #[serde(default, skip_serializing_if = "MachineSummary::is_empty")]
     pub machines: MachineSummary,
+    /// When the next API token expires, in milliseconds since 1970; none if there is no valid token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub token_expires_ms: Option<u64>,
 }
 
 /// A summary of this member's view.

@@ -7,6 +7,7 @@ mod health;
 mod imbalance;
 mod networks;
 mod sites;
+mod tokens;
 mod tolerance;
 
 use std::collections::BTreeSet;
@@ -27,6 +28,7 @@ use collective_types::time::{millis, time_text};
 use crate::leases::quorum::votes;
 use crate::ownership::candidates::is_draining;
 use crate::peers::publish::state_of_letter;
+use crate::queries::rights::tokens::lifetimes;
 use crate::view::CoreView;
 
 impl CoreView<'_> {
@@ -89,7 +91,10 @@ impl CoreView<'_> {
         };
         let unknown_managers = unknown_managers.min(nodes - managed);
         let (unmanaged, of_nodes) = self.unmanaged(managed + unknown_managers, &sites);
-        let mut health = self.health(&members, of_nodes.into_iter().chain(self.health_of_sites(&sites)).collect());
+        let lifetimes = lifetimes(self.data.documents.values());
+        let of_tokens = tokens::findings(&lifetimes, self.cx.now.wall);
+        let others = of_nodes.into_iter().chain(self.health_of_sites(&sites)).chain(of_tokens);
+        let mut health = self.health(&members, others.collect());
         health.extend(self.not_joined());
         health.extend(self.nodes_without_standby());
         Status {
@@ -124,6 +129,7 @@ impl CoreView<'_> {
             members,
             sites,
             machines: Default::default(),
+            token_expires_ms: tokens::next_expiry(&lifetimes, self.cx.now.wall),
         }
     }
 

@@ -110,6 +110,9 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     let reserved = status.machines.reserved.iter().map(|found| found.nodes).sum::<usize>();
     families.one("reservations", "Number of node reservations made by users", reserved as f64);
     families.one("data_converged", "Whether all live members have the same data", truth(status.data.converged));
+    if let Some(expires_ms) = status.token_expires_ms {
+        families.one("token_expiry_timestamp_seconds", "When the next API token expires", expires_ms as f64 / 1e3);
+    }
     if !status.sites.is_empty() {
         let label = |site: &SiteStatus| vec![("site", site.name.to_string())];
         let connected = status.sites.iter().map(|site| (label(site), truth(site.state == SiteState::Connected)));

@@ -136,6 +136,23 @@ pub(crate) fn list(values: &Values, now: WallTime) -> Tokens {
     Tokens { tokens: tokens.collect(), ..Tokens::default() }
 }
 
+/// When a token was created and when it expires, in milliseconds since 1970.
+pub(crate) struct Lifetime {
+    pub(crate) created_ms: u64,
+    pub(crate) expires_ms: u64,
+}
+
+/// Returns the lifetimes of all tokens.
+pub(crate) fn lifetimes(values: &Values) -> Vec<Lifetime> {
+    let lifetime = |name| {
+        let setting = setting(name);
+        let record: Record = serde_json::from_str(values.get(&Entity::Settings, &setting)?.lines().next()?).ok()?;
+        let (_, created) = values.author(&Entity::Settings, &setting)?;
+        Some(Lifetime { created_ms: created.0, expires_ms: record.expires_ms })
+    };
+    names(values).filter_map(lifetime).collect()
+}
+
 /// Returns the one token that a text is.
 ///
 /// # Errors

@@ -1,0 +1,67 @@
+//! Warns before API tokens expire, because a fence agent or a pipeline would otherwise fail when it is needed.
+//!
+//! Anybody may read the status, so it names no token.
+
+use collective_api::Health;
+use collective_types::count::count;
+use collective_types::time::{WallTime, time_text};
+
+use super::health::{INFO, WARNING, finding};
+use crate::queries::rights::tokens::Lifetime;
+
+const DAY_MS: u64 = 24 * 3_600 * 1_000;
+/// How long before and after its expiry a token is reported.
+const NOTICE_DAYS: u64 = 14;
+const HINT: &str = "Replace or revoke: collective token list";
+
+/// Returns when the next valid token expires, in milliseconds since 1970.
+pub(super) fn next_expiry(tokens: &[Lifetime], now: WallTime) -> Option<u64> {
+    tokens.iter().map(|token| token.expires_ms).filter(|expires_ms| *expires_ms > now.0).min()
+}
+
+/// Returns the findings for tokens that expire soon, or have just expired.
+pub(super) fn findings(tokens: &[Lifetime], now: WallTime) -> Vec<Health> {
+    let near = tokens.iter().filter(|token| token.expires_ms.abs_diff(now.0) < NOTICE_DAYS * DAY_MS);
+    let (expiring, mut expired): (Vec<&Lifetime>, Vec<_>) = near.partition(|token| token.expires_ms > now.0);
+    expired.retain(|token| !is_temporary(token));
+    let mut findings = Vec::new();
+    if let Some(first) = expiring.iter().map(|token| token.expires_ms).min() {
+        let severity = if expiring.iter().all(|token| is_temporary(token)) { INFO } else { WARNING };
+        let (tokens, first) = (count(expiring.len(), "API token"), time_text(WallTime(first)));
+        let message = format!("{tokens} will expire within {NOTICE_DAYS} days, the first at {first}");
+        findings.push(finding("token-expiring", severity, message, HINT));
+    }
+    if !expired.is_empty() {
+        let message = format!("{} expired in the last {NOTICE_DAYS} days", count(expired.len(), "API token"));
+        findings.push(finding("token-expired", WARNING, message, HINT));
+    }
+    findings
+}
+
+/// Returns whether a token was created for at most a day, and so is meant to expire. The time of creation is rounded down to
+/// the second.
+fn is_temporary(token: &Lifetime) -> bool {
+    token.expires_ms.saturating_sub(token.created_ms) <= DAY_MS + 1_000
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_token_is_reported_for_two_weeks_around_its_expiry_unless_it_was_meant_to_expire() {
+        for (lifetime_days, hours, expected) in [
+            (90, 76 * 24, ""),
+            (90, 76 * 24 + 1, "token-expiring warning"),
+            (90, 90 * 24, "token-expired warning"),
+            (90, 104 * 24, ""),
+            (1, 23, "token-expiring info"),
+            (1, 24, ""),
+        ] {
+            let tokens = [Lifetime { created_ms: 0, expires_ms: lifetime_days * DAY_MS }];
+            let found = findings(&tokens, WallTime(hours * 3_600_000));
+            let found: Vec<_> = found.iter().map(|health| format!("{} {}", health.code, health.severity)).collect();
+            assert_eq!(found.concat(), expected, "{lifetime_days} days, after {hours} hours");
+        }
+    }
+}
