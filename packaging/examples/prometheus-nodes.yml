@@ -3,6 +3,7 @@
 #   collective token create prometheus >collective.token
 #   collective token hosts --pem >collective.pem
 #
+# The token expires after 90 days unless it is created with --expires.
 # Add an entry to http_sd_configs for each member. Prometheus merges identical targets.
 scrape_configs:
   - job_name: nodes

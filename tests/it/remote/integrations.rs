@@ -75,6 +75,9 @@ fn the_fence_agent_succeeds_only_if_one_node_is_confirmed_off() {
         ("action=monitor", 0),
         ("action=validate-all power_timeout=20s", 0),
         ("action=validate-all power_timeout=soon", 1),
+        ("action=validate-all token_file=/nonexistent", 1),
+        ("action=validate-all ca_file=/dev/null", 1),
+        ("action=validate-all hosts=http://mgt1", 1),
         ("action=status plug=n1", 0),
         ("action=off plug=n1", 0),
         ("action=status plug=n1", 2),
@@ -86,6 +89,20 @@ fn the_fence_agent_succeeds_only_if_one_node_is_confirmed_off() {
     ] {
         assert_eq!(fence(options), expected, "{options}");
     }
+}
+
+#[test]
+fn the_monitor_of_the_fence_agent_fails_if_it_could_not_fence() {
+    let (cluster, may_look) = start("look");
+    let may_switch = cluster.token("fence switch --nodes rack1");
+    let monitor = |token: &str, nodes: &str| {
+        let mut agent = cluster.command(&format!("{EXAMPLES}/automation/fence_collective"), token);
+        run(agent.args(["--action=monitor", &format!("--nodes={nodes}")])).code
+    };
+    assert_eq!([monitor(&may_look, ""), monitor(&may_look, "n1")], [1, 1]);
+    assert_eq!([monitor(&may_switch, ""), monitor(&may_switch, "n1,n2"), monitor(&may_switch, "n1,n3")], [0, 0, 1]);
+    script(&cluster.sites[0].home().join("bin/bmc"), "exit 104");
+    assert_eq!(monitor(&may_switch, "n1"), 1);
 }
 
 #[test]
