@@ -58,9 +58,13 @@ fn prometheus_discovers_the_nodes() {
 fn slurm_suspends_and_resumes_nodes() {
     let (cluster, token) = start("switch");
     for (program, expected) in [("suspend", "n1: off\nn2: off\n"), ("resume", "n1: on\nn2: on\n")] {
-        run(cluster.command(&format!("{EXAMPLES}/automation/slurm-{program}"), &token).arg("n[1-2]")).good();
-        assert_eq!(cluster.sites[0].ok(&["power", "rack1"]), expected);
+        run(cluster.command(&format!("{EXAMPLES}/automation/slurm-{program}"), &token).arg("n[1-2,9],rack2")).good();
+        assert_eq!(cluster.sites[0].ok(&["power", "n[1-2],n4"]), format!("{expected}n4: on\n"));
     }
+    script(&cluster.sites[0].home().join("bin/bmc"), "echo $2");
+    let mut resume = cluster.command(&format!("{EXAMPLES}/automation/slurm-resume"), &token);
+    assert_eq!(run(resume.arg("n1")).good(), "n1: on\n");
+    assert_eq!(run(resume.env("SLURM_JOB_ID", "7")).good(), "n1: boot\n");
 }
 
 #[test]

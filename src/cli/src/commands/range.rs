@@ -1,11 +1,14 @@
 //! `collective range`: expands, folds or counts noderanges.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
 use collective_api::{ErrorCode, Nodes, Response, call};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::fold_for_people;
 use crate::render::Form;
 
 #[derive(Debug, Subcommand)]
@@ -26,6 +29,9 @@ pub(crate) struct RangeArgs {
     /// Without quorum, read this member's local copy, which may be out of date
     #[arg(long)]
     stale: bool,
+    /// Accept only names and ranges of names, and skip those that are not nodes
+    #[arg(long)]
+    skip_unknown: bool,
 }
 
 /// Expands, folds or counts a noderange.
@@ -36,6 +42,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, F
         RangeAction::Count(args) => (args, Form::Count),
     };
     let (expression, stale) = (args.expressions.join(","), args.stale);
+    if args.skip_unknown {
+        let nodes = known_nodes(cx, &expression, stale)?;
+        let folded = noderange::fold_blocks(nodes.iter().map(NodeName::as_str));
+        cx.print(&Response::Nodes(Nodes { nodes, folded, ..Nodes::default() }), form)?;
+        return Ok(0);
+    }
     match cx.call(call::Expand { expression: expression.clone(), stale }, ANSWER_TIMEOUT) {
         // Names that are not nodes, for example from a log, can be folded too, as `nodeset -f` does.
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound && form == Form::Folded => {
@@ -53,6 +65,27 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, F
         }
     }
     Ok(0)
+}
+
+/// Returns the nodes among a list of names from another program, and notes the other names.
+fn known_nodes(cx: &mut Context<'_, '_>, expression: &str, stale: bool) -> Result<Vec<NodeName>, Failure> {
+    let names = noderange::parse(expression).and_then(|parsed| noderange::expand_names(&parsed));
+    let names =
+        names.map_err(|error| refuse(ErrorCode::BadData, error.problem.to_string(), "use names such as n[1-4]"))?;
+    let all = cx.call(call::ListNodes { nodes: None, stale }, ANSWER_TIMEOUT)?.nodes;
+    let all: BTreeSet<_> = all.iter().map(NodeName::as_str).collect();
+    let (known, unknown): (Vec<_>, Vec<_>) = names.iter().map(String::as_str).partition(|name| all.contains(name));
+    if known.is_empty() {
+        return Err(refuse(
+            ErrorCode::NotFound,
+            "none of these names is a node",
+            "list the nodes: collective node list",
+        ));
+    }
+    if !unknown.is_empty() {
+        cx.note(&format!("! skipping names that are not nodes: {}", fold_for_people(unknown.into_iter())))?;
+    }
+    Ok(known.into_iter().filter_map(|name| NodeName::new(name).ok()).collect())
 }
 
 /// Returns the names that an expression spells out; none if one of them is a group, because that stands for other
