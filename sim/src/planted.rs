@@ -136,7 +136,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
 
 /// Scenarios with concurrent commands of all kinds.
 const COMMANDS: &[(&str, &str)] =
-    &scenarios! { "consistency": "no-faults" "full-disk" "late-writes" "unconfirmed-write" "large-commands" };
+    &scenarios! { "consistency": "no-faults" "full-disk" "late-writes" "unconfirmed-write" "large-commands" "fast-clock-once" };
 
 /// All bugs, and how to find each. `collective-sim selftest` tests them.
 ///

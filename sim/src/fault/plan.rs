@@ -1,6 +1,7 @@
 //! Generates the random fault schedule for a seed: which faults, when, and in which combinations.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use collective_config::Profile;
 use serde::{Deserialize, Serialize};
@@ -77,6 +78,11 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, pr
                     .map(|member| Fault::new(at, 3_000, Kind::SlowDisk { member, fsync_ms: 200 + length % 1_300 }));
                 slow.chain([Fault::new(at + 2_000, length, kind)]).collect()
             }
+            Kind::WallClock { member, .. } => {
+                let mut faults = vec![Fault::new(at, length, kind)];
+                faults.extend(restarts_with_wrong_clock(mix, random, members, window_ms, member, at..at + length));
+                faults
+            }
             kind => vec![Fault::new(at, length, kind)],
         })
         .collect();
@@ -107,6 +113,36 @@ pub(crate) fn plan(mix: Mix, members: usize, window_ms: u64, random: &Random, pr
         faults.extend(timing_changes(mix, members, window_ms, random, usual, &faults));
     }
     numbered(faults)
+}
+
+/// Draws the restarts that let a wrong wall clock reach the logical clocks, as far as the scenario allows their kinds.
+///
+/// The member restarts while its clock is wrong. Later, one member is partitioned while all others lose power, so that
+/// they return without having heard of its last writes. By then the clock may have been corrected or not.
+fn restarts_with_wrong_clock(
+    mix: Mix,
+    random: &Random,
+    members: usize,
+    window_ms: u64,
+    member: usize,
+    wrong_ms: Range<u64>,
+) -> Vec<Fault> {
+    let mix = mix.fork(Purpose::Faults, 20_000 + wrong_ms.start);
+    let is_allowed = |kind| random.kinds.contains(&kind);
+    let mut faults = Vec::new();
+    if is_allowed("crash") && mix.chance(Purpose::Faults, 0, 700) {
+        faults.push(Fault::new(wrong_ms.start, 40, Kind::Crash(member)));
+    }
+    let outage_ms = wrong_ms.start + mix.range(Purpose::Faults, 1, 3_000, 20_000);
+    let partition_ms = mix.range(Purpose::Faults, 2, 6_000, 10_000);
+    if is_allowed("isolate") && is_allowed("power") && members > 2 && outage_ms + partition_ms <= window_ms {
+        let survivor = mix.bits(Purpose::Faults, 3) as usize % members;
+        let others = (0..members).filter(|other| *other != survivor).collect();
+        let down_ms = mix.range(Purpose::Faults, 4, 50, 1_000);
+        faults.push(Fault::new(outage_ms, partition_ms, Kind::Isolate(survivor)));
+        faults.push(Fault::new(outage_ms + 100, down_ms, Kind::Power { members: others, disk: Fate::Clean }));
+    }
+    faults
 }
 
 /// Swarm testing: each seed enables its own subset of the kinds, so that rare combinations are not diluted.

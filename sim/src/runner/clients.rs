@@ -10,7 +10,7 @@ use crate::history::Answer;
 use crate::mix::{Mix, Purpose};
 use crate::outcome::Outcome;
 use crate::scenario::Scenario;
-use crate::step::define_groups;
+use crate::step::{define_groups, set};
 use crate::workload::{Errand, GROUPS, Load};
 
 /// How often a client tries an edit before it gives up.
@@ -50,6 +50,7 @@ impl<P: Platform> Runner<P> {
             });
             let begin = self.lock().begun.unwrap_or_default();
             self.meet_short_cuts(begin, end);
+            self.meet_outages(begin, end);
         }
     }
 
@@ -71,6 +72,44 @@ impl<P: Platform> Runner<P> {
                 runner.sleep_until(at).await;
                 runner.run_errand(errand, end).await;
             });
+        }
+    }
+
+    /// Starts a client whenever other members lose power while one is partitioned. It writes through the partitioned
+    /// member, and then writes another value through one that has restarted (R18).
+    fn meet_outages(&self, begin: u64, end: u64) {
+        let state = self.lock();
+        let Some((node, _)) = state.nodes.first() else { return };
+        for partition in &state.faults {
+            let (Kind::Isolate(partitioned), Some(until)) = (&partition.kind, partition.until) else { continue };
+            let restarted = state.faults.iter().find_map(|outage| match &outage.kind {
+                Kind::Power { members, .. } if (partition.at..until).contains(&outage.at) => {
+                    members.iter().copied().find(|member| member != partitioned)
+                }
+                _ => None,
+            });
+            let Some(restarted) = restarted else { continue };
+            let write = |value| set(node.as_str(), &format!("custom.outage{}={value}", partition.number));
+            let (early, late) = (write("early"), write("late"));
+            let (runner, partitioned, at) = (self.clone(), *partitioned, begin + partition.at + MS);
+            tokio::spawn(async move {
+                runner.sleep_until(at).await;
+                runner.edit(partitioned, early).await;
+                runner.edit_until_acknowledged(restarted, late, end.min(begin + until)).await;
+            });
+        }
+    }
+
+    async fn edit_until_acknowledged(&self, member: usize, edit: Request, end: u64) {
+        loop {
+            let (is_over, is_reachable) = {
+                let state = self.lock();
+                (state.is_over() || state.time() >= end, state.is_reachable(member))
+            };
+            if is_over || (is_reachable && self.edit(member, edit.clone()).await == Outcome::Done) {
+                return;
+            }
+            self.sleep(Duration::from_millis(400)).await;
         }
     }
 
