@@ -135,8 +135,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
 };
 
 /// Scenarios with concurrent commands of all kinds.
-const COMMANDS: &[(&str, &str)] =
-    &scenarios! { "consistency": "no-faults" "full-disk" "late-writes" "unconfirmed-write" "large-commands" "fast-clock-once" };
+const COMMANDS: &[(&str, &str)] = &scenarios! { "consistency": "no-faults" "full-disk" "late-writes" "unconfirmed-write" "large-commands" "fast-clock-once" "site-clock-set-back" };
 
 /// All bugs, and how to find each. `collective-sim selftest` tests them.
 ///
@@ -167,6 +166,8 @@ const TABLE: &[Find] = &[
     Find::new(Bug::NoWriteLock, "no-faults", 0..10, 0),
     Find::new(Bug::UndoUnchecked, "no-faults", 0..10, 0),
     Find::new(Bug::LateWriteWins, "unconfirmed-write", 0..10, 0),
+    Find::new(Bug::ClockForgotten, "fast-clock-once", 0..10, 0),
+    Find::new(Bug::ClockForgotten, "site-clock-set-back", 0..10, 0),
     Find::new(Bug::LeaseByName, "renamed-unheard", 0..10, 0),
     Find::new(Bug::NameUnchecked, "name-overruled", 0..10, 0),
     Find::new(Bug::RivalsIgnored, "name-used-twice", 0..10, 0),

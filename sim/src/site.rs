@@ -191,6 +191,7 @@ impl Site {
             is_refilling: kept.is_refilling,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
             site_changes: kept.site_changes,
+            logical_time: kept.logical_time,
             removed: kept.removed,
             addresses: vec![self.address],
             software: self.release.software().to_owned(),

@@ -30,6 +30,12 @@ fn a_late_write_overrules_no_later_command() {
 }
 
 #[test]
+fn a_late_write_overrules_nothing_after_restarts_with_wrong_clocks() {
+    sweep("fast-clock-once", "0..3");
+    sweep("site-clock-set-back", "0..3");
+}
+
+#[test]
 fn a_member_with_a_full_disk_does_not_act_on_outdated_data() {
     sweep("full-disk", "0..3");
 }

@@ -43,7 +43,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use collective_api::{Ran, Response};
-use collective_db::{LogicalClock, Requester};
+use collective_db::Requester;
 use collective_protocols::epoch::{Acceptor, Proposer};
 use collective_protocols::invite::Invites;
 use collective_protocols::record::Record;
@@ -65,6 +65,7 @@ use crate::data::Data;
 use crate::data::data_keys::Keys;
 use crate::event::{EVERY_HOOK, Effect, Event, InitialState, JobId, MachineTrouble};
 use crate::leases::Leases;
+use crate::leases::clocks::Clocks;
 use crate::membership::Membership;
 use crate::membership::joining::JoinConnection;
 use crate::ownership::Ownership;
@@ -121,10 +122,10 @@ impl Core {
         let swim = Swim::new(me, stamp.incarnation, roster.timing, initial.seed, now.boot);
         let keys = Keys::new(initial.member_key, ChaCha20Rng::from_seed(initial.seed));
         let public_key = keys.public();
-        let mut clock = LogicalClock::start(now);
+        let (clocks, mut clock) = Clocks::start(initial.logical_time, now);
         clock.observe(initial.documents.latest(), now.boot);
         let mut core = Self {
-            leases: Leases::new((me, session), &roster, &peers, initial.is_refilling, now.boot),
+            leases: Leases::new((me, session), &roster, &peers, initial.is_refilling, clocks, now.boot),
             peers: Peers::new(swim, peers),
             data: Data::new(initial.documents, initial.actor, initial.is_refilling, keys, initial.site_changes),
             membership: Membership::new(

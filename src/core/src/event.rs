@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use collective_api::{ActionResult, AuditQuery, LoggedEvent, Request, Response};
-use collective_db::{Actor, Documents, EncodedSnapshot, PastChange, Requester, ShardId, SnapshotDraft};
+use collective_db::{Actor, Documents, EncodedSnapshot, LogicalTime, PastChange, Requester, ShardId, SnapshotDraft};
 use collective_nodes::secrets::{self, MemberKey};
 use collective_protocols::epoch::AcceptorState;
 use collective_protocols::facts::{Facts, PeerRecord};
@@ -585,6 +585,8 @@ pub struct InitialState {
     pub old_disk: OldDisk,
     /// See [`Record::SiteChanges`].
     pub site_changes: Option<u64>,
+    /// See [`Record::LogicalTime`].
+    pub logical_time: Option<LogicalTime>,
     /// Why this member is no longer on the roster, if a peer reported so.
     pub removed: Option<String>,
     /// The addresses of this member.

@@ -1,6 +1,8 @@
 //! Tests of the state that a member must persist and recover across a restart. They drive the whole core from outside,
 //! with the disk and the other members scripted by the test.
 
+mod clocks;
+
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -53,6 +55,7 @@ fn birth() -> InitialState {
         is_refilling: false,
         old_disk: Default::default(),
         site_changes: None,
+        logical_time: None,
         addresses: vec![SocketAddr::from(([127, 0, 0, 1], 1_000))],
         software: "test".to_owned(),
         seed: [1; 32],
@@ -126,10 +129,10 @@ impl Running {
         self.said.iter().filter(|(to, _)| *to == key(peer)).map(|(_, message)| message.clone()).collect()
     }
 
-    /// Lets another member ask for its lease.
-    fn grants(&mut self, peer: u8, stamp: Stamp) -> Verdict {
+    /// Returns the next lease request of another member.
+    fn lease_request(&mut self, peer: u8, stamp: Stamp) -> LeaseRequest {
         self.seq += 1;
-        let request = LeaseRequest {
+        LeaseRequest {
             version: self.core.parts().roster().version,
             mark: self.core.parts().roster().mark(),
             session: SessionId([peer; 8]),
@@ -139,7 +142,13 @@ impl Running {
             claims: ClaimSet::Full { version: 0, complete: true, holds: Vec::new() },
             clock: None,
             site_seated: None,
-        };
+            wall: None,
+        }
+    }
+
+    /// Lets another member ask for its lease.
+    fn grants(&mut self, peer: u8, stamp: Stamp) -> Verdict {
+        let request = self.lease_request(peer, stamp);
         let answers = self.hear(peer, Message::LeaseRequest(request));
         let verdict = answers.into_iter().find_map(|answer| match answer {
             Message::LeaseAck(ack) => Some(ack.verdict),
@@ -302,14 +311,19 @@ impl Running {
 
     /// Lets a voter answer this member's latest request for a lease.
     fn be_told(&mut self, voter: u8, verdict: Verdict) {
+        let ack = self.lease_ack(voter, verdict);
+        self.handle(Event::Received { peer: key(voter), message: Message::LeaseAck(ack) });
+    }
+
+    /// Returns a voter's answer to this member's latest request for a lease.
+    fn lease_ack(&self, voter: u8, verdict: Verdict) -> LeaseAck {
         let asked = self.said.iter().rev().find_map(|(to, message)| match message {
             Message::LeaseRequest(request) if *to == key(voter) => Some(request.clone()),
             _ => None,
         });
         let LeaseRequest { version, mark, session, seq, .. } = asked.expect("it asks every voter");
         let (voter_session, stamp) = (SessionId([voter; 8]), Stamp::default());
-        let ack = LeaseAck { version, mark, session, seq, voter_session, stamp, verdict, clock: None };
-        self.handle(Event::Received { peer: key(voter), message: Message::LeaseAck(ack) });
+        LeaseAck { version, mark, session, seq, voter_session, stamp, verdict, clock: None, seated: None, wall: None }
     }
 }
 

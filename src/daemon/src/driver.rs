@@ -214,6 +214,7 @@ impl Driver {
             is_refilling: kept.is_refilling,
             old_disk: OldDisk::in_generation(kept.old_disk_in),
             site_changes: kept.site_changes,
+            logical_time: kept.logical_time,
             removed: kept.removed,
             addresses: addresses::at_start(config, address, machine.as_ref()),
             software: env!("CARGO_PKG_VERSION").to_owned(),

@@ -8,7 +8,8 @@ use std::thread;
 
 use anyhow::{Context, anyhow};
 use collective_db::{
-    Actor, ChangeId, Damage, DecodedSnapshot, Documents, Generation, NewSnapshot, PastChange, ShardId, StoredSnapshot,
+    Actor, ChangeId, Damage, DecodedSnapshot, Documents, Generation, LogicalTime, NewSnapshot, PastChange, ShardId,
+    StoredSnapshot,
 };
 use collective_protocols::epoch::AcceptorState;
 use collective_protocols::facts::PeerRecord;
@@ -27,6 +28,8 @@ const MEMBER_SECRET: &str = "member-secret";
 const OLD_DISK: &str = "old-disk";
 /// The setting that holds [`Record::SiteChanges`].
 const SITE_CHANGES: &str = "site-changes";
+/// The setting that holds [`Record::LogicalTime`].
+const LOGICAL_TIME: &str = "logical-time";
 
 /// The decoded content of a store.
 #[derive(Debug)]
@@ -59,6 +62,8 @@ pub struct Restored {
     pub old_disk_in: Option<u64>,
     /// See [`Record::SiteChanges`].
     pub site_changes: Option<u64>,
+    /// See [`Record::LogicalTime`]; none in a store of a release before 0.5.
+    pub logical_time: Option<LogicalTime>,
     /// The seed of this member's own key for secrets; none in a store of a release without secrets.
     pub member_secret: Option<[u8; 32]>,
 }
@@ -132,6 +137,7 @@ pub fn decode(loaded: collective_store::Loaded) -> anyhow::Result<Restored> {
         is_refilling: loaded.settings.get(REFILLING).is_some_and(|value| !value.is_empty()),
         old_disk_in: number(OLD_DISK),
         site_changes: number(SITE_CHANGES),
+        logical_time: number(LOGICAL_TIME).map(LogicalTime),
         member_secret: loaded.settings.get(MEMBER_SECRET).and_then(|bytes| bytes.as_slice().try_into().ok()),
     })
 }
@@ -232,6 +238,9 @@ pub fn encode(record: Record) -> Vec<StoredRecord> {
             let value = count.map(|count| count.to_be_bytes().to_vec()).unwrap_or_default();
             vec![StoredRecord::Setting { key: SITE_CHANGES.into(), value }]
         }
+        Record::LogicalTime(time) => {
+            vec![StoredRecord::Setting { key: LOGICAL_TIME.into(), value: time.0.to_be_bytes().to_vec() }]
+        }
         Record::Removed(notice) => {
             vec![StoredRecord::Setting { key: REMOVED.into(), value: notice.into_bytes() }]
         }
@@ -301,6 +310,7 @@ mod tests {
             Record::Invite(invite.clone()),
             Record::Peer { id: other, record: peer.clone() },
             Record::OldDisk { generation: 7 },
+            Record::LogicalTime(LogicalTime(8)),
             Record::Removed("taken off".to_owned()),
         ];
         let mut store = MemoryStore::new();
@@ -312,7 +322,7 @@ mod tests {
         assert_eq!((kept.me, kept.incarnation, kept.sequence, kept.is_refilling), (Some(me), 3, 4, true));
         assert_eq!((kept.roster.as_ref(), kept.acceptor), (Some(&roster), Some(acceptor)));
         assert_eq!((kept.invites, kept.peers), (vec![invite.clone()], BTreeMap::from([(other, peer)])));
-        assert_eq!(kept.old_disk_in, Some(7));
+        assert_eq!((kept.old_disk_in, kept.logical_time), (Some(7), Some(LogicalTime(8))));
         assert_eq!((kept.removed.as_deref(), kept.damage), (Some("taken off"), Vec::new()));
 
         store.commit(&[Record::Refilled, Record::DropInvite(invite.id)].map(encode).concat()).expect("in memory");

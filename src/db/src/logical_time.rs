@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use collective_types::time::{Instant, Now};
+use collective_types::time::{Instant, Now, WallTime};
 use minicbor::{Decode, Encode};
 
 /// A reading of the logical clock, in nanoseconds.
@@ -25,6 +25,17 @@ impl LogicalTime {
     #[must_use]
     pub const fn next(self) -> Self {
         Self(self.0.saturating_add(1))
+    }
+
+    /// Converts a reading of the wall clock. Years after 2262 are capped, so that the logical clock can always advance.
+    pub fn from_wall(wall: WallTime) -> Self {
+        Self(wall.0.saturating_mul(1_000_000).min(u64::MAX / 2))
+    }
+
+    /// Returns a later time.
+    #[must_use]
+    pub fn plus(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
     }
 
     /// Returns an earlier time, but none before [`Self::EARLIEST`].
@@ -51,9 +62,14 @@ pub struct LogicalClock {
 }
 
 impl LogicalClock {
-    /// Starts the clock at the wall clock's time, so that it has advanced even if all members were down.
+    /// Starts the clock at the wall clock's time.
     pub fn start(now: Now) -> Self {
-        Self { last: LogicalTime(now.wall.0.saturating_mul(1_000_000)), at: now.boot }
+        Self::start_at(LogicalTime::from_wall(now.wall), now.boot)
+    }
+
+    /// Starts the clock at a given time.
+    pub const fn start_at(time: LogicalTime, now: Instant) -> Self {
+        Self { last: time, at: now }
     }
 
     /// Returns the present time.
@@ -75,8 +91,6 @@ impl LogicalClock {
 
 #[cfg(test)]
 mod tests {
-    use collective_types::time::WallTime;
-
     use super::*;
 
     #[test]

@@ -73,14 +73,26 @@ fn leases() -> Samples {
         claims,
         clock: None,
         site_seated: None,
+        wall: None,
     };
     let request = |claims| Message::LeaseRequest(plain(claims)).encode();
-    let ack = |verdict| {
+    let plain_ack = |verdict| {
         let voter_session = SessionId([0x70; 8]);
-        let ack =
-            LeaseAck { version: VERSION, mark, session: SESSION, seq: 7, voter_session, stamp, verdict, clock: None };
-        Message::LeaseAck(ack).encode()
+        LeaseAck {
+            version: VERSION,
+            mark,
+            session: SESSION,
+            seq: 7,
+            voter_session,
+            stamp,
+            verdict,
+            clock: None,
+            seated: None,
+            wall: None,
+        }
     };
+    let ack = |verdict| Message::LeaseAck(plain_ack(verdict)).encode();
+    let wall = Some(WallTime(10));
     let (claims, clock) = (ClaimSet::Full { version: 3, complete: true, holds: Vec::new() }, Some(LogicalTime(9)));
     let timed = LeaseRequest { clock, ..plain(claims) };
     let shared = SharedLock { is_grant: true, mark, session: SESSION, sent_at: 8, clock: LogicalTime(9) };
@@ -104,6 +116,11 @@ fn leases() -> Samples {
         ("lease-rolled-back", ack(Verdict::RolledBack)),
         ("lease-outdated", ack(Verdict::Outdated)),
         ("lease-clock", Message::LeaseRequest(timed.clone()).encode()),
+        ("lease-wall", Message::LeaseRequest(LeaseRequest { wall, ..timed.clone() }).encode()),
+        (
+            "lease-ack-clocks",
+            Message::LeaseAck(LeaseAck { clock, seated: Some(true), wall, ..plain_ack(Verdict::Outdated) }).encode(),
+        ),
         ("lease-site", Message::LeaseRequest(LeaseRequest { site_seated: Some(true), ..timed }).encode()),
         ("shared-lock", Message::SharedLock(shared).encode()),
         (

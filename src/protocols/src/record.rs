@@ -1,7 +1,7 @@
 //! The records that a member persists to survive a crash. The core produces them, and the daemon writes them to the
 //! store.
 
-use collective_db::{ChangeId, NewSnapshot, ShardId};
+use collective_db::{ChangeId, LogicalTime, NewSnapshot, ShardId};
 use collective_types::identity::{InviteId, MemberId};
 use collective_types::roster::Roster;
 
@@ -57,6 +57,8 @@ pub enum Record {
     /// How many changes the members of this member's site had made when it lost the collective; none once the collective
     /// has the later ones.
     SiteChanges(Option<u64>),
+    /// A recent reading of this member's logical clock (R18).
+    LogicalTime(LogicalTime),
     /// Changes in document format 2 follow, so releases before 0.4 must refuse the store.
     DocumentFormat2,
     /// This member was removed from the roster. The text says by whom and when.

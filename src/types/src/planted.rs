@@ -182,6 +182,8 @@ bugs! {
     NameUnchecked = "R19-name",
     /// R19: a manager ignores the fencing token of a node that lost the name to its own.
     RivalsIgnored = "R19-rivals",
+    /// R18: a member that restarts takes its logical time from its wall clock and its last change.
+    ClockForgotten = "R18-restart",
 }
 
 impl Planted {

@@ -86,6 +86,8 @@ safeguards! {
     UNDO_PRECONDITION = UndoUnchecked,
     /// R18: every member's logical clock follows those of the others.
     CLOCKS_IN_STEP = LateWriteWins,
+    /// R18: a logical clock never resumes before a time that it had reached, whatever the wall clock shows.
+    CLOCK_SURVIVES = ClockForgotten,
     /// R19: a lease is for the ID of a node, which no rename changes.
     LEASE_BY_ID = LeaseByName,
     /// R19: a manager uses the name of a node once a majority has it, and a read barrier has shown no later holder.

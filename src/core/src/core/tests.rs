@@ -117,6 +117,7 @@ impl Lone {
             is_refilling: false,
             old_disk: Default::default(),
             site_changes: None,
+            logical_time: None,
             addresses: vec![SocketAddr::from(([127, 0, 0, 1], 1_000))],
             software: "test".to_owned(),
             seed: [1; 32],

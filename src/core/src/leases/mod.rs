@@ -1,6 +1,7 @@
 //! The lease component of the core: it drives both sides of the lease protocol, holding this member's leases (and so
 //! its quorum) and granting leases to other members.
 
+pub(crate) mod clocks;
 pub(crate) mod quorum;
 pub(crate) mod site;
 pub(crate) mod write_lock;
@@ -8,7 +9,6 @@ pub(crate) mod write_lock;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{EventKind, Standing};
-use collective_db::LogicalTime;
 use collective_protocols::epoch::Tenure;
 use collective_protocols::facts::PeerRecord;
 use collective_protocols::lease::{
@@ -19,10 +19,11 @@ use collective_protocols::record::Record;
 use collective_types::identity::{MemberId, SessionId};
 use collective_types::name::NodeName;
 use collective_types::roster::Roster;
-use collective_types::safeguards::{CLOCKS_IN_STEP, LOOK_AGAIN};
+use collective_types::safeguards::LOOK_AGAIN;
 use collective_types::time::Instant;
 
 use crate::context::{About, Context};
+use crate::leases::clocks::{Clocks, follow_clock};
 use crate::leases::site::SiteLeases;
 use crate::leases::write_lock::WriteLock;
 use crate::peers::Peers;
@@ -53,6 +54,7 @@ pub(crate) struct Leases {
     pub(crate) duplicates: BTreeSet<MemberId>,
     /// Whether this member's disk is an old copy, as far as that is stored.
     pub(crate) old_disk: OldDisk,
+    pub(crate) clocks: Clocks,
 }
 
 /// The outcome of a voter's answer.
@@ -71,6 +73,7 @@ impl Leases {
         roster: &Roster,
         peers: &BTreeMap<MemberId, PeerRecord>,
         is_refilling: bool,
+        clocks: Clocks,
         now: Instant,
     ) -> Self {
         // R6 may be skipped if this collective cannot have another session: the first epoch has only one member.
@@ -100,6 +103,7 @@ impl Leases {
             seated: BTreeMap::new(),
             duplicates: BTreeSet::new(),
             old_disk: OldDisk::default(),
+            clocks,
         }
     }
 
@@ -130,6 +134,10 @@ impl Leases {
             return true;
         }
         follow_clock(cx, request.clock);
+        self.clocks.note_wall_clock(cx, from, request.wall);
+        if request.seated {
+            self.clocks.resume_with(request.clock);
+        }
         let roster = &cx.roster;
         self.holder.send_along(from, roster, cx.now.boot);
         let recorded = |node: &_| recorded(roster, node);
@@ -141,6 +149,10 @@ impl Leases {
         let mut needs_update = !(request.claims.is_empty() && ack.verdict.is_plain());
         match &ack.verdict {
             Verdict::Granted { .. } => {
+                // R18: this grant may complete a quorum, whose writes must be later than all that earlier grants allowed.
+                if from != cx.me {
+                    self.clocks.resume_alone(cx);
+                }
                 peers.remember_stamp(cx, from, request.stamp);
                 self.remember(from, request.stamp);
                 if request.seated != self.seated.contains_key(&from) {
@@ -165,7 +177,10 @@ impl Leases {
             Verdict::DuplicateSession => self.log_duplicates(cx),
             _ => {}
         }
-        cx.send(from, Message::LeaseAck(LeaseAck { clock: Some(cx.clock.read(cx.now.boot)), ..ack }));
+        self.store_clock(cx);
+        let clock = Some(cx.clock.read(cx.now.boot));
+        let seated = Some(self.standing == Standing::Seated && self.is_quorate(cx, cx.now.boot));
+        cx.send(from, Message::LeaseAck(LeaseAck { clock, seated, wall: Some(cx.now.wall), ..ack }));
         needs_update
     }
 
@@ -179,12 +194,38 @@ impl Leases {
             cx.ask_roster(from);
         }
         follow_clock(cx, ack.clock);
+        self.clocks.note_wall_clock(cx, from, ack.wall);
         let mut claims = self.holder.on_ack(&cx.roster, from, ack, cx.now.boot);
+        if self.clocks.is_resuming() {
+            self.resume_clock(cx, ack);
+        }
+        self.store_clock(cx);
         // A member that is not seated may become so by any grant.
         let is_seated = self.standing == Standing::Seated && self.changing_over.is_none();
         let needs_update = !(is_seated && claims.is_empty() && ack.verdict.is_plain());
         claims.retain(|claim| !self.on_lock_claim(cx, claim));
         Acked { claims, needs_update }
+    }
+
+    /// R18: resumes the logical clock at the latest when a voter's answer gives this member a quorum.
+    fn resume_clock(&mut self, cx: &mut Context, ack: &LeaseAck) {
+        let now = cx.now.boot;
+        let is_quorate = self.is_quorate(cx, now);
+        let has_any_quorum = is_quorate || self.has_site_quorum(cx, now);
+        let is_without_own_vote = (is_quorate && !cx.is_voter()) || (has_any_quorum && now < self.voter.quiet_until());
+        if is_without_own_vote || ack.seated == Some(true) {
+            self.clocks.resume_with(ack.clock);
+        }
+        if has_any_quorum {
+            self.clocks.resume_alone(cx);
+        }
+    }
+
+    /// Stores the logical time when that is due. The clock may have skipped ahead, which the voters should learn at once.
+    fn store_clock(&mut self, cx: &mut Context) {
+        if self.clocks.store_if_due(cx) {
+            self.holder.renew_now();
+        }
     }
 
     /// Handles the release of a member that stopped: its nodes are free.
@@ -204,7 +245,7 @@ impl Leases {
         let site_seated = cx.site().map(|_| may_manage && self.site.standing == Standing::Seated);
         for (to, request) in self.holder.tick(&cx.roster, cx.stamp, seated, cx.now.boot) {
             let clock = Some(cx.clock.read(cx.now.boot));
-            cx.send(to, Message::LeaseRequest(LeaseRequest { clock, site_seated, ..request }));
+            cx.send(to, Message::LeaseRequest(LeaseRequest { clock, site_seated, wall: Some(cx.now.wall), ..request }));
         }
     }
 
@@ -244,12 +285,5 @@ impl Leases {
         self.old_disk = old_disk;
         self.holder.set_old_disk(old_disk);
         self.voter.set_old_disk(old_disk);
-    }
-}
-
-/// R18: moves this member's logical clock forward to that of another one.
-fn follow_clock(cx: &mut Context, theirs: Option<LogicalTime>) {
-    if let Some(time) = CLOCKS_IN_STEP.prefers(theirs, || None) {
-        cx.clock.observe(time, cx.now.boot);
     }
 }

@@ -18,7 +18,8 @@ use collective_types::safeguards::ONLY_SITE_MANAGES;
 use collective_types::time::{Instant, age, millis};
 
 use crate::context::{Context, Scope};
-use crate::leases::{Leases, follow_clock};
+use crate::leases::Leases;
+use crate::leases::clocks::follow_clock;
 use crate::peers::Peers;
 
 /// The state of the leases that concern sites.

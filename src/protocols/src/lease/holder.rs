@@ -303,8 +303,18 @@ impl Holder {
             self.seq += 1;
             let (claims, retried) = peer.next_claims(&self.ledger, self.dropped_at_seq, now);
             let (version, session, seq) = (roster.version, self.session, self.seq);
-            let mut request =
-                LeaseRequest { version, mark, session, stamp, seq, seated, claims, clock: None, site_seated: None };
+            let mut request = LeaseRequest {
+                version,
+                mark,
+                session,
+                stamp,
+                seq,
+                seated,
+                claims,
+                clock: None,
+                site_seated: None,
+                wall: None,
+            };
             let is_small = request.is_small();
             if is_small || peer.has_credit {
                 peer.note_sent(&request, retried, is_small, now);

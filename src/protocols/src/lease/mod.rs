@@ -30,6 +30,7 @@ use collective_types::identity::{MemberId, RosterMark, SessionId};
 use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Roster, Version};
 use collective_types::safeguards::RISING_COUNTERS;
+use collective_types::time::WallTime;
 use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::{Decode, Encode};
 
@@ -181,6 +182,9 @@ pub struct LeaseRequest {
     /// Whether the sender is seated in its site (R20); none if it is in no site.
     #[n(8)]
     pub site_seated: Option<bool>,
+    /// The sender's wall clock, to report clock skew; none from releases before 0.5.
+    #[n(9)]
+    pub wall: Option<WallTime>,
 }
 
 impl LeaseRequest {
@@ -223,6 +227,12 @@ pub struct LeaseAck {
     /// The voter's logical clock (R18).
     #[n(7)]
     pub clock: Option<LogicalTime>,
+    /// Whether the voter is seated, so that its logical clock is the collective's (R18); none from releases before 0.5.
+    #[n(8)]
+    pub seated: Option<bool>,
+    /// The voter's wall clock, to report clock skew; none from releases before 0.5.
+    #[n(9)]
+    pub wall: Option<WallTime>,
 }
 
 impl LeaseAck {
@@ -468,6 +478,7 @@ mod tests {
             claims,
             clock: None,
             site_seated: None,
+            wall: None,
         }
     }
 
@@ -502,8 +513,18 @@ mod tests {
         for verdict in verdicts {
             let (version, mark) = (Version::default(), RosterMark([3; 8]));
             let (session, voter_session) = (session(1), session(2));
-            let sent =
-                LeaseAck { version, mark, session, seq: 6, voter_session, stamp: stamp(1), verdict, clock: None };
+            let sent = LeaseAck {
+                version,
+                mark,
+                session,
+                seq: 6,
+                voter_session,
+                stamp: stamp(1),
+                verdict,
+                clock: None,
+                seated: None,
+                wall: None,
+            };
             let bytes = minicbor::to_vec(&sent).expect("encodes");
             assert_eq!(minicbor::decode::<LeaseAck>(&bytes).expect("decodes"), sent);
         }

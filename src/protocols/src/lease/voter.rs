@@ -149,6 +149,8 @@ impl Voter {
             stamp,
             verdict,
             clock: None,
+            seated: None,
+            wall: None,
         }
     }
 

@@ -78,6 +78,7 @@ impl CoreView<'_> {
         if self.cx.out.disk_trouble.is_none() {
             health.extend(self.differing_data());
         }
+        health.extend(self.clock_skew());
         health.extend(self.differing_profile());
         health.extend(self.uneven_spread());
         health.extend(self.other_files());

@@ -33,6 +33,7 @@ impl Bench {
             claims,
             clock: None,
             site_seated: None,
+            wall: None,
         }
     }
 

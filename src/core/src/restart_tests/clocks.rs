@@ -1,0 +1,155 @@
+//! Tests that the logical clock survives restarts (R18), and that differing wall clocks are reported.
+
+use collective_db::LogicalTime;
+
+use super::*;
+
+const MINUTE: Duration = Duration::from_secs(60);
+const DAY: Duration = Duration::from_secs(86_400);
+/// The time that the previous run has stored. It is years ahead of the wall clock.
+const STORED: LogicalTime = LogicalTime(1 << 60);
+
+/// What another member reports about its clocks.
+#[derive(Clone, Copy, Default)]
+struct Report {
+    clock: Option<LogicalTime>,
+    is_seated: bool,
+    wall: Option<WallTime>,
+}
+
+impl Running {
+    /// Starts with [`STORED`] on the disk, and waits until the quiet start is over.
+    fn restart(birth: InitialState) -> Self {
+        let mut member = Self::start(InitialState { logical_time: Some(STORED), ..birth });
+        let me = member.core.cx.me;
+        (1..=3).filter(|peer| id(*peer) != me).for_each(|peer| member.link(peer));
+        member.wait(LATE);
+        member
+    }
+
+    fn logical_time(&self) -> LogicalTime {
+        self.core.cx.clock.read(self.now.boot)
+    }
+
+    fn stored_times(&self) -> Vec<LogicalTime> {
+        let time = |record: &Record| if let Record::LogicalTime(time) = record { Some(*time) } else { None };
+        self.kept.iter().filter_map(time).collect()
+    }
+
+    /// Lets another member request its lease, and returns the logical time in the answer.
+    fn asked_by(&mut self, peer: u8, report: Report) -> LogicalTime {
+        let plain = self.lease_request(peer, Stamp::default());
+        let request = LeaseRequest { clock: report.clock, seated: report.is_seated, wall: report.wall, ..plain };
+        let answers = self.hear(peer, Message::LeaseRequest(request));
+        let clock = |answer: &Message| if let Message::LeaseAck(ack) = answer { ack.clock } else { None };
+        answers.iter().find_map(clock).expect("a voter answers with its clock")
+    }
+
+    fn granted_by(&mut self, voter: u8, report: Report) {
+        let plain = self.lease_ack(voter, GRANTED);
+        let ack = LeaseAck { clock: report.clock, seated: Some(report.is_seated), wall: report.wall, ..plain };
+        self.handle(Event::Received { peer: key(voter), message: Message::LeaseAck(ack) });
+    }
+
+    fn clock_skew(&self) -> Vec<String> {
+        let health = self.core.parts().status().health.into_iter();
+        health.filter(|check| check.code == "clock-skew").map(|check| check.message).collect()
+    }
+}
+
+#[test]
+fn without_a_running_quorum_the_clock_skips_all_times_that_it_may_have_reached() {
+    // The previous run stored its time every ten minutes, and its grants lasted a little longer.
+    let reached = STORED.plus(11 * MINUTE);
+    let unseated = Report { clock: Some(STORED.plus(MINUTE)), ..Report::default() };
+
+    let mut granting = Running::restart(birth());
+    assert!(granting.asked_by(2, unseated) > reached);
+    assert_eq!(granting.stored_times(), [granting.logical_time()], "the next restart must skip further");
+
+    let mut granted = Running::restart(birth());
+    granted.granted_by(2, unseated);
+    assert!(granted.logical_time() > reached);
+}
+
+#[test]
+fn a_member_that_returns_to_a_quorum_takes_its_time_and_not_that_of_a_wrong_wall_clock() {
+    let time = STORED.plus(MINUTE);
+    let seated = Report { clock: Some(time), is_seated: true, wall: None };
+    let far_ahead = WallTime(u64::MAX / 4);
+
+    let mut granting = Running::restart(birth());
+    granting.now.wall = far_ahead;
+    assert_eq!(granting.asked_by(2, seated), time);
+    assert_eq!(granting.asked_by(3, Report::default()), time);
+
+    let mut granted = Running::restart(birth());
+    granted.now.wall = far_ahead;
+    granted.granted_by(2, seated);
+    assert_eq!(granted.logical_time(), time);
+}
+
+#[test]
+fn a_member_without_a_vote_takes_the_time_of_the_voters() {
+    let roster = voters(3).next(&add(member(4, Role::Nonvoting), 4), WallTime(0)).expect("it can join");
+    let mut member = Running::restart(InitialState { me: id(4), fingerprint: key(4), roster, ..birth() });
+    let report = Report { clock: Some(STORED.plus(MINUTE)), ..Report::default() };
+    member.granted_by(1, report);
+    member.granted_by(2, report);
+    assert!(member.core.parts().is_quorate(member.now.boot));
+    assert_eq!(Some(member.logical_time()), report.clock);
+}
+
+#[test]
+fn a_quorum_that_is_behind_the_stored_time_does_not_prevent_the_skip() {
+    let mut member = Running::restart(birth());
+    let behind = Report { clock: Some(STORED.minus(MINUTE)), is_seated: true, wall: None };
+    assert!(member.asked_by(2, behind) > STORED.plus(11 * MINUTE));
+}
+
+#[test]
+fn a_disk_without_a_stored_time_resumes_at_the_wall_clock_and_no_year_stops_the_clock() {
+    for wall in [WallTime(1_800_000_000_000), WallTime(u64::MAX)] {
+        let mut member = Running::start(birth());
+        member.link(2);
+        member.wait(LATE);
+        member.now.wall = wall;
+        let resumed = member.asked_by(2, Report::default());
+        assert_eq!(resumed, LogicalTime::from_wall(wall));
+        member.wait(DAY);
+        assert_eq!(member.logical_time().0 - resumed.0, 86_400_000_000_000);
+    }
+}
+
+#[test]
+fn the_time_is_stored_every_ten_minutes_while_idle_and_at_once_after_a_jump() {
+    let mut member = Running::restart(birth());
+    member.asked_by(2, Report { clock: Some(STORED), is_seated: true, wall: None });
+    for _ in 0..35 {
+        member.wait(MINUTE);
+    }
+    assert_eq!(member.stored_times().len(), 3);
+    let later = member.logical_time().plus(DAY);
+    member.asked_by(2, Report { clock: Some(later), ..Report::default() });
+    assert_eq!(member.stored_times().last(), Some(&later));
+}
+
+#[test]
+fn the_member_whose_wall_clock_differs_from_most_is_reported_until_it_is_corrected_or_silent() {
+    let mut member = Running::restart(birth());
+    member.now.wall = WallTime(10_000_000);
+    let mut skew_with = |second_ms, third_ms| {
+        member.wait(LATE);
+        member.granted_by(2, Report { wall: Some(WallTime(second_ms)), ..Report::default() });
+        member.asked_by(3, Report { wall: Some(WallTime(third_ms)), ..Report::default() });
+        member.clock_skew()
+    };
+    let name = |number| voters(3).member(id(number)).expect("a member").name.clone();
+    let [first, second, third] = [1, 2, 3].map(name);
+    assert_eq!(skew_with(17_199_990, 9_999_990), [format!("the clock of {second} is 2h ahead of that of {first}")]);
+    assert_eq!(skew_with(10_005_000, 9_995_000), [""; 0]);
+    assert_eq!(skew_with(10_000_010, 9_994_000), [format!("the clock of {third} is 6s behind that of {first}")]);
+    assert_eq!(skew_with(10_600_000, 10_600_010), [format!("the clock of {first} is 10m behind that of {second}")]);
+    member.wait(LATE);
+    assert_eq!(member.clock_skew(), [""; 0]);
+}
