@@ -184,6 +184,12 @@ bugs! {
     RivalsIgnored = "R19-rivals",
     /// R18: a member that restarts takes its logical time from its wall clock and its last change.
     ClockForgotten = "R18-restart",
+    /// A deployment stays armed after a recovery, which may have lost its cancellation.
+    ArmedAfterRecovery = "armed-after-recovery",
+    /// Of concurrent records of a deployment, the armed one counts.
+    ArmedRecordWins = "armed-record-wins",
+    /// A node gets its installer although somebody else has reserved it since.
+    ReservedIsInstalled = "reserved-is-installed",
 }
 
 impl Planted {

@@ -150,4 +150,10 @@ safeguards! {
     SITE_LOCK = SiteNotLocked,
     /// R20: only the members of a site manage its nodes.
     ONLY_SITE_MANAGES = OutsidersManageSite,
+    /// I16: a recovery ends all deployments, because it may have lost the records that ended them.
+    RECOVERY_DISARMS = ArmedAfterRecovery,
+    /// I16: of concurrent records of a deployment, one that is not armed wins.
+    END_WINS = ArmedRecordWins,
+    /// I16: no installer starts on a node with a reservation that its deployment did not override.
+    RESERVATION_STOPS_INSTALLER = ReservedIsInstalled,
 }

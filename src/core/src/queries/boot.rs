@@ -9,9 +9,10 @@ use std::collections::BTreeSet;
 
 use collective_api::{Deployment, DeploymentState, OsProfile, ProfileKind};
 use collective_db::internal_keys::{BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, PROFILE_PREFIX};
-use collective_db::{Entity, PRESENT, Put, Values};
+use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::attributes::{Changed, GROUPS, Lineage, NODERANGE, Source, values_of};
 use collective_types::name::{MemberName, NodeName};
+use collective_types::safeguards::{END_WINS, RECOVERY_DISARMS};
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -42,6 +43,20 @@ pub(crate) struct DeploymentRecord {
     pub(crate) state: DeploymentState,
     pub(crate) since_ms: u64,
     pub(crate) detail: String,
+    /// The start times of the reservations that the node had when it was armed; none from releases before 0.5.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) reservations: Option<Vec<u64>>,
+}
+
+impl DeploymentRecord {
+    /// Returns whether a reservation was there when the deployment was armed. Their times cannot tell, because they may
+    /// come from the clocks of different members.
+    pub(crate) fn overrides(&self, reservation: &ReservationRecord) -> bool {
+        match &self.reservations {
+            Some(known) => known.contains(&reservation.since_ms),
+            None => reservation.since_ms < self.since_ms,
+        }
+    }
 }
 
 /// The starts of a deployment's installer.
@@ -91,7 +106,7 @@ impl<'a> BootData<'a> {
         self.values.node_attribute(node, DEPLOYMENT)?;
         let texts = self.values.all(&Entity::Node(node.clone()), DEPLOYMENT);
         let records = texts.iter().filter_map(|text| serde_json::from_str::<DeploymentRecord>(text).ok());
-        records.min_by_key(|record| record.state.is_armed())
+        records.min_by_key(|record| END_WINS.prefers(record.state.is_armed(), || !record.state.is_armed()))
     }
 
     pub(crate) fn progress(self, node: &NodeName, record: &DeploymentRecord) -> ProgressRecord {
@@ -109,7 +124,7 @@ impl<'a> BootData<'a> {
 
     /// Returns why a record that is stored as armed does not count.
     fn why_void(self, node: &NodeName, record: &DeploymentRecord) -> Option<&'static str> {
-        if record.generation != self.generation {
+        if RECOVERY_DISARMS.forbids(record.generation != self.generation) {
             return Some("the collective was recovered");
         }
         why_withdrawn(self.values, node, record)

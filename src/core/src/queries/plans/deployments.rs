@@ -21,6 +21,7 @@ use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
+use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
 use collective_types::time::WallTime;
 use serde::Serialize;
 
@@ -174,7 +175,10 @@ impl Deployer<'_> {
                 puts.extend(self.end(node, record, DeploymentState::Done, ""));
                 puts.push(put(node, PROFILE, Some(name)));
             } else {
-                puts.push(put_json(node, DEPLOYMENT, &DeploymentRecord { state: DeploymentState::Waiting, ..record }));
+                let known = ReservationRecord::all_of(self.data.values, node);
+                let reservations = Some(known.iter().map(|reservation| reservation.since_ms).collect());
+                let record = DeploymentRecord { state: DeploymentState::Waiting, reservations, ..record };
+                puts.push(put_json(node, DEPLOYMENT, &record));
                 puts.push(put(node, PENDING_PROFILE, Some(name)));
                 puts.push(put(node, STATE, Some(DeploymentState::Waiting.word())));
             }
@@ -248,7 +252,8 @@ impl Deployer<'_> {
         if !interfaces_of(self.data.values, node).iter().any(|interface| interface.is_client(client)) {
             return Err(refuse("the request did not come from one of the node's network interfaces"));
         }
-        if self.reservations_of_others(node, &record.by).any(|found| found.since_ms >= record.since_ms) {
+        let is_reserved = self.reservations_of_others(node, &record.by).any(|found| !record.overrides(&found));
+        if RESERVATION_STOPS_INSTALLER.forbids(is_reserved) {
             return Err(refuse("it was reserved after the deployment was armed"));
         }
         let mut progress = self.data.progress(node, &record);
@@ -331,6 +336,7 @@ impl Deployer<'_> {
             state: DeploymentState::Cancelled,
             since_ms: self.now.0,
             detail: String::new(),
+            reservations: None,
         }
     }
 
