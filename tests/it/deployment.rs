@@ -1,6 +1,8 @@
 //! Tests OS deployment with real members and boot services on loopback, where each node is a source address.
 //! `tests/boot/lab.py` boots virtual machines through DHCP and TFTP.
 
+mod tickets;
+
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;

@@ -7,6 +7,7 @@ mod abuse;
 mod actions;
 mod answers;
 mod audit_log;
+mod bmc_passwords;
 mod branch_site;
 mod consistency;
 mod consoles;

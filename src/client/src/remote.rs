@@ -3,6 +3,9 @@
 //! A request goes to the next host only if the current one cannot have executed it, or if executing it twice is harmless.
 //! That excludes a dry run during which the connection broke: if it exhausted one member, it would exhaust a majority.
 
+#[cfg(test)]
+mod failover_tests;
+
 use std::fmt;
 use std::os::fd::AsFd;
 use std::str::FromStr;

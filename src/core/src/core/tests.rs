@@ -4,6 +4,7 @@ mod advice;
 mod audit;
 mod batches;
 mod compaction;
+mod guards;
 mod hand_over;
 mod maintenance;
 mod releases;

@@ -3,6 +3,9 @@
 //! A token is checked behind the read barrier, and then trusted for [`TRUSTED_FOR`] from the start of that check. A
 //! revocation is confirmed only after that time, so no member accepts the token afterwards.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, MutexGuard, PoisonError};

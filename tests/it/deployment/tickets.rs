@@ -1,0 +1,52 @@
+//! Tests which HTTP requests start an installer, and what its ticket opens.
+
+use super::*;
+
+#[test]
+fn only_a_get_request_from_the_node_itself_starts_its_installer() {
+    let (site, service) = one_member();
+    ok(&site, "attrib n3 net.ipv4_method=dhcp");
+    ok(&site, "deploy n[1-4] tiny -p");
+    let path = |node: u8| format!("/boot?mac=02-00-00-00-00-0{node}");
+    assert_eq!(service.curl("127.0.0.101", &path(1), &["--head"]).0, 404);
+    for (from, node) in [("127.0.0.109", 1), ("127.0.0.101", 9), ("127.0.0.101", 2), ("127.0.1.103", 3)] {
+        assert!(!service.curl(from, &path(node), &[]).1.contains("INSTALLER"), "{from} as n{node}");
+    }
+    assert_eq!(["n1", "n2", "n3"].map(|node| state(&site, node)), ["waiting "; 3]);
+
+    // The machine may be the other node.
+    ok(&site, "node define x9 net.hwaddr=02:00:00:00:00:04");
+    service.serves_no_installer(4);
+    assert!(state(&site, "n4").starts_with("failed n4 and x9 both have"));
+}
+
+#[test]
+fn a_ticket_opens_the_templates_and_reports_of_its_own_installation_until_that_ends() {
+    let (site, service) = one_member();
+    ok(&site, "deploy n[1-2] tiny -p");
+    let [first, own, other] = [1, 1, 2].map(|node| service.install(node).remove(0));
+    assert_ne!(first, own, "each start has its own ticket");
+    let forged = format!("{}{}", &own[..own.len() - 32], &other[other.len() - 32..]);
+    for key in ["/self", "/self/020000000001", &own[..own.len() - 32], &forged, "/self/short"] {
+        assert_eq!(service.get(1, &format!("{key}/answers")).0, 403, "{key}");
+        for (name, body) in [("state", "done"), ("hostkey", "ssh-ed25519 AAAA")] {
+            assert_eq!(service.curl("127.0.0.101", &format!("{key}/{name}"), &["--data-binary", body]).0, 403, "{key}");
+        }
+    }
+    let (answers, report) = (format!("{own}/answers"), format!("{own}/state"));
+    assert!(service.get(2, &answers).1.starts_with("n1 "), "the ticket decides, not the address");
+    assert_eq!(service.get(1, &format!("{own}/boot.ipxe")).0, 403, "it would start an installer uncounted");
+    assert_eq!(service.curl("127.0.1.101", &answers, &[]).0, 403, "outside of the boot network");
+    assert_eq!(service.curl("127.0.1.101", &report, &["--data-binary", "done"]).0, 403);
+
+    assert_eq!(service.post(&report, "done partitioning"), 200);
+    assert_eq!(state(&site, "n1"), "installing done partitioning");
+    assert_eq!(service.post(&report, "done"), 200);
+    assert_eq!([service.get(1, &answers).0, service.get(1, &format!("{first}/answers")).0], [403; 2]);
+    assert_eq!(state(&site, "n2"), "installing ");
+    ok(&site, "deploy n2 --cancel");
+    assert_eq!(
+        [service.get(2, &format!("{other}/answers")).0, service.post(&format!("{other}/state"), "done")],
+        [403; 2]
+    );
+}
