@@ -237,7 +237,7 @@ pub(crate) fn keep_deployments(data: BootData<'_>, puts: &mut Vec<Put>) -> Vec<N
 pub(crate) fn is_deployment_write(puts: &[Put]) -> bool {
     let is_record = |put: &Put| put.value.is_some() && [DEPLOYMENT, DEPLOYMENT_PROGRESS].contains(&&*put.attribute);
     if let [Put { entity: Entity::Settings, attribute, .. }] = puts {
-        return attribute.starts_with(PROFILE_PREFIX) || attribute.starts_with(BOOT_SERVER_PREFIX);
+        return attribute.starts_with(BOOT_SERVER_PREFIX);
     }
     // A rename moves the records, too.
     puts.iter().any(is_record) && !puts.iter().any(|put| &*put.attribute == PRESENT)

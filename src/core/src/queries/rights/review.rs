@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{DiscoveredMachine, ErrorCode, Person, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
-use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX};
+use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, PROFILE_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX};
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::addresses;
 use collective_nodes::attributes::derived::Resolver;
@@ -174,6 +174,7 @@ impl Held<'_> {
                 name if name.starts_with(TOKEN_PREFIX) => continue,
                 name if name.starts_with(RIGHT_PREFIX) => Right::All,
                 name if name.starts_with(HOOK_PREFIX) || name.starts_with(ACTION_PREFIX) => Right::Programs,
+                name if name.starts_with(PROFILE_PREFIX) => Right::Programs,
                 _ => Right::Members,
             };
             self.check_everywhere(&right, "change the settings of the collective")?;
