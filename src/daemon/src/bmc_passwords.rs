@@ -64,8 +64,8 @@ struct Change<'a> {
     node: &'a NodeName,
     /// The other nodes that use the account.
     others: Vec<String>,
-    /// When the password was last changed, as loaded. If another manager has changed it since, nothing is written.
-    changed: String,
+    /// When the password of each node was last changed, as loaded. If another manager has changed it since, nothing is written.
+    changed: BTreeMap<String, String>,
 }
 
 /// Returns whether a job is `bmc password`, and not a site's own action of the same name.
@@ -83,7 +83,7 @@ impl PasswordStore {
     pub(super) async fn serve<T>(&self, node: &NodeName, stream: io::Result<UnixStream>, summary: &mut String) -> T {
         "password changed".clone_into(summary);
         if let Ok(stream) = stream {
-            let mut change = Change { store: self, node, others: Vec::new(), changed: String::new() };
+            let mut change = Change { store: self, node, others: Vec::new(), changed: BTreeMap::new() };
             let (from_job, mut to_job) = stream.into_split();
             let mut lines = BufReader::new(from_job).lines();
             while let Ok(Some(line)) = lines.next_line().await
@@ -177,7 +177,9 @@ impl Change<'_> {
             return Err(Refusal::new(ErrorCode::Usage, format!("{SHARED_ACCOUNT}{}", lead.node), ""));
         }
         self.others = sharing().map(|other| other.node.clone()).filter(|other| *other != own.node).collect();
-        self.changed = value(own, CHANGED).unwrap_or_default().to_owned();
+        for node in sharing() {
+            self.changed.insert(node.node.clone(), value(node, CHANGED).unwrap_or_default().to_owned());
+        }
         // The node that began a change may have been removed since.
         let pending = value(own, NEXT).or_else(|| sharing().find_map(|other| value(other, NEXT)));
         Ok(json!({ "password": value(own, CURRENT), "pending": pending, "requested": value(own, REQUESTED) }))
@@ -185,20 +187,24 @@ impl Change<'_> {
 
     /// Changes attributes, and waits until a majority has the change.
     async fn write(&self, nodes: &[String], assignments: &[String], clear: &[&str]) -> Result<(), Refusal> {
-        if nodes.is_empty() {
-            return Ok(());
+        // Nodes that joined the account later have another time.
+        let mut nodes_by_time = BTreeMap::<&str, Vec<String>>::new();
+        for node in nodes {
+            nodes_by_time.entry(self.changed.get(node).map_or("", String::as_str)).or_default().push(node.clone());
         }
-        let is_lead = nodes == [self.node.as_str()];
-        let request = call::SetAttributesIf {
-            conditions: is_lead.then(|| format!("{CHANGED}={}", self.changed)).into_iter().collect(),
-            target: Target::Nodes(fold(nodes)),
-            assignments: assignments.to_vec(),
-            clear: clear.iter().map(|&name| name.to_owned()).collect(),
-            wait: Wait::Majority,
-            dry_run: false,
-            yes: true,
-        };
-        self.store.call(request).await.map(drop)
+        for (changed, nodes) in nodes_by_time {
+            let request = call::SetAttributesIf {
+                conditions: vec![format!("{CHANGED}={changed}")],
+                target: Target::Nodes(fold(&nodes)),
+                assignments: assignments.to_vec(),
+                clear: clear.iter().map(|&name| name.to_owned()).collect(),
+                wait: Wait::Majority,
+                dry_run: false,
+                yes: true,
+            };
+            self.store.call(request).await?;
+        }
+        Ok(())
     }
 }
 
