@@ -6,6 +6,7 @@ mod deployments;
 mod effects;
 mod repetition;
 mod rights;
+mod sites;
 mod tokens;
 
 use std::sync::Arc;
@@ -104,7 +105,7 @@ impl Bench {
         }
         self.requests += 1;
         let (id, command) = (RequestId(self.requests), request.kind().to_owned());
-        let requester = Some(Requester { user: user.to_owned(), command, request: None, limited, precondition: None });
+        let requester = Some(Requester { limited, ..Requester::new(user, command) });
         let entropy = Box::new(std::array::from_fn(|index| self.requests.to_le_bytes()[index % 8]));
         self.handle(Event::Request { id, request, requester, within_ms: 10_000, entropy });
         while self.replies.is_empty() {

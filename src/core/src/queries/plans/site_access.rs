@@ -254,3 +254,23 @@ fn needs_collective(put: &Put) -> Option<&'static str> {
         (Entity::Settings, _) => Some("change the settings of the collective"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The table of requests refuses these first, so no request gets this far.
+    #[test]
+    fn a_site_alone_defines_nodes_but_neither_removes_nor_renames_them() {
+        let entity = Entity::Node(NodeName::new("n1").expect("a valid name"));
+        for (attribute, value, expected) in [
+            (PRESENT, Some("1"), false),
+            (PRESENT, None, true),
+            (RENAMED_FROM, Some("n2"), true),
+            ("custom.a", None, false),
+        ] {
+            let put = Put { entity: entity.clone(), attribute: attribute.into(), value: value.map(str::to_owned) };
+            assert_eq!(needs_collective(&put).is_some(), expected, "{put:?}");
+        }
+    }
+}
