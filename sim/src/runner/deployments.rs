@@ -13,6 +13,7 @@ use collective_types::name::NodeName;
 use super::{Platform, Runner, View, WITHIN};
 use crate::check::Rule;
 use crate::fault::{Kind, MS};
+use crate::history::Answer;
 use crate::member::name;
 use crate::mix::{Mix, Purpose};
 use crate::outcome::Outcome;
@@ -124,8 +125,15 @@ impl<P: Platform> Runner<P> {
     async fn deploy(&self, member: usize, machine: &Machine) {
         let (nodes, profile) = (machine.node.to_string(), PROFILE.to_owned());
         let deploy = Request::Deploy { nodes, profile, anyway: false, dry_run: false };
-        if self.request(member, deploy, WITHIN).await.as_ref().map(Outcome::of) == Some(Outcome::Unknown) {
-            self.lock().count("deployment unconfirmed");
+        while !self.is_over() {
+            match self.exchange(member, deploy.clone().into()).await {
+                // A paused member executes the request when it resumes, and that would be a new deployment.
+                Answer::Silent => {}
+                Answer::Response(response) if Outcome::of(&response) == Outcome::Unknown => {
+                    return self.lock().count("deployment unconfirmed");
+                }
+                _ => return,
+            }
         }
     }
 
