@@ -39,7 +39,7 @@ fn a_user_of_one_rack_changes_only_nodes_that_are_in_it_before_and_afterwards() 
 
 #[test]
 fn groups_that_concern_future_nodes_need_the_right_for_all_nodes() {
-    let only_own_nodes = ["remove n[3-4]", "define-group dynamic noderange=n1"];
+    let only_own_nodes = ["remove n[3-4]", "define-group dynamic noderange=n1", "set-group everything custom.b=1"];
     let mut bench = ann_with(&["edit rack1"], &only_own_nodes);
     let lines = ["set-group everything custom.a=1", "set-group dynamic noderange=n2"];
     bench.expect("ann", &lines.map(|line| (line, DENIED)));
