@@ -146,7 +146,8 @@ impl Change<'_> {
             }
             Step::Commit { password } => {
                 // A restore compares these times, so they must rise whatever the clocks show.
-                let last = humantime::parse_rfc3339(&self.changed).unwrap_or(SystemTime::UNIX_EPOCH);
+                let times = self.changed.values().filter_map(|time| humantime::parse_rfc3339(time).ok());
+                let last = times.max().unwrap_or(SystemTime::UNIX_EPOCH);
                 let now = humantime::format_rfc3339_millis(SystemTime::now().max(last + Duration::from_millis(1)));
                 let assignments = [format!("{CURRENT}={password}"), format!("{CHANGED}={now}")];
                 self.write(&self.others, &assignments, &[NEXT]).await?;

@@ -1,6 +1,6 @@
 //! Who may create, use, see and revoke API tokens.
 
-use collective_api::{ApiToken, TokenText};
+use collective_api::{ApiToken, TokenText, token_user};
 
 use super::*;
 
@@ -27,7 +27,8 @@ impl Bench {
     /// Returns the name under which the daemon sends the requests of a token.
     #[track_caller]
     fn bearer(&mut self, text: &str) -> String {
-        format!("token/{}", self.check_token(text).expect("a valid token").name)
+        assert_eq!(self.login(text), OK);
+        token_user(text).expect("a token")
     }
 
     /// Sends the requests of a token in order, and compares their outcomes.
