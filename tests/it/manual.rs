@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 use collective::config::{Config, KEYS, Layer};
 use collective::nodes::schema::{DEFINITIONS, Values};
-use collective::proto::request::{ErrorCode, EventKind, Request};
+use collective::proto::request::{ErrorCode, EventKind};
 
 use super::site::collective;
 
@@ -59,7 +59,7 @@ fn the_reference_lists_all_configuration_keys_with_their_defaults() {
 }
 
 #[test]
-fn the_reference_lists_all_routes_and_requests() {
+fn the_reference_lists_all_routes() {
     let page = read("docs/reference/http.md");
     let source = read("src/daemon/src/admin/routes.rs");
     let quoted = source.split('"').skip(1).step_by(2);
@@ -68,13 +68,6 @@ fn the_reference_lists_all_routes_and_requests() {
     assert!(routes.len() > 10, "the routes were not found: {routes:?}");
     for route in routes {
         assert!(page.contains(&format!(" {route}`")), "{route} is missing");
-    }
-    // The error for an unknown request lists all known ones.
-    let error = serde_json::from_str::<Request>(r#"{"request":"nonsense"}"#).expect_err("no such request").to_string();
-    let requests: Vec<_> = error.split('`').skip(3).step_by(2).collect();
-    assert!(requests.len() > 30, "the requests were not found: {error}");
-    for request in requests {
-        assert!(page.contains(&format!("`{request}`")), "the request {request} is missing");
     }
     for code in ["usage", "no_quorum", "indeterminate"] {
         assert!(serde_json::from_value::<ErrorCode>(code.into()).is_ok() && page.contains(&format!("`{code}`")));

@@ -488,6 +488,7 @@ macro_rules! fields {
     }};
 }
 
+#[allow(clippy::borrowed_box, reason = "a const fn cannot convert the reference")]
 pub(crate) const fn fields(request: &Request) -> Fields<'_, &bool, &Vec<String>, &Box<Request>> {
     fields!(request)
 }
