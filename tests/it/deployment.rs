@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use crate::actions::script;
+use crate::jobs::{Machines, detach, interrupt, outcome};
+use crate::power::{at_terminal, in_background};
 use crate::site::{COLLECTIVE, PATIENCE, Plan, Site, assemble, clean, run, wait_for, wait_until};
 
 const KERNEL: &str = "not really a kernel";
@@ -277,7 +279,7 @@ fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
 
     ok(&site, "deploy n[1-2] tiny --at-once 1");
     let calls = fs::read_to_string(bin.join("calls")).expect("the BMCs were called");
-    assert!(calls.contains("n1 bootdev network") && calls.ends_with("n1 power boot\nn2 power boot\n"), "{calls}");
+    assert!(calls.ends_with("n1 bootdev network\nn1 power boot\nn2 bootdev network\nn2 power boot\n"), "{calls}");
     assert!(ok(&site, "deploy").contains("waiting  2      n[1-2]  tiny"));
     assert!(refuses(&site, "os remove tiny", 107).contains("being deployed"));
     nodedeploy("-c n2").good();
@@ -299,6 +301,63 @@ fn deploy_reboots_the_nodes_unless_they_are_locked_or_reserved() {
     script(&bin.join("bmc"), "[ $COLLECTIVE_NODE.$2 != n2.attach ]");
     assert_eq!(site.run(&["deploy", "n[1-2]", "tiny", "--media"]).code, 1);
     assert!(state(&site, "n1") == "waiting " && state(&site, "n2").starts_with("cancelled"));
+}
+
+/// Starts a member whose nodes have BMCs.
+fn one_member_with_machines() -> (Site, Service, Machines) {
+    let (site, service) = one_member();
+    let machines = Machines::install(std::slice::from_ref(&site));
+    ok(&site, "attrib n[1-4] bmc=127.0.1.{n1}");
+    ok(&site, "wait --managed");
+    (site, service, machines)
+}
+
+#[test]
+fn an_interrupted_deployment_arms_only_the_nodes_that_it_reboots() {
+    let (site, _service, machines) = one_member_with_machines();
+    machines.set("hold n1 bootdev network");
+    let client = in_background(&site, &["deploy", "n[1-4]", "tiny", "--at-once", "1"]);
+    machines.wait_for("n1 bootdev network");
+    interrupt(client);
+    machines.clear("hold n1 bootdev network");
+
+    let id = ok(&site, "jobs list -o names");
+    assert_eq!(outcome(&site, id.trim()), "paused: done waiting waiting waiting");
+    assert_eq!(machines.calls(), ["n1 bootdev network", "n1 power boot"]);
+    assert!(ok(&site, "status").contains("Armed     n1 (1 node)"));
+    let warns = |line: &str| site.run(&line.split(' ').collect::<Vec<_>>()).stderr.contains("armed");
+    assert!(warns("power n[1-2] reset") && !warns("power n2 reset") && !warns("power n1 status"));
+    ok(&site, "deploy n1 --cancel");
+    assert!(!ok(&site, "status").contains("Armed"));
+}
+
+#[test]
+fn a_failed_installation_stops_a_rollout() {
+    let (site, service, machines) = one_member_with_machines();
+    let id = detach(&site, "deploy n[1-3] tiny --at-once 1");
+    assert_eq!(service.post(&format!("{}/state", service.install(1)[0]), "done"), 200);
+    assert_eq!(service.post(&format!("{}/state", service.install(2)[0]), "failed no disk"), 200);
+    assert_eq!(outcome(&site, &id), "paused: done failed waiting");
+    assert!(ok(&site, &format!("jobs show {id}")).contains("no disk"));
+    assert!(!machines.calls().iter().any(|call| call.starts_with("n3")));
+    service.serves_no_installer(3);
+}
+
+#[test]
+fn an_installation_asks_even_for_one_node_and_names_the_disks() {
+    let (site, _service, machines) = one_member_with_machines();
+    ok(&site, "attrib n1 deployment.storage=/dev/sdb");
+    for (line, disks) in [
+        ("deploy n1 tiny", "erases disk /dev/sdb on n1"),
+        ("deploy n1 tiny --prepare", "erases disk /dev/sdb on n1"),
+        ("deploy n2 tiny", "possibly all, on n2"),
+    ] {
+        let (code, screen) = at_terminal(&site, line, "n\n");
+        assert!(code == Some(107) && screen.contains(disks) && screen.contains("[y/N]"), "{line}: {screen}");
+    }
+    assert!(ok(&site, "deploy").is_empty() && machines.calls().is_empty());
+    assert_eq!(at_terminal(&site, "deploy n1 tiny", "y\n").0, Some(0));
+    assert_eq!(state(&site, "n1"), "waiting ");
 }
 
 #[test]

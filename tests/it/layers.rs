@@ -5,8 +5,20 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// The parts of the core, from the bottom up. Each may only name the ones before it.
-const PARTS: &[&str] =
-    &["event", "context", "peers", "calls", "leases", "data", "membership", "ownership", "view", "queries", "core"];
+const PARTS: &[&str] = &[
+    "event",
+    "context",
+    "peers",
+    "calls",
+    "leases",
+    "data",
+    "membership",
+    "ownership",
+    "jobs",
+    "view",
+    "queries",
+    "core",
+];
 /// The sources of the core.
 const CORE: &str = "src/core/src/";
 

@@ -24,6 +24,7 @@ mod import_mapping;
 mod imports;
 mod indexes;
 mod ipmi;
+mod jobs;
 mod joining;
 mod lab;
 mod layers;

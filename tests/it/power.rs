@@ -34,7 +34,7 @@ fn fails(site: &Site, words: &[&str], code: i32) -> String {
     output.stderr
 }
 
-fn in_background(site: &Site, words: &[&str]) -> Child {
+pub(crate) fn in_background(site: &Site, words: &[&str]) -> Child {
     let mut client = site.client();
     client.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("it starts")
 }
@@ -231,7 +231,7 @@ fn nothing_begins_after_the_member_of_the_user_has_died() {
 }
 
 #[test]
-fn a_batch_that_runs_when_the_member_of_the_user_dies_has_an_unknown_result() {
+fn a_batch_that_runs_when_the_member_of_the_user_dies_is_the_last_of_its_job() {
     let mut sites = three();
     let (begun, gate) = work(&sites);
     managed(&sites[0], "n[1-2]", &["collective.managercandidates=mgt2"]);
@@ -240,11 +240,14 @@ fn a_batch_that_runs_when_the_member_of_the_user_dies_has_an_unknown_result() {
 
     sites[0].kill();
     let output = client.wait_with_output().expect("it ends");
-    std::fs::write(gate, "").expect("our own directory");
-
     let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("unknown (indeterminate)") && said.contains("for details: collective log 'n1'"), "{said}");
-    assert!(said.contains("n2: not started: ") && said.contains("1 of 2 nodes failed; to retry: "), "{said}");
+    assert!(output.status.code() == Some(109) && said.contains("lost contact with the job"), "{output:?}");
+
+    std::fs::write(gate, "").expect("our own directory");
+    let id = sites[1].ok(&["jobs", "list", "-o", "names"]);
+    let outcome = crate::jobs::outcome(&sites[1], id.trim());
+    assert!(outcome.starts_with("paused: ") && outcome.ends_with(" waiting"), "{outcome}");
+    assert_eq!(lines_of(&begun), ["n1 mgt2"]);
 }
 
 #[test]
@@ -262,10 +265,9 @@ fn a_later_batch_spares_the_node_that_has_taken_a_selected_name() {
         site.ok(&["node", "rename", "n2", "old"]);
         site.ok(&["node", "rename", "n3", "n2"]);
         std::fs::write(&gate, "").expect("our own directory");
-        let ran = running.join().expect("it ends");
-        assert!(ran.code == 111 && ran.stderr.contains("now belongs to another node"), "{ran:?}");
+        running.join().expect("it ends").good();
     });
-    assert_eq!(lines_of(&begun), ["n1"]);
+    assert_eq!(lines_of(&begun), ["n1", "old"]);
 }
 
 #[test]

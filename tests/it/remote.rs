@@ -373,3 +373,21 @@ fn a_thousand_silent_clients_are_closed_and_cost_no_quorum() {
     });
     cluster.run(0, &cluster.token("ci edit"), "node define n1").good();
 }
+
+#[test]
+fn the_job_of_a_token_pauses_when_the_token_is_revoked() {
+    let cluster = Cluster::start(1, Plan::wan);
+    let (site, gate) = (&cluster.sites[0], cluster.file("gate"));
+    let hold = format!("touch {gate}.$COLLECTIVE_NODE; until [ -e {gate} ]; do sleep 0.05; done");
+    crate::actions::action(&cluster.sites, "flash", &hold, "");
+    crate::power::managed(site, "n[1-2]", &[]);
+    let token = cluster.token("ci all");
+    let id = cluster.run(0, &token, "run --at-once 1 --detach -o names n[1-2] flash").good();
+    wait_until("n1 has begun", PATIENCE, || Path::new(&format!("{gate}.n1")).exists());
+    site.ok(&words("token revoke ci"));
+    // A new token of the same name is another owner.
+    cluster.token("ci all");
+    std::fs::write(&gate, "").expect("our own directory");
+    assert_eq!(crate::jobs::outcome(site, id.trim()), "paused: done waiting");
+    assert!(site.run(&["jobs", "show", id.trim()]).stderr.contains("was revoked or has expired"));
+}

@@ -136,6 +136,12 @@ calls! {
         HandOver { nodes: Vec<NodeName>, to: MemberName, wait: bool },
     ];
     RunSoFar(crate::RunSoFar) <= [RunSoFar { number: u64, after: usize }];
+    Jobs(crate::StoredJobs) <= [
+        SubmitJob { job: Box<crate::JobSpec>, idempotency_key: Option<String> },
+        ControlJob { job: String, order: crate::JobOrder },
+        Jobs { job: Option<String>, nodes: bool, stale: bool },
+    ];
+    JobOutput(crate::JobOutput) <= [JobOutput { job: String, after: u64 }];
     Console(crate::ConsoleText) <= [];
     ConsoleLog(crate::ConsoleLog) <= [ConsoleLog { node: NodeName, since: String, last: usize }];
     Profiles(crate::Profiles) <= [Profiles];

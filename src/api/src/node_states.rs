@@ -102,12 +102,27 @@ pub struct MachineSummary {
     pub states: Vec<NodesInState>,
     /// One entry for each reservation, the oldest first.
     pub reserved: Vec<ReservedNodes>,
+    /// The nodes whose next network boot starts an installer, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub armed: Option<ArmedNodes>,
+    /// The running and paused jobs, the oldest first. They are listed only in the summary of all nodes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jobs: Vec<crate::JobProgress>,
+}
+
+/// Nodes with an armed deployment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ArmedNodes {
+    /// Their number.
+    pub nodes: usize,
+    /// Their names, as a noderange.
+    pub folded: String,
 }
 
 impl MachineSummary {
-    /// Returns whether no machine has a state or a reservation.
+    /// Returns whether no machine has a state, a reservation or an armed deployment, and no job is unfinished.
     pub fn is_empty(&self) -> bool {
-        self.states.is_empty() && self.reserved.is_empty()
+        self.states.is_empty() && self.reserved.is_empty() && self.armed.is_none() && self.jobs.is_empty()
     }
 
     /// Returns the states that need attention and are known to hold, the critical ones first.

@@ -60,9 +60,10 @@ impl Request {
         matches!(row(self).effect, Effect::Writes | Effect::Manages)
     }
 
-    /// Returns whether it may be sent again although its outcome is unknown, because it changes neither data nor nodes.
+    /// Returns whether it may be sent again although its outcome is unknown, because a repetition changes nothing.
     pub const fn is_repeatable(&self) -> bool {
-        matches!(row(self).effect, Effect::Reads | Effect::Notes) || self.is_dry_run()
+        let is_idempotent = matches!(self, Self::SubmitJob { idempotency_key: Some(_), .. });
+        matches!(row(self).effect, Effect::Reads | Effect::Notes) || self.is_dry_run() || is_idempotent
     }
 
     /// Returns whether the response must be filtered by the rights of its user.
@@ -93,6 +94,11 @@ impl Request {
     }
 
     /// Returns whether the body may exceed the size limit of ordinary requests.
+    pub const fn may_be_large(&self) -> bool {
+        matches!(row(self).load, Load::Large | Load::Bulk)
+    }
+
+    /// Returns whether the request is an import, which takes much time and memory to plan.
     pub const fn is_bulk(&self) -> bool {
         matches!(row(self).load, Load::Bulk)
     }

@@ -604,6 +604,42 @@ pub enum Request {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         part_of: Option<NodeName>,
     },
+    /// Stores a job, which runs an action or a deployment on nodes at a given pace, whichever members fail. Needs quorum.
+    SubmitJob {
+        /// What to do.
+        job: Box<crate::JobSpec>,
+        /// A text that the user has given no other job. A repeated request with it returns the same job. The header
+        /// `Idempotency-Key` sets it, too.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        idempotency_key: Option<String>,
+    },
+    /// Lists the stored jobs. Without `look` for all nodes, it lists only the requester's. Needs quorum unless `stale` is set.
+    Jobs {
+        /// The ID of one job; all if omitted.
+        #[serde(default)]
+        job: Option<String>,
+        /// Whether to list the nodes of that job.
+        #[serde(default)]
+        nodes: bool,
+        /// Whether a member without quorum answers from its own copy.
+        #[serde(default)]
+        stale: bool,
+    },
+    /// Pauses, resumes, retries or cancels a job. The order is in effect once the job has no `pending` order. Needs quorum.
+    ControlJob {
+        /// The ID of the job.
+        job: String,
+        /// What it is to do.
+        order: crate::JobOrder,
+    },
+    /// Returns the results of an attached job from the member that drives it, and keeps the job from pausing.
+    JobOutput {
+        /// The ID of the job.
+        job: String,
+        /// The key `next` of this member's previous response. Earlier results are deleted.
+        #[serde(default)]
+        after: u64,
+    },
     /// Lets a monitor look at nodes that this member manages, and keeps the states that it finds. Clients cannot send it.
     #[serde(skip)]
     Monitor {

@@ -74,6 +74,10 @@ pub enum Response {
     Ran(Ran),
     /// The response to [`Request::RunSoFar`].
     RunSoFar(RunSoFar),
+    /// The response to [`Request::SubmitJob`], [`Request::ControlJob`] and [`Request::Jobs`].
+    Jobs(crate::StoredJobs),
+    /// The response to [`Request::JobOutput`].
+    JobOutput(crate::JobOutput),
     /// The response to [`Request::Console`].
     Console(ConsoleText),
     /// The response to [`Request::ConsoleLog`].

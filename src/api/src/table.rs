@@ -134,6 +134,8 @@ pub(crate) enum Load {
     /// It may occupy its connection for minutes.
     Long,
     /// Its body may be far larger than that of other requests.
+    Large,
+    /// It is an import, which is large and also takes long to plan.
     Bulk,
 }
 
@@ -282,6 +284,11 @@ table! {
     Console(_)                         => "console",              Nothing,      Daemon,    Admin,  Whole,  Asked,  Acts,    Open,     Never,   Poll;
     ConsoleLog { .. }                  => "console-log",          Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Open,     Never,   Brief;
     Configuration                      => "configuration",        Nothing,      Daemon,    Admin,  Whole,  Asked,  Reads,   Private,  Never,   Brief;
+    // Jobs.
+    SubmitJob { .. }                   => "submit-job",           Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Large;
+    Jobs { stale, .. }                 => "jobs",                 read(*stale), Snapshot,  Admin,  Site,   Any,    Reads,   Filtered, Never,   Poll;
+    ControlJob { .. }                  => "control-job",          Seat,         SETTINGS,  Admin,  Site,   Any,    Writes,  Open,     Never,   Brief;
+    JobOutput { .. }                   => "job-output",           Nothing,      SKIP,      Admin,  Whole,  Asked,  Notes,   Open,     Never,   Poll;
     // OS deployment.
     Renames                            => "renames",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     Profiles                           => "profiles",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
@@ -455,6 +462,10 @@ macro_rules! fields {
             | Actions
             | Run { .. }
             | RunSoFar { .. }
+            | SubmitJob { .. }
+            | Jobs { .. }
+            | ControlJob { .. }
+            | JobOutput { .. }
             | ShareHook { .. }
             | Monitor { .. }
             | Changing { .. }

@@ -37,6 +37,8 @@ fn responses_read_back_as_what_they_are() {
         Response::BootNodes(BootNodes::default()),
         Response::BootSettings(BootSettings::default()),
         Response::Discovered(Discovered::default()),
+        Response::Jobs(StoredJobs::default()),
+        Response::JobOutput(JobOutput::default()),
         Response::Tokens(Tokens::default()),
         Response::Done(Done::default()),
         Refusal::new(ErrorCode::NoQuorum, "no", "").into(),
@@ -139,6 +141,10 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"expand","expression":"n1"}
 {"request":"events"}
 {"request":"run","nodes":"n1","action":"reboot"}
+{"request":"submit-job","job":{"nodes":"rack1","run":{"action":"power","arguments":["cycle"]},"at_once":10}}
+{"request":"jobs"}
+{"request":"control-job","job":"7f3a09c2","order":"pause"}
+{"request":"job-output","job":"7f3a09c2"}
 {"request":"machines"}
 {"request":"changing"}
 {"request":"reserve","nodes":"rack7","for_ms":60000,"reason":"water leak"}

@@ -182,8 +182,8 @@ pub(super) enum Command {
     },
     /// Show the audit log: who did what, with the result and how to undo it
     Log(log::LogArgs),
-    /// List the running actions on all members
-    Jobs,
+    /// List running actions and rollouts; watch, pause, resume, retry or cancel a job
+    Jobs(crate::commands::jobs::JobsArgs),
     /// List, show and share hooks
     Hooks {
         #[command(subcommand)]

@@ -489,6 +489,7 @@ fn json_lines(response: &Response) -> Result<String, Failure> {
         Response::Rights(found) => lines(&found.rights),
         Response::Deployments(found) => lines(&found.nodes),
         Response::Discovered(found) => lines(&found.machines),
+        Response::Jobs(found) => lines(&found.jobs),
         Response::Tokens(found) => lines(&found.tokens),
         Response::Log(found) => lines(&found.entries),
         _ => lines(std::slice::from_ref(response)),

@@ -274,7 +274,7 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::MayDeploy(args) => may_deploy::run(cx, args),
         Command::Log(args) => log::run(cx, &args),
         Command::Rights(args) => rights::run(cx, args),
-        Command::Jobs => jobs::run(cx),
+        Command::Jobs(args) => jobs::run(cx, args),
         Command::Reserve(args) => reserve::run(cx, args),
         Command::Release(args) => release::run(cx, args),
         Command::Monitor(args) => monitor::monitor(cx, args),

@@ -2,6 +2,7 @@
 
 mod deployments;
 mod discovery;
+mod jobs;
 pub(super) mod machines;
 mod rights;
 
@@ -95,6 +96,8 @@ pub(super) fn text(response: &Response, style: Style) -> String {
             Text::of_lines(found.results.iter().flat_map(of))
         }
         Response::RunSoFar(found) => Text::of_lines(found.results.iter().map(|result| &result.node)),
+        Response::Jobs(found) => jobs::table(&found.jobs, style),
+        Response::JobOutput(found) => Text::of_lines(found.results.iter().map(|result| &result.node)),
         Response::Console(found) => Text::of_lines(found.text.lines()),
         Response::ConsoleLog(found) => Text::of_lines(found.lines.iter().map(|line| {
             let member = line.member.as_ref().map(|member| format!("{member} ")).unwrap_or_default();
@@ -174,6 +177,8 @@ pub(super) fn names(response: &Response) -> Vec<String> {
         Response::Documents(found) => all(&found.documents, |one| one.document.to_string()),
         Response::UndoPlan(found) => vec![found.node.clone()],
         Response::RunSoFar(found) => all(&found.results, |result| result.node.to_string()),
+        Response::Jobs(found) => all(&found.jobs, |job| job.id.clone()),
+        Response::JobOutput(found) => all(&found.results, |result| result.node.to_string()),
         Response::Profiles(found) => all(&found.profiles, |profile| profile.name.clone()),
         Response::Deployments(found) => all(&found.nodes, |deployment| deployment.node.to_string()),
         Response::BootVersion(_) | Response::BootNodes(_) | Response::BootSettings(_) | Response::Renames(_) => {

@@ -147,7 +147,7 @@ fn size_of_output(result: &ActionResult) -> usize {
 }
 
 /// Cuts an output to its last lines, which usually give the cause of a failure.
-fn keep_end(result: &mut ActionResult) {
+pub(crate) fn keep_end(result: &mut ActionResult) {
     let mut kept_bytes = 0;
     let last_dropped = result.output.iter().rposition(|line| {
         kept_bytes += line.len() + LINE_OVERHEAD;

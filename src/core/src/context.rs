@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use collective_api::{ErrorCode, EventKind, LoggedEvent, Person, Refusal, Response, StateChange};
+use collective_api::{ActionResult, ErrorCode, EventKind, LoggedEvent, Person, Refusal, Response, StateChange};
 use collective_db::{ChangeId, LogicalClock, NewChange, Put, Requester};
 use collective_nodes::secrets::PublicKey;
 use collective_protocols::epoch::EpochMessage;
@@ -126,6 +126,11 @@ pub(crate) struct Outbox {
     effects: Vec<Effect>,
     /// Messages from this member to itself, handled before the next step.
     pub(crate) to_self: VecDeque<Message>,
+    /// The reserved names of jobs with changed values.
+    pub(crate) changed_jobs: BTreeSet<NodeName>,
+    /// The replies to the requests of job drivers, and the results of their actions.
+    pub(crate) job_replies: Vec<(RequestId, Response)>,
+    pub(crate) job_results: Vec<(RequestId, ActionResult)>,
     pub(crate) saves: BTreeMap<Ticket, Vec<AfterSave>>,
     last_ticket: Ticket,
     /// The place of this batch's last save among the effects, and its size, if it only has changes of documents.
@@ -327,7 +332,11 @@ impl Context {
 
     pub(crate) fn reply(&mut self, id: RequestId, response: impl Into<Response>) {
         self.requesters.remove(&id);
-        self.out.push(Effect::Reply { id, response: response.into() });
+        if id.is_of_job() {
+            self.out.job_replies.push((id, response.into()));
+        } else {
+            self.out.push(Effect::Reply { id, response: response.into() });
+        }
     }
 
     /// Logs an event, for administrators and hooks.

@@ -16,6 +16,7 @@
 //! | `data` | the replicated database: writes and their acknowledgement |
 //! | `membership` | roster changes: joins and votes |
 //! | `ownership` | which nodes this member manages, and actions on them |
+//! | `jobs` | stored jobs: their leases, and the decisions of their drivers |
 //!
 //! Queries are separate from commands. `queries` answers reads and plans writes from read-only views and snapshots.
 //! Requests that change state are executed in `core/commands.rs`.
@@ -31,6 +32,7 @@ mod audit;
 mod batch;
 mod commands;
 mod daemon_events;
+mod jobs;
 mod planted_bugs;
 mod receive;
 mod site_standing;
@@ -60,10 +62,12 @@ use crate::core::batch::{Dirty, EventBatch};
 use crate::core::commands::Deferred;
 use crate::core::commands::pipeline::Pipeline;
 use crate::core::commands::sites::SiteOrder;
+use crate::core::jobs::Jobs;
 use crate::core::wake::Derived;
 use crate::data::Data;
 use crate::data::data_keys::Keys;
 use crate::event::{EVERY_HOOK, Effect, Event, InitialState, JobId, MachineTrouble};
+use crate::jobs::record::JobName;
 use crate::leases::Leases;
 use crate::leases::clocks::Clocks;
 use crate::membership::Membership;
@@ -95,6 +99,7 @@ pub struct Core {
     pub(super) deferred: Vec<Deferred>,
     /// Commands that depend on stored data, until they are answered.
     pipeline: Pipeline,
+    jobs: Jobs,
     /// Requests that add or end a site, until the roster shows the result.
     site_orders: Vec<SiteOrder>,
     /// The audit records of changes that are not written yet.
@@ -140,6 +145,7 @@ impl Core {
             questions: MemberQueries::default(),
             deferred: Vec::new(),
             pipeline: Pipeline::default(),
+            jobs: Jobs::default(),
             site_orders: Vec::new(),
             log: ChangeLog::default(),
             machine: MachineTrouble::default(),
@@ -175,6 +181,8 @@ impl Core {
                 out: Outbox::default(),
             },
         };
+        core.cx.out.changed_jobs =
+            JobName::all(core.data.documents.values()).map(|job| job.as_claim().clone()).collect();
         core.leases.set_old_disk(initial.old_disk);
         if core.parts().has_old_disk() {
             core.data.on_old_disk(&core.cx);

@@ -50,6 +50,20 @@ ids! {
     JobId;
 }
 
+impl RequestId {
+    /// The bit that marks the requests of job drivers. The daemon never counts this far.
+    const OF_JOB: u64 = 1 << 62;
+
+    /// Returns the ID of a request that the core sends to itself as the driver of a job.
+    pub(crate) const fn of_job(number: u64) -> Self {
+        Self(Self::OF_JOB | number)
+    }
+
+    pub(crate) const fn is_of_job(self) -> bool {
+        self.0 & Self::OF_JOB != 0
+    }
+}
+
 /// Identifies one save; chosen by the core. The store counts in the same numbers.
 pub type Ticket = u64;
 

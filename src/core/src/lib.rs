@@ -20,6 +20,7 @@ pub mod election;
 pub mod event;
 mod event_log;
 pub mod hooks;
+mod jobs;
 mod leases;
 mod membership;
 mod ownership;

@@ -13,6 +13,8 @@ use collective_types::memory::Allowance;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Site;
 
+use crate::jobs::record::Definition;
+
 type Work = Box<dyn FnOnce(Allowance) -> Plan + Send>;
 
 /// Plans one command from a snapshot. It depends on nothing else, so it may run on any thread at any time.
@@ -70,6 +72,11 @@ pub(crate) enum Subject {
     MemberRename {
         from: MemberName,
         to: MemberName,
+    },
+    /// The check that the owner of a job has the rights for the nodes with these IDs.
+    JobRights {
+        definition: Box<Definition>,
+        ids: Vec<NodeName>,
     },
 }
 

@@ -257,6 +257,8 @@ impl Documents {
         if batch.ops.is_empty() {
             return Ok(Written { awaits: shard.tips(), changes: Vec::new() });
         }
+        // The requester would outlive a deleted job, which names its users itself.
+        let requester = if batch.ops[0].entity.name().starts_with(key::JOB_PREFIX) { None } else { requester };
         let change = shard.write(batch, actor, wall, requester, &self.read)?;
         self.latest = self.latest.max(batch.time);
         Ok(Written { awaits: vec![change.id], changes: vec![change] })

@@ -18,6 +18,7 @@
 //! | [`ADOPTED`](collective_nodes::identity::ADOPTED) | node | marks that it has adopted a discovered machine |
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
 //! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`] | node | JSON |
+//! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `jobs/record.rs` in the core |
 //! | [`PROFILE_PREFIX`], [`BOOT_SERVER_PREFIX`] | settings | JSON; addresses, separated by spaces |
 //! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
 //! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |

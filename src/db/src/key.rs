@@ -19,6 +19,8 @@ pub const VALUE_BYTES_MAX: usize = 64 * 1024;
 
 /// The beginning of the names under which members claim write locks. No node may have such a name.
 pub const LOCK_PREFIX: &str = "collective.write-lock.";
+/// The beginning of the names under which jobs are stored and claimed. Every release with write locks reserves them.
+pub const JOB_PREFIX: &str = "collective.write-lock.job.";
 
 /// The number of a change that only stands for values without a known change is above this.
 pub(super) const UNNUMBERED: u64 = 1 << 32;

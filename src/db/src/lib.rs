@@ -63,7 +63,9 @@ pub use decode::CHANGE_BYTES_MAX;
 pub use history::{ChangeHistory, HistoryPart, ReadHistory, Saved, Writing};
 pub use history_transfer::{pack, unpack};
 pub use internal_keys::{EDITS, FORMERLY, MOVED, NAME, NAME_FLAG, PRESENT, RENAMED_FROM, RENAMED_TO, REQUESTER};
-pub use key::{Actor, ChangeId, Entity, Generation, LOCK_PREFIX, SHARDS, ShardId, VALUE_BYTES_MAX, actor_prefix};
+pub use key::{
+    Actor, ChangeId, Entity, Generation, JOB_PREFIX, LOCK_PREFIX, SHARDS, ShardId, VALUE_BYTES_MAX, actor_prefix,
+};
 pub use load::DecodedSnapshot;
 pub use log::PastChange;
 pub use logical_time::{LogicalClock, LogicalTime};

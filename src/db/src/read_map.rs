@@ -376,6 +376,16 @@ impl Values {
         Counted { items: self.nodes.iter().map(|(name, _)| name), left: self.nodes.len() }
     }
 
+    /// Returns the IDs of removed nodes, and the reserved names under which values are stored.
+    pub fn absent_ids(&self) -> impl Iterator<Item = &NodeName> {
+        self.nodes.absent_ids()
+    }
+
+    /// Returns the logical time of the definition of the node with this ID; none if it does not exist.
+    pub fn defined_at(&self, id: &NodeName) -> Option<LogicalTime> {
+        self.nodes.by_id(id)?.defined_at()
+    }
+
     /// Returns the nodes that are present with their attributes, in natural order.
     pub fn rows(&self) -> impl Iterator<Item = (&NodeName, Row<'_>)> {
         self.nodes.iter().map(|(name, record)| (name, Row { record, values: self }))

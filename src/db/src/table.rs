@@ -51,6 +51,11 @@ impl<N: Name> Table<N> {
         self.named.iter()
     }
 
+    /// Returns the IDs under which values are stored, but no entity exists.
+    pub(super) fn absent_ids(&self) -> impl Iterator<Item = &N> {
+        self.unnamed.iter().map(|(id, _)| id)
+    }
+
     /// Returns the number of entities that exist.
     pub(super) fn len(&self) -> usize {
         self.named.len()

@@ -213,6 +213,9 @@ pub enum RemoteCommand {
         /// The node whose action under way asked the sender.
         #[n(6)]
         part_of: Option<collective_types::name::NodeName>,
+        /// If it is a step of a job: the number by which a driver can ask for its outcome.
+        #[n(7)]
+        attempt: Option<u64>,
     },
     /// Send the next part of the results of an earlier request. Only sent to a member whose response said that some are
     /// left.

@@ -183,6 +183,7 @@ fn remote_calls() -> Samples {
         user: Some("root".to_owned()),
         anyway: Some(true),
         part_of: Some(node()),
+        attempt: None,
     };
     let response = RemoteResponse { id: 1, results: Some("[]".to_owned()), left: Some(2) };
     vec![

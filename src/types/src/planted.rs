@@ -104,6 +104,14 @@ bugs! {
     ReservationUnheard = "reservation-unheard",
     /// An action that changes a machine begins while another one is under way.
     ChangesOverlap = "changes-overlap",
+    /// A new driver of a job starts the steps again that its predecessor may have started.
+    JobStepsRepeated = "job-steps-repeated",
+    /// A new driver of a job does not count the nodes that its predecessor has begun.
+    JobPaceForgotten = "job-pace-forgotten",
+    /// Nodes begin although their job is paused or cancelled.
+    StoppedJobGoesOn = "stopped-job-goes-on",
+    /// A new driver of a job does not continue the nodes that have begun.
+    BegunNodesDropped = "begun-nodes-dropped",
     /// A write is acknowledged when one disk has it.
     AckedOnOneDisk = "acked-on-one-disk",
     /// A member reports a change as durable as soon as it has received it.

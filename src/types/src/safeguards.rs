@@ -106,6 +106,14 @@ safeguards! {
     RESERVATIONS_ARE_KNOWN = ReservationUnheard,
     /// I10: one action at a time changes a machine.
     ONE_CHANGE = ChangesOverlap,
+    /// I17: a new driver of a job asks what became of the steps that its predecessor may have started.
+    STEP_RUNS_ONCE = JobStepsRepeated,
+    /// I18: a node counts against the pace of its job for as long as its action may run.
+    JOB_PACE = JobPaceForgotten,
+    /// I19: no node begins while its job is paused or cancelled.
+    JOB_STOPS = StoppedJobGoesOn,
+    /// I20: a new driver of a job continues the nodes that have begun.
+    BEGUN_NODES_FINISH = BegunNodesDropped,
     /// I3: a write is acknowledged when a majority has it on disk.
     ACK_BY_MAJORITY = AckedOnOneDisk,
     /// I3: a majority is counted among all voters, linked or not.

@@ -129,8 +129,9 @@ fn is_volatile(word: &str) -> bool {
     let is_address = word.matches('.').count() == 3;
     let is_number = word.starts_with(|sign: char| sign.is_ascii_digit()) && !consists_of("") && !is_address;
     let is_change = word.len() > 10 && word.contains("-r") && consists_of("abcdef-r");
+    let is_job = word.len() == 8 && consists_of("abcdef");
     let is_random = word.len() >= 32 && word.chars().all(|sign| sign.is_ascii_alphanumeric() || "-_".contains(sign));
-    is_number && consists_of(".:-TZdhmsu") || is_change || is_random
+    is_number && consists_of(".:-TZdhmsu") || is_change || is_random || is_job
 }
 
 #[test]

@@ -194,7 +194,7 @@ fn every_request_has_the_same_limits() {
                 assert_eq!([post(&member, &body).status, post(&member, &preview).status], [422; 2], "{name}");
             }
         }
-        if !example.request.is_bulk() {
+        if !example.request.may_be_large() {
             let padded = format!("{}{}", example.body, " ".repeat(1 << 20));
             assert_eq!(post_text(&member, "", &padded).status, 422, "{name}");
         }

@@ -1,31 +1,39 @@
 //! `collective deploy`: arms the deployment of an OS profile and reboots the nodes, cancels it, or shows its progress.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::{
-    ActionResult, DeploymentState, Deployments, ErrorCode, NODES_UNASKED_MAX, Ran, Request, Response, Target, call,
+    DeploymentState, Deployments, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, ProfileKind, Profiles, Ran,
+    Request, Response, Target, call,
 };
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::NodeName;
+use collective_types::time::millis;
 
 use super::os::availability::{Availability, poll_servers};
 use super::os::progress::ProgressLine;
-use super::run::{Order, Run, RunOptions, trouble};
+use super::run::{Order, RolloutOptions, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
+use crate::format::fold_for_people;
+use crate::hints::shell_word;
 use crate::noderanges::nodes_of;
-use crate::options::Format;
+use crate::options::{Format, duration};
 use crate::polling::{is_transient, pause};
 use crate::prompts::{confirm_node_limit, is_interactive};
 use crate::render::{Form, shortened};
-use crate::text::Text;
+use crate::text::{Text, shown};
 use crate::timeouts::MANY_TIMEOUT;
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
-const MEDIA_ACTION: &str = "virtual-media";
+const INSTALL_TIMEOUT: Duration = Duration::from_secs(2 * 3_600);
+/// The attribute that names the disk to install on.
+const STORAGE: &str = "deployment.storage";
+const DISKS_NAMED_MAX: usize = 8;
 
 /// The arguments of `collective deploy`.
 #[derive(Debug, Args)]
@@ -34,7 +42,10 @@ collective deploy rack1 debian12     arm the installer, set network boot, and re
 collective deploy                    show the progress
 collective deploy rack1 --cancel     cancel the pending deployment
 
-Nothing is deployed if one of the nodes is locked (deployment.lock) or reserved by somebody else.")]
+Nothing is deployed if one of the nodes is locked (deployment.lock) or reserved by somebody else.
+
+Each node is armed when its turn comes. With a rollout option, or with --wait and batches, its turn
+lasts until its installer has reported, and the first failure pauses the job.")]
 pub(crate) struct DeployArgs {
     #[command(flatten)]
     run_options: RunOptions,
@@ -45,8 +56,11 @@ pub(crate) struct DeployArgs {
     #[arg(short, long, alias = "clear", requires = "noderange", conflicts_with_all = ["prepare", "dry_run", "wait", "profile", "maxnodes", "at_once", "every"])]
     cancel: bool,
     /// Show the progress until all deployments have ended; the exit code is 1 unless all are done
-    #[arg(short, long, conflicts_with = "dry_run")]
+    #[arg(short, long, conflicts_with_all = ["dry_run", "detach"])]
     wait: bool,
+    /// Wait this long for each node's installer before the node counts as failed [default: 2h]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "profile", conflicts_with = "prepare")]
+    install_timeout: Option<Duration>,
     /// Boot from virtual media instead of PXE, for networks without DHCP; HOST is a member as the BMCs reach it
     #[arg(long, value_name = "HOST", num_args = 0..=1, require_equals = true, value_parser = host, requires = "profile", conflicts_with_all = ["prepare", "cancel"])]
     media: Option<Option<String>>,
@@ -57,11 +71,28 @@ pub(crate) struct DeployArgs {
     noderange: Option<String>,
     /// The OS profile
     profile: Option<String>,
+    #[command(flatten)]
+    rollout: RolloutOptions,
 }
 
 /// Deploys, cancels or shows the progress.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Failure> {
-    let DeployArgs { run_options, prepare, cancel, wait, media, network, noderange, profile } = args;
+    let DeployArgs {
+        mut run_options,
+        prepare,
+        cancel,
+        wait,
+        install_timeout,
+        media,
+        network,
+        noderange,
+        profile,
+        rollout,
+    } = args;
+    if rollout.is_set() && (prepare || cancel || profile.is_none()) {
+        let message = "rollout options require a profile, and cannot be used with --prepare or --cancel";
+        return Err(refuse(ErrorCode::Usage, message, "collective help deploy"));
+    }
     let (noderange, profile) = match (noderange, profile) {
         (Some(nodes), _) if cancel => return cx.change(&Request::CancelDeployment { nodes }, MANY_TIMEOUT),
         (Some(noderange), Some(profile)) => (noderange, profile),
@@ -77,6 +108,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let request =
         |nodes: &str, dry_run| Request::Deploy { nodes: nodes.to_owned(), profile: profile.clone(), anyway, dry_run };
     let checked = cx.request(&request(&noderange, true), MANY_TIMEOUT)?;
+    let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
+    let is_installer = profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
+    if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
+        run_options.erases = Some(erased_disks(cx, &noderange)?);
+    }
     if prepare {
         if run_options.dry_run {
             return cx.print_change(&checked);
@@ -86,60 +122,76 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         cx.change(&request(&nodes, false), MANY_TIMEOUT)?;
         return if wait { follow(cx, Some(&nodes), agreed.len()) } else { Ok(0) };
     }
-    let server = require_server(cx, &profile)?;
-    let boot = Order::new(&noderange, "power", ["boot"]);
+    let server = require_server(cx, &profiles, &profile)?;
     let first =
         Order::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
-    let Some(mut run) = Run::allow(cx, run_options.preceded_by(Some(first)), &boot)? else { return Ok(0) };
+    let media_url =
+        media.map(|host| format!("http://{}:{}/media", host.unwrap_or_else(|| server.ip().to_string()), server.port()));
+    // Plain batches pace the reboots. Whoever wants more than that needs the results of the installers.
+    let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && run_options.is_paced());
+    let install_timeout_ms = awaits_installers.then(|| millis(install_timeout.unwrap_or(INSTALL_TIMEOUT)));
+    let run_options = run_options.with_rollout(rollout).preceded_by(Some(first));
+    let Some(mut run) = Run::allow(cx, run_options, &Order::new(&noderange, "power", ["boot"]))? else { return Ok(0) };
     let agreed = run.nodes(cx, &noderange)?;
-    let nodes = fold(&agreed);
     run.hold_back();
-    let arm = |cx: &mut Context<'_, '_>, nodes: &str| {
-        let armed = cx.request(&request(nodes, false), MANY_TIMEOUT)?;
-        if matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent {
-            cx.print_change(&armed)
-        } else {
-            Ok(0)
-        }
-    };
-    let ran = if let Some(host) = media {
-        let host = host.unwrap_or_else(|| server.ip().to_string());
-        let ran = attach_images(cx, &mut run, &nodes, &format!("http://{host}:{}/media", server.port()))?;
-        let ready: Vec<_> = ran.results.iter().filter(|result| is_ready(result)).map(|it| it.node.clone()).collect();
-        if ready.len() < agreed.len() {
-            cx.note(
-                "! the deployment is not armed on nodes that got no boot image; each needs Redfish, and \
-                 net.ipv4_address in a boot network",
-            )?;
-        }
-        if ready.is_empty() {
-            return run.finish(cx, &ran);
-        }
-        arm(cx, &fold(&ready))?;
-        Ok(ran)
-    } else {
-        arm(cx, &nodes)?;
-        run.ask_at_once(cx, &Order::new(&nodes, "setboot", ["network"]))
-    };
-    let code = ran.and_then(|mut ran| {
-        run.ask_again(cx, &mut ran, is_ready, (&boot.action, &boot.arguments))?;
-        run.finish(cx, &ran)
-    });
-    if !matches!(code, Ok(0)) {
-        cx.note(
-            "! nodes that did not reboot stay armed for their next network boot; to cancel: collective \
-         deploy NODES --cancel",
-        )?;
-        return code;
+    let verb = if is_installer { "install" } else { "run" };
+    let started = format!("{} will {verb} {profile} at the next network boot", count(agreed.len(), "node"));
+    let deploy = Some(JobDeployment { profile, media_url, install_timeout_ms });
+    let job = run.submit(cx, JobSpec { nodes: noderange, deploy, ..JobSpec::default() })?;
+    if job.spec.attached && matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent {
+        cx.print_change(&Response::done(started))?;
     }
-    if wait { follow(cx, Some(&nodes), agreed.len()) } else { Ok(0) }
+    let ran = run.attach(cx, job)?;
+    let code = run.finish(cx, &ran)?;
+    if code != 0 {
+        note_armed_failures(cx, &ran)?;
+        return Ok(code);
+    }
+    if wait { follow(cx, Some(&fold(&agreed)), agreed.len()) } else { Ok(0) }
+}
+
+/// Returns the line that names the disks which an installer erases on these nodes.
+fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str) -> Result<String, Failure> {
+    let (target, names) = (Target::Nodes(noderange.to_owned()), vec![STORAGE.to_owned()]);
+    let found = cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?;
+    let mut disks: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for node in &found.nodes {
+        let disk = node.attributes.iter().find(|(name, _)| name.as_str() == STORAGE);
+        disks.entry(disk.and_then(|(_, it)| it.value.as_deref()).unwrap_or_default()).or_default().push(&node.node);
+    }
+    let describe = |(disk, nodes): (&str, Vec<&str>)| {
+        let nodes = shortened(&fold_for_people(nodes));
+        match disk {
+            "" => format!("the disks that the profile selects, possibly all, on {nodes} ({STORAGE} is not set)"),
+            disk => format!("disk {disk} on {nodes}"),
+        }
+    };
+    let more = disks.len().checked_sub(DISKS_NAMED_MAX + 1).map(|more| format!("{} other disks", more + 1));
+    let named: Vec<_> = disks.into_iter().take(DISKS_NAMED_MAX).map(describe).chain(more).collect();
+    Ok(format!("! the installer erases {}", named.join("; ")))
+}
+
+/// Names the nodes that did not reboot although their deployment was armed.
+fn note_armed_failures(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failure> {
+    let failed = ran.results.iter().filter(|result| trouble(result).is_some());
+    let nodes = Some(noderange::fold(failed.map(|result| result.node.as_str())));
+    let found =
+        cx.call_optional(call::Deployments { nodes }, ANSWER_TIMEOUT).map(|found| found.nodes).unwrap_or_default();
+    let armed = fold_for_people(found.iter().filter(|it| it.state.is_armed()).map(|it| it.node.as_str()));
+    if armed.is_empty() {
+        return Ok(());
+    }
+    cx.note(&format!(
+        "! nodes that did not reboot stay armed for their next network boot; to cancel: collective deploy {} --cancel",
+        shell_word(&armed)
+    ))
 }
 
 fn fold(nodes: &[NodeName]) -> String {
     noderange::fold(nodes.iter().map(NodeName::as_str))
 }
 
-/// Asks under the same conditions as `power`, and returns the nodes that were agreed to.
+/// Asks under the same conditions as a deployment that reboots, and returns the nodes that were agreed to.
 fn confirm_arming(
     cx: &mut Context<'_, '_>,
     options: &RunOptions,
@@ -147,7 +199,8 @@ fn confirm_arming(
     profile: &str,
 ) -> Result<Vec<NodeName>, Failure> {
     let nodes = nodes_of(cx, noderange)?;
-    let unasked = if is_interactive(cx) { options.maxnodes.unwrap_or(1) } else { NODES_UNASKED_MAX };
+    let at_terminal = options.maxnodes.unwrap_or(usize::from(options.erases.is_none()));
+    let unasked = if is_interactive(cx) { at_terminal } else { NODES_UNASKED_MAX };
     if options.yes
         || (!is_interactive(cx) && confirm_node_limit(cx, options.maxnodes, noderange)?)
         || nodes.len() <= unasked
@@ -156,36 +209,25 @@ fn confirm_arming(
     }
     let message =
         format!("this would deploy {profile} to {}: {}", count(nodes.len(), "node"), shortened(&fold(&nodes)));
-    if cx.confirm(&format!("{message}. Continue?"))? {
+    let question = match &options.erases {
+        Some(erases) => format!("{message}\n{}\nContinue?", shown(erases)),
+        None => format!("{message}. Continue?"),
+    };
+    if cx.confirm(&question)? {
         return Ok(nodes);
     }
     Err(refuse(ErrorCode::NeedsForce, message, "nothing was done; confirm with --yes"))
 }
 
 /// Returns the address of a boot service that has a profile. Nodes must not be rebooted while there is none.
-fn require_server(cx: &mut Context<'_, '_>, name: &str) -> Result<SocketAddr, Failure> {
-    let found = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-    let servers = poll_servers(cx, &found);
+fn require_server(cx: &mut Context<'_, '_>, found: &Profiles, name: &str) -> Result<SocketAddr, Failure> {
+    let servers = poll_servers(cx, found);
     let profiles = found.profiles.iter().filter(|profile| profile.name == name);
     let mut ready = profiles.flat_map(|profile| Availability::of(profile, &servers).ready);
     ready.find_map(|member| Some(servers.get(&member)?.as_ref()?.0)).ok_or_else(|| {
         let message = format!("nothing was deployed: no reachable boot service has all files of profile {name}");
         refuse(ErrorCode::TryAgain, message, "collective os list; systemctl status collective-boot")
     })
-}
-
-/// Attaches the CD image of each node from below a URL, and makes it the boot device.
-fn attach_images(cx: &mut Context<'_, '_>, run: &mut Run, nodes: &str, url: &str) -> Result<Ran, Failure> {
-    let mut ran = run.ask_at_once(cx, &Order::new(nodes, MEDIA_ACTION, ["detach"]))?;
-    run.ask_again_each(cx, &mut ran, is_ready, MEDIA_ACTION, |node| {
-        vec!["attach".into(), format!("{url}/{node}.iso")]
-    })?;
-    run.ask_again_each(cx, &mut ran, is_ready, "setboot", |_| vec!["cd".into()])?;
-    Ok(ran)
-}
-
-fn is_ready(result: &ActionResult) -> bool {
-    trouble(result).is_none()
 }
 
 fn host(text: &str) -> Result<String, &'static str> {

@@ -46,7 +46,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ReserveArgs) -> Result<u8, Fai
     if reserved.is_empty() && matches!(cx.format, Format::Table | Format::Wide) {
         cx.note("no nodes are reserved")?;
     }
-    let summary = MachineSummary { reserved, states: Vec::new() };
+    let summary = MachineSummary { reserved, ..MachineSummary::default() };
     cx.print(&Response::Machines(Machines { summary, ..found }), Form::Plain)?;
     Ok(0)
 }

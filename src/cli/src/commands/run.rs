@@ -4,34 +4,39 @@ mod batches;
 mod confirm;
 mod failover;
 mod failures;
+mod interrupt;
+mod job;
 mod preview;
 mod print;
 mod progress;
+mod rollout;
 mod trailing;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write as _};
-use std::num::NonZeroUsize;
-use std::thread;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, Args};
 use collective_api::{
-    ActionResult, ActionSummary, Actions, ErrorCode, LIST_ACTIONS, Ran, Refusal, Request, Response, call, only_read,
+    ActionResult, ActionSummary, Actions, ErrorCode, JobAction, JobSpec, LIST_ACTIONS, Ran, Refusal, Request, Response,
+    call, only_read,
 };
 use collective_types::name::NodeName;
 
 use self::failures::Causes;
+use self::interrupt::Interrupt;
+pub(crate) use self::job::only_job;
 use self::preview::Preview;
 use self::progress::Progress;
+use self::rollout::AtOnce;
+pub(crate) use self::rollout::RolloutOptions;
 pub(crate) use self::trailing::may_be_sent;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::noderanges::expand;
 use crate::options::{Format, Global, duration};
 use crate::permissions::check_permission;
 use crate::render::{self, Form};
-use crate::signals::{SIGNALED, interrupted};
-use crate::text::shown;
+use crate::text::{Text, shown};
 
 /// How long the command may take. Each action has a deadline of its own.
 const RUN_TIMEOUT: Duration = Duration::from_secs(600);
@@ -60,9 +65,9 @@ pub(crate) struct RunOptions {
     /// Proceed even if nodes are reserved or another action is changing them
     #[arg(long)]
     pub(crate) anyway: bool,
-    /// Run on at most N nodes at a time
-    #[arg(long, value_name = "N")]
-    at_once: Option<NonZeroUsize>,
+    /// Run on at most N nodes at a time, or on a share such as 10%
+    #[arg(long, value_name = "N", value_parser = AtOnce::parse)]
+    at_once: Option<AtOnce>,
     /// Wait this long between batches of --at-once nodes, such as 2s
     #[arg(long, value_name = "TIME", value_parser = duration)]
     every: Option<Duration>,
@@ -75,9 +80,35 @@ pub(crate) struct RunOptions {
     /// The action that precedes the one which the user confirms.
     #[arg(skip)]
     after: Option<Order>,
+    /// The line that names the disks that the command erases. It then asks even for one node.
+    #[arg(skip)]
+    pub(crate) erases: Option<String>,
+    #[arg(skip)]
+    rollout: RolloutOptions,
 }
 
 impl RunOptions {
+    /// Adds the options of a command that can be rolled out.
+    pub(crate) fn with_rollout(self, rollout: RolloutOptions) -> Self {
+        Self { rollout, ..self }
+    }
+
+    pub(crate) const fn is_paced(&self) -> bool {
+        self.at_once.is_some() || self.every.is_some()
+    }
+
+    /// Returns what the user sees before the question, or in a dry run.
+    fn describe(&self, order: &Order, preview: &Preview) -> String {
+        let mut text = Text::default();
+        for (option, action) in self.rollout.actions() {
+            text.line(format!("  {option:<9} {}", action.words()));
+        }
+        if let Some(erases) = &self.erases {
+            text.line(erases);
+        }
+        preview.text(&self.words_for(order)) + &text.finish()
+    }
+
     /// Names the action that comes first, for the question.
     pub(crate) fn preceded_by(self, after: Option<Order>) -> Self {
         Self { after, ..self }
@@ -105,9 +136,9 @@ Exit codes:
   105  action or attribute not found
   107  not confirmed, or the nodes are reserved
   109  the manager stopped or became unreachable during the action
-  111  a batch was skipped because one of its names now belongs to another node
+  111  a selected node was removed, or its name now belongs to another node
   124  the action timed out, or --timeout expired and the action may still be running
-  130  interrupted with Ctrl-C, which cancels the action")]
+  130  interrupted with Ctrl-C, which cancels the action or pauses its job")]
 pub(crate) struct RunArgs {
     /// List the actions of this member, or of the managers of NODERANGE
     #[arg(long, conflicts_with = "action")]
@@ -123,11 +154,13 @@ pub(crate) struct RunArgs {
     /// Arguments for the action
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
+    #[command(flatten)]
+    rollout: RolloutOptions,
 }
 
 /// Runs an action. The exit code distinguishes a failed action from one that could not run.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure> {
-    let RunArgs { list, run_options, noderange, action, arguments } = args;
+    let RunArgs { list, run_options, noderange, action, arguments, rollout } = args;
     if !may_be_sent(cx, "run", &arguments)? {
         return Ok(0);
     }
@@ -136,7 +169,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: RunArgs) -> Result<u8, Failure
         return list_actions(cx, nodes);
     }
     let order = Order { nodes, action: action.unwrap_or_default(), arguments };
-    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     run.meant = with_options_first(&order.nodes, &order.action, &order.arguments);
     let ran = run.ask(cx, &order)?;
     run.finish(cx, &ran)
@@ -155,6 +188,12 @@ impl Order {
     pub(crate) fn new(nodes: &str, action: &str, arguments: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let arguments = arguments.into_iter().map(Into::into).collect();
         Self { nodes: nodes.to_owned(), action: action.to_owned(), arguments }
+    }
+
+    /// Returns it as the operation of a job.
+    pub(crate) fn to_job(&self) -> JobSpec {
+        let run = JobAction { action: self.action.clone(), arguments: self.arguments.clone() };
+        JobSpec { nodes: self.nodes.clone(), run: Some(run), ..JobSpec::default() }
     }
 
     /// Fails if the user lacks the right for it.
@@ -190,6 +229,11 @@ pub(crate) struct Run {
     so_far: Option<Progress>,
     /// The command that was probably meant, if the action refuses its arguments.
     meant: Option<String>,
+    interrupt: Arc<Interrupt>,
+    /// Whether a job was submitted with `--detach`, so that there are no results.
+    pub(crate) is_detached: bool,
+    /// How to go on with a job that has not succeeded. It replaces the command line for a retry.
+    next_step: Option<String>,
 }
 
 impl Run {
@@ -199,24 +243,38 @@ impl Run {
         run_options: RunOptions,
         order: &Order,
     ) -> Result<Option<Self>, Failure> {
+        for (option, step) in run_options.rollout.actions() {
+            require_action(cx, &order.nodes, option, &step.action)?;
+        }
         if run_options.dry_run {
             order.check_rights(cx)?;
             let (nodes, known) = (expand(cx, &order.nodes)?, known_actions(cx));
             let preview = Preview::of(cx, order, nodes, &known, run_options.anyway)?;
-            cx.print_document(&preview, &preview.text(&run_options.words_for(order)))?;
+            cx.print_document(&preview, &run_options.describe(order, &preview))?;
             return Ok(None);
         }
         let agreed = confirm::ask_first(cx, order, &run_options)?;
-        let is_paced = run_options.at_once.is_some() || run_options.every.is_some();
-        let deadline = if is_paced { cx.timeout.map(|timeout| Instant::now() + timeout) } else { None };
-        exit_on_signal(cx, order.action.clone());
+        let deadline = if run_options.is_paced() { cx.timeout.map(|timeout| Instant::now() + timeout) } else { None };
+        let interrupt = Interrupt::watch(interrupted_message(cx, &order.action));
         let part_of = match cx.environment.get("COLLECTIVE_NODE") {
             Some(node) if cx.environment.contains_key("COLLECTIVE_ACTION") => NodeName::new(node).ok(),
             _ => None,
         };
         let (so_far, order) = (Progress::new(cx, run_options.fold), order.clone());
         let named_at = agreed.as_ref().and_then(|agreed| agreed.named_at);
-        Ok(Some(Self { run_options, order, agreed, named_at, deadline, part_of, so_far, meant: None }))
+        Ok(Some(Self {
+            run_options,
+            order,
+            agreed,
+            named_at,
+            deadline,
+            part_of,
+            so_far,
+            meant: None,
+            interrupt,
+            is_detached: false,
+            next_step: None,
+        }))
     }
 
     /// Returns the nodes that the user has said yes to, if this is the noderange of the question.
@@ -264,7 +322,12 @@ impl Run {
 
     /// Has an order carried out at the user's pace, and returns a result for each node.
     pub(crate) fn ask(&mut self, cx: &mut Context<'_, '_>, order: &Order) -> Result<Ran, Failure> {
-        if self.run_options.at_once.is_none() && self.run_options.every.is_none() {
+        if self.needs_job(cx, order, false)
+            && let Some(ran) = self.try_job(cx, order.to_job())?
+        {
+            return Ok(ran);
+        }
+        if !self.run_options.is_paced() {
             return self.ask_at_once(cx, order);
         }
         let orders = self.nodes(cx, &order.nodes)?.into_iter().map(|node| (node, Ok(order.arguments.clone())));
@@ -319,6 +382,9 @@ impl Run {
 
     /// Prints the results and what went wrong, and returns the exit code.
     pub(crate) fn finish(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
+        if self.is_detached {
+            return Ok(0);
+        }
         let is_printed = |node| self.so_far.as_ref().is_some_and(|so_far| so_far.has_printed(node));
         let rest: Vec<_> = ran.results.iter().filter(|result| !is_printed(&result.node)).collect();
         print::results(cx, &rest, self.run_options.fold)?;
@@ -329,6 +395,9 @@ impl Run {
     pub(crate) fn judge(&self, cx: &mut Context<'_, '_>, ran: &Ran) -> Result<u8, Failure> {
         let RunOptions { fold, is_verdict, .. } = self.run_options;
         let meant = &self.meant;
+        if self.is_detached {
+            return Ok(0);
+        }
         if ran.results.is_empty() {
             return Err(refuse(
                 ErrorCode::NotFound,
@@ -340,6 +409,7 @@ impl Run {
             cx.note_stale(None, "this member queried the nodes directly, using attributes that may be out of date")?;
         }
         if !matches!(cx.format, Format::Table | Format::Wide) {
+            self.next_step.iter().try_for_each(|next_step| cx.note(next_step))?;
             return Ok(if is_verdict { verdict(ran) } else { exit_code(ran) });
         }
         // What goes wrong is mostly the same for many nodes.
@@ -398,7 +468,9 @@ impl Run {
         let left = failures::what_is_left(ran, &self.order.action, &cx.typed, &self.order.nodes);
         // The same words would be refused again.
         let is_mistyped = exit_code(ran) == ErrorCode::Usage.exit();
-        if changes && !is_mistyped {
+        if let Some(next_step) = &self.next_step {
+            cx.note(next_step)?;
+        } else if changes && !is_mistyped {
             left.iter().try_for_each(|line| cx.note(line))?;
         }
         Ok(if is_verdict { verdict(ran) } else { exit_code(ran) })
@@ -479,6 +551,20 @@ fn known_actions(cx: &mut Context<'_, '_>) -> Vec<ActionSummary> {
     cx.call_optional(call::Actions, ANSWER_TIMEOUT).map(|found| found.actions).unwrap_or_default()
 }
 
+/// Refuses the action of a rollout option if it is mistyped. Otherwise that would show only after nodes are changed.
+fn require_action(cx: &mut Context<'_, '_>, nodes: &str, option: &str, action: &str) -> Result<(), Failure> {
+    if known_actions(cx).iter().any(|known| known.action == action) {
+        return Ok(());
+    }
+    // Only the managers may have it.
+    let listed = Ran::try_from(cx.request(&Request::run(nodes, LIST_ACTIONS, Vec::new()), RUN_TIMEOUT)?)?;
+    if listed.results.iter().flat_map(|result| &result.output).any(|line| words(line).0 == action) {
+        return Ok(());
+    }
+    let message = format!("nothing was done: action {action:?} of --{option} not found");
+    Err(refuse(ErrorCode::NotFound, message, "collective action list"))
+}
+
 /// Lists the actions, and the errors in definitions.
 fn list_actions(cx: &mut Context<'_, '_>, nodes: String) -> Result<u8, Failure> {
     let request = Request::run(nodes, LIST_ACTIONS, Vec::new());
@@ -517,22 +603,13 @@ fn words(line: &str) -> (&str, &str) {
     line.split_once('\t').unwrap_or((line, ""))
 }
 
-/// Ends this process when it is interrupted or its terminal is closed, and prints what follows: the daemon cancels the
-/// action as soon as the connection is closed.
-fn exit_on_signal(cx: &Context<'_, '_>, action: String) {
+/// Returns what follows from an interrupt without a job: the daemon cancels the action as soon as the connection is closed.
+fn interrupted_message(cx: &Context<'_, '_>, action: &str) -> String {
     let log = cx.hint("to see what was done: collective log --since 1h");
-    let wait = move || {
-        if let Some(signal) = interrupted() {
-            // `eprint!` would panic if the terminal is closed.
-            let word = format!("\ncollective: interrupted; cancelling `{action}` on the nodes' managers\n");
-            let word = format!("{word}BMC operations that have begun, such as a power cycle, run to their end\n");
-            let word = format!("{word}{log}\n");
-            let _ = io::stderr().write_all(word.as_bytes());
-            std::process::exit(SIGNALED + signal.as_raw_value());
-        }
-    };
-    // Without this thread, an interrupt ends the process as well, but prints nothing.
-    let _ = thread::Builder::new().name("interrupt".to_owned()).spawn(wait);
+    format!(
+        "collective: interrupted; cancelling `{action}` on the nodes' managers\n\
+         BMC operations that have begun, such as a power cycle, run to their end\n{log}\n"
+    )
 }
 
 #[cfg(test)]

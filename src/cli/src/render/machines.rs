@@ -46,6 +46,18 @@ pub(super) fn in_status(text: &mut Text, summary: &MachineSummary) {
     if summary.reserved.len() > NAMED_MAX {
         text.line("Reserved  full list: collective reserve");
     }
+    if let Some(armed) = &summary.armed {
+        let (names, nodes) = (shortened(&with_dashes(&armed.folded)), count(armed.nodes, "node"));
+        text.line(format!(
+            "Armed     {names} ({nodes}): the next network boot starts an installer; see: collective deploy"
+        ));
+    }
+    for job in summary.jobs.iter().take(NAMED_MAX) {
+        text.line(format!("Job       {} {}, {}: {}", job.id, job.operation, job.state.word(), job.counts.words()));
+    }
+    if summary.jobs.len() > NAMED_MAX {
+        text.line("Job       full list: collective jobs");
+    }
 }
 
 /// Adds a line for the machines of each state that needs attention, the worst first.

@@ -17,6 +17,7 @@ const HAND_OVER: &str = "--hand-over";
 const ANSWER: &str = "--answer";
 const MAY_BEGIN: &str = "--may-begin";
 const PING_BMC: &str = "--ping-bmc";
+pub(crate) const OUTCOME: &str = "--outcome";
 const PROBE: &str = "--probe";
 const KEEP: &str = "--keep";
 const LIST_RUNNING: &str = "--running";
@@ -32,6 +33,8 @@ const NAMES_BYTES_MAX: usize = 512 << 10;
 pub(crate) enum Task {
     /// Run an action on each node.
     Run { action: String, arguments: Vec<String> },
+    /// Report what became of this attempt of a job's step on each node.
+    Outcome { attempt: u64 },
     /// List the actions that there are for each node.
     ListActions,
     /// Hand each node over to another member, except those with an action under way.
@@ -60,6 +63,8 @@ pub(crate) struct RequestedBy {
     pub(crate) anyway: bool,
     /// The node whose action under way has it as one of its steps.
     pub(crate) part_of: Option<NodeName>,
+    /// If it is a step of a job: the number by which a driver can ask for its outcome.
+    pub(crate) attempt: Option<u64>,
 }
 
 /// The question whether a member reaches the BMC that an action uses for a node.
@@ -108,7 +113,7 @@ impl Task {
         match self {
             Self::Run { action, arguments } => Some(Work::Run { action: action.clone(), arguments: arguments.clone() }),
             Self::ListActions => Some(Work::ListActions),
-            Self::HandOver { .. } => None,
+            Self::HandOver { .. } | Self::Outcome { .. } => None,
         }
     }
 }
@@ -117,14 +122,25 @@ impl ActionRequest {
     pub(crate) fn into_command(self) -> RemoteCommand {
         let (action, arguments) = match self.task {
             Task::Run { action, arguments } => (action, arguments),
+            Task::Outcome { attempt } => (OUTCOME.to_owned(), vec![attempt.to_string()]),
             Task::ListActions => (LIST_ACTIONS.to_owned(), Vec::new()),
             Task::HandOver { to, when_idle } => {
                 let when_idle = when_idle.then(|| WHEN_IDLE.to_owned());
                 (HAND_OVER.to_owned(), [to.to_string()].into_iter().chain(when_idle).collect())
             }
         };
-        let (nodes, within_ms, RequestedBy { user, anyway, part_of }) = (self.nodes, millis(self.within), self.by);
-        RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway: anyway.then_some(true), part_of }
+        let (nodes, within_ms) = (self.nodes, millis(self.within));
+        let RequestedBy { user, anyway, part_of, attempt } = self.by;
+        RemoteCommand::Run {
+            nodes,
+            action,
+            arguments,
+            within_ms,
+            user,
+            anyway: anyway.then_some(true),
+            part_of,
+            attempt,
+        }
     }
 }
 
@@ -177,7 +193,16 @@ fn command(
     within: Duration,
 ) -> RemoteCommand {
     let (nodes, action) = (nodes.into_iter().collect(), word.to_owned());
-    RemoteCommand::Run { nodes, action, arguments, within_ms: millis(within), user: None, anyway: None, part_of: None }
+    RemoteCommand::Run {
+        nodes,
+        action,
+        arguments,
+        within_ms: millis(within),
+        user: None,
+        anyway: None,
+        part_of: None,
+        attempt: None,
+    }
 }
 
 impl From<RemoteCommand> for RemoteCall {
@@ -186,8 +211,8 @@ impl From<RemoteCommand> for RemoteCall {
         let (nodes, action, arguments, within, by) = match command {
             RemoteCommand::Echo => return Self::Ask(MemberQuery::Echo, Duration::ZERO),
             RemoteCommand::Continue { id } => return Self::Continue(id),
-            RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway, part_of } => {
-                let by = RequestedBy { user, anyway: anyway.unwrap_or_default(), part_of };
+            RemoteCommand::Run { nodes, action, arguments, within_ms, user, anyway, part_of, attempt } => {
+                let by = RequestedBy { user, anyway: anyway.unwrap_or_default(), part_of, attempt };
                 (nodes, action, arguments, Duration::from_millis(within_ms), by)
             }
         };
@@ -207,6 +232,7 @@ impl From<RemoteCommand> for RemoteCall {
             (STOP, Ok(call), _) => return Self::Stop(call),
             (PROBE, Ok(call), _) => return Self::Probe(call),
             (MAY_BEGIN, Ok(call), _) => return Self::MayBegin(call, nodes),
+            (OUTCOME, Ok(attempt), _) => Task::Outcome { attempt },
             (LIST_ACTIONS, ..) => Task::ListActions,
             (HAND_OVER, _, Ok(to)) => Task::HandOver { to, when_idle: arguments.iter().any(|word| word == WHEN_IDLE) },
             _ => Task::Run { action, arguments },
@@ -238,7 +264,12 @@ mod tests {
         let to = MemberName::new("mgt2").expect("a name");
         let nodes = vec![NodeName::new("n1").expect("a name")];
         let begin = |task| {
-            let by = RequestedBy { user: Some("ada".to_owned()), anyway: true, part_of: nodes.first().cloned() };
+            let by = RequestedBy {
+                user: Some("ada".to_owned()),
+                anyway: true,
+                part_of: nodes.first().cloned(),
+                attempt: Some(7),
+            };
             let order = ActionRequest { nodes: nodes.clone(), task, within: WITHIN, by };
             (order.clone().into_command(), RemoteCall::Begin(order))
         };
@@ -248,6 +279,7 @@ mod tests {
         let lines = vec!["{}".to_owned()];
         for ((command, order), words) in [
             (begin(Task::Run { action: "power".to_owned(), arguments: vec!["off".to_owned()] }), "n1 power off"),
+            (begin(Task::Outcome { attempt: 7 }), "n1 --outcome 7"),
             (begin(Task::ListActions), "n1 --list"),
             (begin(Task::HandOver { to: to.clone(), when_idle: false }), "n1 --hand-over mgt2"),
             (begin(Task::HandOver { to: to.clone(), when_idle: true }), "n1 --hand-over mgt2 when-idle"),

@@ -12,7 +12,7 @@ mod describe;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use collective_api::{AuditRecord, ChangeLine, ErrorCode, Outcome, Request, Response, Target};
+use collective_api::{AuditRecord, ChangeLine, ErrorCode, JobState, Outcome, Request, Response, Target};
 use collective_db::Requester;
 use collective_types::name::NodeName;
 use collective_types::time::{Instant, Now};
@@ -22,6 +22,7 @@ use crate::calls::encoding::keep;
 use crate::context::Context;
 use crate::core::Core;
 use crate::event::{Effect, RequestId, Work};
+use crate::jobs::record::{Definition, Status};
 use crate::planning::Audited;
 
 /// The request that clients send by the thousand.
@@ -117,15 +118,20 @@ impl ChangeLog {
         }
         for effect in effects {
             let Effect::Reply { id, response } = effect else { continue };
-            let Some((mut line, stage)) = self.open.remove(id) else { continue };
-            line.after_ms = cx.now.wall.0.saturating_sub(line.at_ms);
-            conclude(&mut line, response);
-            match stage {
-                Stage::Sharing if cx.stopping.is_none() => self.share(line),
-                Stage::Sharing | Stage::Begun => write(cx, &line),
-                Stage::Asked if matches!(response, Response::Done(done) if !done.dry_run) => write(cx, &line),
-                Stage::Asked | Stage::Unneeded => {}
-            }
+            self.on_reply(cx, *id, response);
+        }
+    }
+
+    /// Completes the line of a request that is answered.
+    pub(super) fn on_reply(&mut self, cx: &mut Context, id: RequestId, response: &Response) {
+        let Some((mut line, stage)) = self.open.remove(&id) else { return };
+        line.after_ms = cx.now.wall.0.saturating_sub(line.at_ms);
+        conclude(&mut line, response);
+        match stage {
+            Stage::Sharing if cx.stopping.is_none() => self.share(line),
+            Stage::Sharing | Stage::Begun => write(cx, &line),
+            Stage::Asked if matches!(response, Response::Done(done) if !done.dry_run) => write(cx, &line),
+            Stage::Asked | Stage::Unneeded => {}
         }
     }
 
@@ -198,6 +204,28 @@ impl Core {
     }
 }
 
+/// Writes down that a job has paused or ended.
+pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, status: &Status) {
+    let state = status.state();
+    let reason = match &status.stopped {
+        Some(reason) if matches!(state, JobState::Paused | JobState::Cancelled) => format!(" ({reason})"),
+        _ => String::new(),
+    };
+    let line = ChangeLine {
+        id: format!("j{}", cx.next_number()),
+        at_ms: cx.now.wall.0,
+        user: Some(definition.owner.clone()),
+        member: cx.name.clone(),
+        request: "job".to_owned(),
+        command: "job".to_owned(),
+        target: id.to_owned(),
+        message: describe::cut(&format!("{}{reason}: {}", state.word(), status.counts.words())),
+        outcome: Some(if status.counts.failed + status.counts.unknown == 0 { Outcome::Done } else { Outcome::Failed }),
+        ..ChangeLine::default()
+    };
+    write(cx, &line);
+}
+
 /// Returns the line of a request, as far as the request itself tells. Its id counts within this session.
 fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
     let member = cx.name_of(cx.me);
@@ -228,6 +256,8 @@ fn conclude(line: &mut ChangeLine, response: &Response) {
             0 => (Outcome::Done, String::new()),
             stay => (Outcome::Failed, format!("not handed over: {stay} of {}", ran.results.len())),
         },
+        // The line has the message already.
+        Response::Jobs(_) => (Outcome::Done, line.message.clone()),
         // An invitation has its token, which is a secret.
         _ => (Outcome::Done, String::new()),
     };

@@ -160,7 +160,7 @@ impl Core {
                         nodes,
                         task,
                         within,
-                        by: RequestedBy { user: self.cx.user_of(id), anyway, part_of },
+                        by: RequestedBy { user: self.cx.user_of(id), anyway, part_of, attempt: None },
                     },
                 );
                 self.actions.number_run(id, number);
@@ -183,6 +183,9 @@ impl Core {
                 }
                 self.actions.so_far(number, after).map(Some)
             }
+            Request::JobOutput { job, after } => {
+                Ok(Some(Response::JobOutput(self.jobs.output(&self.cx, &job, after)?)))
+            }
             Request::BootSettings { node, ticket } => {
                 Ok(Some(Response::BootSettings(self.parts().boot_settings(&node, ticket.as_ref())?)))
             }
@@ -192,7 +195,7 @@ impl Core {
     }
 
     /// Sends an order to the managers of its nodes.
-    fn begin(&mut self, id: RequestId, order: ActionRequest) {
+    pub(super) fn begin(&mut self, id: RequestId, order: ActionRequest) {
         let (peers, leases, data, ownership) = (&self.peers, &self.leases, &self.data, &self.ownership);
         self.actions.run(&mut self.cx, ActionInputs { peers, leases, data, ownership }, id, order);
     }

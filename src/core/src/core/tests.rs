@@ -6,6 +6,7 @@ mod batches;
 mod compaction;
 mod guards;
 mod hand_over;
+mod jobs;
 mod maintenance;
 mod releases;
 mod rosters;
@@ -38,6 +39,7 @@ use crate::queries::lookups::Answer;
 struct Lone {
     core: Core,
     now: Instant,
+    wall: WallTime,
     /// Saves that are not finished yet.
     saves: VecDeque<(Ticket, Vec<Record>)>,
     /// How many requests were sent.
@@ -131,6 +133,7 @@ impl Lone {
         let mut lone = Self {
             core,
             now,
+            wall: WallTime(1_000_000),
             saves: VecDeque::new(),
             requests: 0,
             replies: Vec::new(),
@@ -150,7 +153,7 @@ impl Lone {
     }
 
     fn handle(&mut self, event: Event) {
-        let effects = self.core.handle(event, Now { boot: self.now, wall: WallTime(1_000_000) });
+        let effects = self.core.handle(event, Now { boot: self.now, wall: self.wall });
         self.perform(effects);
     }
 

@@ -64,6 +64,7 @@ impl Core {
             self.update_standing();
             self.update_site_orders();
         }
+        self.update_jobs();
         self.update_data();
         self.data.compact(&mut self.cx);
         self.ownership.update_services(&mut self.cx, &mut self.leases, &mut self.data, &mut self.states);
@@ -193,6 +194,7 @@ impl Core {
             return;
         }
         self.cx.stopping = Some(self.cx.now.boot + STOP_WITHIN);
+        self.resign_jobs();
         self.actions.stop(&mut self.cx);
         self.questions.stop(&mut self.cx);
         self.ownership.stop_all(&mut self.cx);
@@ -257,6 +259,7 @@ impl Core {
             (OnConfirmed::Act(nodes), Err(_)) => self.ownership.on_not_recorded(&nodes),
             (OnConfirmed::Announce(number), outcome) => self.states.on_written(&mut self.cx, number, outcome.is_ok()),
             (OnConfirmed::Merged, outcome) => self.data.on_merged(&mut self.cx, outcome.is_ok()),
+            (OnConfirmed::JobProgress(term), outcome) => self.jobs.on_stored(&self.cx, term, outcome.is_ok()),
             (OnConfirmed::Nothing, _) => {}
         }
     }

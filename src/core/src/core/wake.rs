@@ -44,6 +44,7 @@ impl Core {
             completion_due(&self.cx),
             (!self.site_orders.is_empty()).then(|| self.cx.now.boot + self.cx.roster.timing.renewal()),
             self.pipeline.next_due(),
+            self.jobs.next_due(&self.cx),
             self.leases.locks_due(&self.cx),
             self.data.next_due(&self.cx),
             self.parts().may_manage().then(|| self.ownership.next_due(&self.cx)).flatten(),
@@ -60,8 +61,10 @@ impl Core {
         .into_iter()
         .flatten()
         .min();
-        let is_waited_for =
-            self.actions.are_under_way() || self.questions.are_open() || self.ownership.is_checking_names();
+        let is_waited_for = self.actions.are_under_way()
+            || self.questions.are_open()
+            || self.jobs.are_driven()
+            || self.ownership.is_checking_names();
         let holds_until = match due {
             Some(due) if !is_waited_for => holds_until(self.parts(), due),
             _ => Instant::ZERO,

@@ -19,7 +19,7 @@ use collective_nodes::schema::CONTROLLER;
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::EventKind;
-use collective_db::{Actor, ChangeId, Documents, Entity, NewChange, PRESENT, REQUESTER, Touched};
+use collective_db::{Actor, ChangeId, Documents, Entity, JOB_PREFIX, NewChange, PRESENT, REQUESTER, Touched};
 use collective_protocols::message::Message;
 use collective_protocols::record::Record;
 use collective_protocols::sync::{self, Acks, SyncMessage};
@@ -186,8 +186,13 @@ impl Data {
     }
 
     fn touch(&self, cx: &mut Context, touched: &[Touched]) {
-        for touched in touched.iter().filter(|touched| touched.is_changed) {
+        for touched in touched {
             match &touched.entity {
+                // A concurrent version may count for a job although it is not the visible one.
+                Entity::Node(job) if job.as_str().starts_with(JOB_PREFIX) => {
+                    cx.out.changed_jobs.insert(job.clone());
+                }
+                _ if !touched.is_changed => {}
                 Entity::Node(node) => {
                     if touched.attribute == PRESENT {
                         if self.documents.get(&touched.entity, PRESENT).is_some() {

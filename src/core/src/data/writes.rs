@@ -195,6 +195,8 @@ pub(crate) enum OnConfirmed {
     Announce(u64),
     /// Note that the collective has the changes of this member's site (`data/site_merge.rs`).
     Merged,
+    /// Continue the job whose driver has this term (`core/jobs.rs`).
+    JobProgress(u64),
     /// Do nothing: members act on the value when they read it.
     Nothing,
 }

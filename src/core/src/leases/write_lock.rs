@@ -243,22 +243,23 @@ impl Leases {
         }
     }
 
-    /// Handles the result of a claim, and returns whether it was the claim of a lock.
+    /// Handles the result of a claim, and returns whether it was the claim of a lock or a job.
     pub(super) fn on_lock_claim(&mut self, cx: &mut Context, event: &ClaimEvent) -> bool {
         let (ClaimEvent::Confirmed { node, .. } | ClaimEvent::Refused { node, .. }) = event;
-        let Some(lock) = self.locks.iter_mut().find(|lock| lock.node == *node) else { return false };
+        if !node.as_str().starts_with(LOCK_PREFIX) {
+            return false;
+        }
         let now = cx.now.boot;
+        if let ClaimEvent::Refused { reason: RefusalReason::StaleTerm { at_least }, .. } = event {
+            cx.clock.observe(LogicalTime(*at_least), now);
+        }
+        let Some(lock) = self.locks.iter_mut().find(|lock| lock.node == *node) else { return true };
         match (lock.state, event) {
             (State::Claimed { .. }, ClaimEvent::Confirmed { .. }) => {
                 lock.failures = 0;
                 lock.state = State::Held { valid_at: now, used_at: now, paused_until: now };
             }
-            (State::Claimed { .. }, ClaimEvent::Refused { reason, .. }) => {
-                if let RefusalReason::StaleTerm { at_least } = reason {
-                    cx.clock.observe(LogicalTime(*at_least), now);
-                }
-                lock.back_off(cx, &mut self.holder);
-            }
+            (State::Claimed { .. }, ClaimEvent::Refused { .. }) => lock.back_off(cx, &mut self.holder),
             _ => {}
         }
         true

@@ -6,6 +6,7 @@
 //!                 └───────── nodes not yet started, while the client waits ───┘
 //! ```
 
+pub(crate) mod attempts;
 mod audit;
 mod hand_over;
 mod partial_results;
@@ -31,6 +32,7 @@ use crate::data::Data;
 use crate::event::{Effect, JobId, RequestId, Work};
 use crate::leases::Leases;
 use crate::ownership::Ownership;
+use crate::ownership::actions::attempts::Attempts;
 use crate::ownership::actions::audit::{Begun, InternalJob, Keeping, Receipt};
 use crate::ownership::actions::partial_results::PartialResults;
 use crate::ownership::actions::routing::{RemoteBatch, Unrouted};
@@ -63,6 +65,7 @@ pub(crate) struct Actions {
     permissions: Calls<u64>,
     second_opinions: SecondOpinions,
     unsent: Unsent,
+    attempts: Attempts,
     /// When the ends are written down at the latest.
     ends_due: Option<Instant>,
     /// Whether more actions could have started than one event allows.
@@ -297,7 +300,10 @@ impl Actions {
 
     /// Frees the place of a job, and passes its result on.
     fn finish_job(&mut self, cx: &mut Context, id: JobId, mut result: ActionResult, states: &mut States) {
-        let Some(Running { batch, node, name, lane, .. }) = self.jobs.remove(&id) else { return };
+        let Some(Running { batch, node, name, lane, attempt, .. }) = self.jobs.remove(&id) else { return };
+        if let Some(attempt) = attempt {
+            self.attempts.on_end(attempt, &result);
+        }
         if lane == Lane::Consoles && name != node {
             let message = format!("the console was closed because {node} was renamed to {name}");
             let hint = format!("to open it again: collective console {name}");
@@ -360,8 +366,11 @@ impl Actions {
             } else {
                 self.dispatch_next(cx, parts, key);
                 self.dispatch_strays(cx, parts, key);
+                self.note_attempts(cx, parts, key);
                 self.start_queued(cx, parts, key);
+                self.answer_outcomes(cx, parts, key);
             }
+            self.pass_results_to_driver(cx, key);
             self.send_early(cx, key);
             if self.batches.get(&key).is_some_and(|batch| batch.open.is_empty()) {
                 self.answer_batch(cx, key);

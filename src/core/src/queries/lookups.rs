@@ -7,6 +7,7 @@ mod find;
 mod forecast;
 mod group_attributes;
 pub(crate) mod history;
+pub(crate) mod jobs;
 mod node_states;
 mod overview;
 mod renames;
@@ -116,6 +117,7 @@ impl CoreView<'_> {
             | Request::Conflicts { .. }
             | Request::BootNodes { .. }
             | Request::Deployments { .. }
+            | Request::Jobs { .. }
             | Request::Profiles
             | Request::Tokens
             | Request::CheckToken(_)

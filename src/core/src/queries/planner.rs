@@ -58,7 +58,7 @@ pub(crate) struct Planner {
     actor: Actor,
     pub(super) requester: Option<Requester>,
     /// The logical time of the write, and whether documents already have such times.
-    time: LogicalTime,
+    pub(super) time: LogicalTime,
     has_format_2: bool,
     /// Whether a member may have unconfirmed writes that are not here.
     expects_late_writes: bool,
@@ -125,6 +125,10 @@ impl Planner {
     fn try_run(&self, subject: Subject) -> Result<Plan, Refusal> {
         let request = match subject {
             Subject::Request(request) => request,
+            Subject::JobRights { definition, ids } => {
+                self.check_job_rights(&definition, &ids)?;
+                return Ok(Plan::Reply(Response::done("permission granted")));
+            }
             Subject::MemberRename { from, to } => {
                 let plan = self.plan_member_name(&from, &to);
                 let sites =
@@ -146,6 +150,9 @@ impl Planner {
         let is_write = matches!(request.served_by(), ServedBy::Command(ReadBarrier::Locked(_)));
         if !is_write && !matches!(request, Request::Preview { .. }) {
             return self.resolve(&request).map(|resolved| Plan::Execute(request, resolved));
+        }
+        if matches!(request, Request::SubmitJob { .. } | Request::ControlJob { .. }) {
+            return self.plan_job_request(request);
         }
         let holds_nodes_lock =
             !request.is_dry_run() && request.served_by() == ServedBy::Command(ReadBarrier::Locked(Lock::Nodes));
@@ -352,6 +359,11 @@ impl Planner {
             groups: groups.into_iter().map(str::to_owned).collect(),
             undo,
         }
+    }
+
+    /// Returns the logical time of the write, or none while the documents are in format 1.
+    pub(super) const fn time_in_format(&self) -> LogicalTime {
+        if self.has_format_2 { self.time } else { LogicalTime::NONE }
     }
 
     /// Returns the user who sent the request; `None` for an administrator.

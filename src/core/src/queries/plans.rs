@@ -9,6 +9,7 @@ mod group_membership;
 mod import;
 mod import_scope;
 mod indexes;
+mod jobs;
 mod member_name;
 pub(crate) mod names;
 mod overridden;

@@ -10,6 +10,7 @@ mod deployments;
 mod details;
 mod discovered;
 mod html;
+mod jobs;
 mod members;
 mod monitors;
 mod racks;

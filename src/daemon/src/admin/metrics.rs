@@ -8,7 +8,7 @@ mod counts;
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
-use collective_api::{STATE_UNKNOWN, SiteState, SiteStatus, Standing, Status};
+use collective_api::{JobNodeState, JobState, STATE_UNKNOWN, SiteState, SiteStatus, Standing, Status};
 use prometheus_client::encoding::prometheus_text::encode;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -109,6 +109,17 @@ pub(super) fn text(status: &Status, counts: &Counts) -> String {
     families.each("machines", "Number of nodes by monitor and last known state", states);
     let reserved = status.machines.reserved.iter().map(|found| found.nodes).sum::<usize>();
     families.one("reservations", "Number of node reservations made by users", reserved as f64);
+    let armed = status.machines.armed.as_ref().map_or(0, |armed| armed.nodes);
+    families.one("nodes_armed", "Number of nodes whose next network boot starts an installer", armed as f64);
+    let jobs = &status.machines.jobs;
+    let by_state = [JobState::Running, JobState::Paused].map(|state| {
+        (vec![("state", state.word().to_owned())], jobs.iter().filter(|job| job.state == state).count() as f64)
+    });
+    families.each("jobs", "Number of running and paused jobs", by_state);
+    let by_state = JobNodeState::ALL.map(|state| {
+        (vec![("state", state.word().to_owned())], jobs.iter().map(|job| job.counts.of(state)).sum::<usize>() as f64)
+    });
+    families.each("job_nodes", "Number of nodes in those jobs, by their state", by_state);
     families.one("data_converged", "Whether all live members have the same data", truth(status.data.converged));
     if let Some(expires_ms) = status.token_expires_ms {
         families.one("token_expiry_timestamp_seconds", "When the next API token expires", expires_ms as f64 / 1e3);

@@ -34,6 +34,8 @@ use crate::memory;
 
 /// The route for all requests. With the name of a request after a slash, the body need not have it.
 const REQUESTS_ROUTE: &str = "/v1/requests";
+/// The header with which a client makes the submission of a job safe to repeat.
+const IDEMPOTENCY_HEADER: &str = "idempotency-key";
 /// Bytes in the largest request that is no import.
 const REQUEST_BYTES_MAX: u64 = 1 << 20;
 /// Bytes in the largest import that is not a restore.
@@ -212,7 +214,7 @@ async fn requests(
     } else {
         IMPORT_BYTES_MAX
     };
-    let ParsedRequest { request, warnings } = match read_request(body, uri, limit).await {
+    let ParsedRequest { mut request, warnings } = match read_request(body, uri, limit).await {
         Ok(parsed) => parsed,
         Err(refusal) => {
             let mut response = answer(refusal);
@@ -221,17 +223,32 @@ async fn requests(
             return response;
         }
     };
+    if let Err(refusal) = set_idempotency_key(&mut request, &headers) {
+        return answer(refusal);
+    }
     if let Some((connection, kind)) = connection.zip(Kind::of(&request))
         && let Err(refusal) = connection.change_kind(kind)
     {
         return answer(refusal);
     }
-    if caller.waits && !request.is_repeatable() {
+    if caller.waits && (request.is_write() || !request.is_repeatable()) {
         // R18: the client may have given up while this process was stalled. A task that yields continues once the runtime
         // has polled the sockets, and the web server then drops the request of a closed connection.
         let _ = tokio::spawn(tokio::task::yield_now()).await;
     }
     answer_with_warnings(api.ask(request, &caller).await, warnings)
+}
+
+/// Copies the header `Idempotency-Key` into a request that submits a job.
+fn set_idempotency_key(request: &mut Request, headers: &HeaderMap) -> Result<(), Refusal> {
+    let (Request::SubmitJob { idempotency_key, .. }, Some(header)) = (request, headers.get(IDEMPOTENCY_HEADER)) else {
+        return Ok(());
+    };
+    let key = header.to_str().map_err(|_| invalid_request("the header Idempotency-Key is not ASCII"))?;
+    if idempotency_key.get_or_insert_with(|| key.to_owned()) != key {
+        return Err(invalid_request("the header Idempotency-Key and the key `idempotency_key` differ"));
+    }
+    Ok(())
 }
 
 /// A request, with the warnings about its unknown keys.
@@ -281,7 +298,7 @@ fn parse_request(mut bytes: Vec<u8>, uri: &Uri) -> Result<ParsedRequest, Refusal
     let request: Request = serde_json::from_slice(&bytes).map_err(invalid_request)?;
     let limit = match &request {
         Request::Import(import) if import.format.reading().is_restore() => DATABASE_BYTES_MAX,
-        _ if request.is_bulk() => IMPORT_BYTES_MAX,
+        _ if request.may_be_large() => IMPORT_BYTES_MAX,
         _ => REQUEST_BYTES_MAX,
     };
     if length > limit {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use collective_db::LOCK_PREFIX;
+use collective_db::{JOB_PREFIX, LOCK_PREFIX};
 use collective_types::identity::{MemberId, RosterHash};
 use collective_types::name::NodeName;
 use collective_types::quorum::{Quorum, is_site_quorum, majority};
@@ -181,6 +181,13 @@ impl Grants<'_> {
     fn needed(&self, node: &NodeName) -> Option<Needed> {
         if self.sites.is_empty() {
             return Some(Needed::Collective);
+        }
+        if let Some((_, name)) = node.as_str().strip_prefix(JOB_PREFIX).and_then(|job| job.split_once('.')) {
+            // A site's job has the same quorum as its nodes.
+            return match self.sites.iter().find(|site| site.name.as_str() == name) {
+                None => Some(Needed::Collective),
+                Some(site) => site.members.contains(&self.holder.me).then(|| needed_for(site)),
+            };
         }
         match node.as_str().strip_prefix(LOCK_PREFIX).map(|lock| lock.strip_prefix(SITE_LOCK)) {
             Some(Some(name)) => {

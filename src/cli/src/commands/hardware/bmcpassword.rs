@@ -8,7 +8,7 @@ use collective_nodes::noderange;
 use collective_nodes::schema::bmc_password::{ACTION, REQUESTED, SHARED_ACCOUNT};
 use collective_types::name::NodeName;
 
-use crate::commands::run::{Order, Run, RunOptions};
+use crate::commands::run::{Order, RolloutOptions, Run, RunOptions};
 use crate::context::{Context, Failure};
 use crate::timeouts::MANY_TIMEOUT;
 
@@ -28,7 +28,10 @@ pub(crate) struct BmcpasswordArgs {
     #[arg(requires = "password")]
     user: Option<String>,
     /// Its new password, instead of a random one; other users of this host can see it
+    #[arg(conflicts_with = "detach")]
     password: Option<String>,
+    #[command(flatten)]
+    rollout: RolloutOptions,
 }
 
 impl BmcpasswordArgs {
@@ -36,15 +39,15 @@ impl BmcpasswordArgs {
     pub(crate) fn confirmed(noderange: String) -> Self {
         let mut options = RunOptions::default();
         options.yes = true;
-        Self { options, noderange, user: None, password: None }
+        Self { options, noderange, user: None, password: None, rollout: RolloutOptions::default() }
     }
 }
 
 /// Changes BMC passwords.
 pub(crate) fn bmcpassword(cx: &mut Context<'_, '_>, args: BmcpasswordArgs) -> Result<u8, Failure> {
-    let BmcpasswordArgs { options, noderange, user, password } = args;
+    let BmcpasswordArgs { options, noderange, user, password, rollout } = args;
     let order = Order::new(&noderange, ACTION, user.into_iter().flat_map(|user| ["set".to_owned(), user]));
-    let Some(mut run) = Run::allow(cx, options, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, options.with_rollout(rollout), &order)? else { return Ok(0) };
     run.hold_back();
     let mut ran = match password {
         Some(password) => run_with_password(cx, &mut run, &order, &password)?,

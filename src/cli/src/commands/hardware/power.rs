@@ -1,14 +1,20 @@
 //! `collective power`: shows or changes the power state of nodes.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use clap::Args;
-use collective_api::Ran;
+use collective_api::{Ran, call};
 use collective_types::power::POWER_QUERIES;
 
 use super::{MachineArgs, run_with_synonyms};
-use crate::commands::run::{Order, Run, trouble};
+use crate::commands::run::{Order, RolloutOptions, Run, trouble};
 use crate::context::{Context, Failure};
+use crate::format::fold_for_people;
+use crate::render::shortened;
+
+/// How long the warning about armed nodes may delay a power command.
+const WARNING_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The arguments of `collective power`.
 #[derive(Debug, Args)]
@@ -18,14 +24,19 @@ pub(crate) struct PowerArgs {
     /// Also show the previous state, as in off->on
     #[arg(short = 'p', long)]
     showprevious: bool,
+    #[command(flatten)]
+    rollout: RolloutOptions,
 }
 
 /// Controls or shows the power of nodes.
 pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Failure> {
-    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious } = args;
+    let PowerArgs { machines: MachineArgs { run_options, noderange, word }, showprevious, rollout } = args;
     let switches = word.as_deref().is_some_and(|word| !POWER_QUERIES.contains(&word));
     let order = Order::new(&noderange, "power", word);
-    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
+    if switches {
+        warn_of_armed_nodes(cx, &noderange)?;
+    }
+    let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     let mut before = Ran::default();
     if showprevious && switches {
         run.hold_back();
@@ -44,4 +55,22 @@ pub(crate) fn power(cx: &mut Context<'_, '_>, args: PowerArgs) -> Result<u8, Fai
         }
     }
     run.finish(cx, &ran)
+}
+
+/// Warns if some of the nodes would be reinstalled at their next network boot.
+pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> Result<(), Failure> {
+    if cx.quiet {
+        return Ok(());
+    }
+    let request = call::Deployments { nodes: Some(noderange.to_owned()) };
+    let deployments = cx.call_optional(request, WARNING_TIMEOUT).map(|found| found.nodes).unwrap_or_default();
+    let armed = fold_for_people(deployments.iter().filter(|it| it.state.is_armed()).map(|it| it.node.as_str()));
+    if armed.is_empty() {
+        return Ok(());
+    }
+    cx.note(&format!(
+        "! a deployment is armed on {}: the next network boot starts an installer, which erases the disk; \
+         to disarm: collective deploy NODES --cancel",
+        shortened(&armed)
+    ))
 }

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use collective_api::ErrorCode;
+use collective_api::{ErrorCode, JobSpec};
 
+use super::power::warn_of_armed_nodes;
 use super::{MachineArgs, act, run_with_synonyms};
 use crate::commands::run::{Order, Run, trouble};
 use crate::context::{Context, Failure, refuse};
@@ -32,6 +33,9 @@ pub(crate) struct SetbootArgs {
 pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8, Failure> {
     let SetbootArgs { machines: MachineArgs { run_options, noderange, word }, persistent, bios, uefi, now } = args;
     let boot = Order::new(&noderange, "power", ["boot"]);
+    if now {
+        warn_of_armed_nodes(cx, &noderange)?;
+    }
     if now && word.is_none() && !(persistent || bios || uefi) {
         return act(cx, "power", MachineArgs { run_options, noderange, word: Some("boot".to_owned()) });
     }
@@ -46,6 +50,13 @@ pub(crate) fn set_boot(cx: &mut Context<'_, '_>, args: SetbootArgs) -> Result<u8
     let Some(mut run) = Run::allow(cx, run_options, if now { &boot } else { &order })? else { return Ok(0) };
     if now {
         run.hold_back();
+    }
+    // In batches, each node gets its boot device only when its turn has come.
+    if now
+        && run.needs_job(cx, &boot, false)
+        && let Some(ran) = run.try_job(cx, JobSpec { boot: true, ..order.to_job() })?
+    {
+        return run.finish(cx, &ran);
     }
     let mut ran = run_with_synonyms(cx, &mut run, &order)?;
     if now {

@@ -10,7 +10,7 @@ use clap::Args;
 use collective_api::{EntityAttributes, Target, call};
 
 use self::command::Command;
-use crate::commands::run::{Order, Run, RunOptions, may_be_sent};
+use crate::commands::run::{Order, RolloutOptions, Run, RunOptions, may_be_sent};
 use crate::context::{Context, Failure};
 use crate::options::Format;
 use crate::text::Text;
@@ -54,12 +54,24 @@ pub(crate) struct ShellArgs {
     /// Command to run in the remote shell
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<String>,
+    #[command(flatten)]
+    rollout: RolloutOptions,
 }
 
 /// Runs a command on machines.
 pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Failure> {
-    let ShellArgs { run_options, login, count, nonodeprefix, noexpression, trust, connect_within, noderange, command } =
-        args;
+    let ShellArgs {
+        run_options,
+        login,
+        count,
+        nonodeprefix,
+        noexpression,
+        trust,
+        connect_within,
+        noderange,
+        command,
+        rollout,
+    } = args;
     if !may_be_sent(cx, "shell", &command)? {
         return Ok(0);
     }
@@ -68,7 +80,7 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
     let arguments =
         |text| Vec::from_iter([login.clone(), text].into_iter().chain(connect_within.map(|it| it.to_string())));
     let order = Order::new(&noderange, "shell", arguments(text));
-    let Some(mut run) = Run::allow(cx, run_options, &order)? else { return Ok(0) };
+    let Some(mut run) = Run::allow(cx, run_options.with_rollout(rollout), &order)? else { return Ok(0) };
     let is_bare = nonodeprefix && matches!(cx.format, Format::Table | Format::Wide);
     if is_bare {
         run.hold_back();
@@ -84,7 +96,7 @@ pub(crate) fn shell(cx: &mut Context<'_, '_>, args: ShellArgs) -> Result<u8, Fai
             let filled = command.fill(&node, &value).map(arguments);
             (node, filled)
         });
-        run.ask_each(cx, &order.action, orders.collect(), count)?
+        run.ask_each_as_job(cx, &order, orders.collect(), count)?
     };
     if !is_bare {
         return run.finish(cx, &ran);

@@ -3,11 +3,11 @@
 use std::io::{Write, stderr};
 
 use crate::context::Context;
+use crate::format::bar;
 use crate::text::shown;
 
 /// Fits a terminal of 80 columns; a line that wraps cannot be replaced.
 const COLUMNS_MAX: usize = 79;
-const BAR_COLUMNS: u64 = 20;
 
 /// The line. It is erased when this is dropped.
 pub(crate) struct ProgressLine {
@@ -21,8 +21,7 @@ impl ProgressLine {
 
     /// Shows a bar for `done` of `total`, and a text.
     pub(crate) fn show(&self, done: u64, total: u64, text: &str) {
-        let filled = "#".repeat((done.min(total) * BAR_COLUMNS / total.max(1)) as usize);
-        self.replace(&format!("[{filled:<width$}] {}", shown(text), width = BAR_COLUMNS as usize));
+        self.replace(&format!("{} {}", bar(done, total), shown(text)));
     }
 
     fn replace(&self, line: &str) {

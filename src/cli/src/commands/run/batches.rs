@@ -1,15 +1,19 @@
 //! Runs an action with different arguments for each node, or on a few nodes at a time. The client sends several
-//! requests for this, so no further nodes start once it exits.
+//! requests for this, so no further nodes start once it exits. Batches that change nodes are jobs instead (`job.rs`), unless
+//! the member runs release 0.4.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use collective_api::{ActionResult, ErrorCode, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Request, Response, RunSoFar};
+use collective_api::{
+    ActionResult, ErrorCode, JobSpec, NOT_BEGUN_IN_TIME, Ran, Refusal, Refused, Request, Response, RunSoFar,
+};
 use collective_types::name::NodeName;
 use futures_util::{StreamExt, stream};
 
+use super::rollout::AtOnce;
 use super::{Order, RUN_TIMEOUT, Run, failover};
 use crate::context::{Context, Failure, refuse};
 
@@ -19,7 +23,7 @@ const REQUESTS_MAX: usize = 24;
 const NODES_A_REQUEST: usize = 1_000;
 
 /// A node with its arguments, or with the reason why there are none.
-type NodeOrder = (NodeName, Result<Vec<String>, Refusal>);
+pub(super) type NodeOrder = (NodeName, Result<Vec<String>, Refusal>);
 
 impl Run {
     /// Runs an action on nodes, on at most `at_once` of them at the same time.
@@ -30,7 +34,13 @@ impl Run {
         mut orders: Vec<NodeOrder>,
         at_once: Option<NonZeroUsize>,
     ) -> Result<Ran, Failure> {
-        let at_once = at_once.into_iter().chain(self.run_options.at_once).min();
+        let own = self.run_options.at_once.and_then(|at_once| match at_once {
+            AtOnce::Nodes(nodes) => Some(nodes),
+            AtOnce::Percent(percent) => NonZeroUsize::new(
+                JobSpec { at_once_percent: Some(percent), ..JobSpec::default() }.nodes_at_once(orders.len()),
+            ),
+        });
+        let at_once = at_once.into_iter().chain(own).min();
         let mut ran = Ran::default();
         failover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
         let late = failover::late_nodes(cx, &ran, within(self.deadline, RUN_TIMEOUT));
@@ -40,22 +50,6 @@ impl Run {
             failover::replace(&mut ran, self.send_in_groups(cx, action, &orders, at_once)?);
         }
         Ok(self.with_left_out(ran))
-    }
-
-    /// Runs another action, with arguments for each node, on the nodes whose results are chosen. It prepares the action that
-    /// the user paces, so it is not paced itself.
-    pub(crate) fn ask_again_each(
-        &mut self,
-        cx: &mut Context<'_, '_>,
-        ran: &mut Ran,
-        is_chosen: impl Fn(&ActionResult) -> bool,
-        action: &str,
-        arguments: impl Fn(&NodeName) -> Vec<String>,
-    ) -> Result<(), Failure> {
-        let chosen = ran.results.iter().filter(|result| is_chosen(result));
-        let orders: Vec<_> = chosen.map(|result| (result.node.clone(), Ok(arguments(&result.node)))).collect();
-        failover::replace(ran, self.send(cx, action, &orders, None, 0)?);
-        Ok(())
     }
 
     /// Sends the requests, with an optional pause after each batch. The pause starts when the batch has ended: a node may

@@ -36,8 +36,9 @@ fn ask_at_terminal(
     if !is_interactive(cx) {
         return Ok(None);
     }
+    let unasked = run_options.maxnodes.unwrap_or(usize::from(run_options.erases.is_none()));
     let nodes = match expand(cx, &order.nodes) {
-        Ok(found) if found.nodes.len() > run_options.maxnodes.unwrap_or(1) => found,
+        Ok(found) if found.nodes.len() > unasked => found,
         // What only reads runs without quorum, too, and needs no question.
         Err(Failure::Refused(_)) if order.changes(&known_actions(cx)) == Some(false) => return Ok(None),
         // A member that cannot tell the nodes now may run the action a moment later, without any question.
@@ -47,12 +48,12 @@ fn ask_at_terminal(
     };
     let known = known_actions(cx);
     // An action that only the managers have may change machines.
-    if order.changes(&known) == Some(false) {
+    if order.changes(&known) == Some(false) && run_options.rollout.actions().next().is_none() {
         return Ok(None);
     }
     order.check_rights(cx)?;
     let preview = Preview::of(cx, order, nodes, &known, run_options.anyway)?;
-    let text = preview.text(&run_options.words_for(order));
+    let text = run_options.describe(order, &preview);
     if preview.nodes.is_empty() {
         cx.io.stderr.write_all(text.as_bytes())?;
         return Err(refuse(

@@ -10,7 +10,7 @@ use collective_client::Client;
 use collective_types::name::NodeName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, Io, unique_number};
-use crate::format::{fold_for_people, paint};
+use crate::format::{bar, fold_for_people, paint};
 use crate::options::Format;
 use crate::render::{self, Form, Style};
 
@@ -98,7 +98,8 @@ impl Progress {
             return;
         }
         let (done, all) = (self.after, self.after + found.left);
-        let _ = write!(std::io::stderr(), "{done} of {all} nodes finished, {} s", self.began.elapsed().as_secs());
+        let (bar, seconds) = (bar(done as u64, all as u64), self.began.elapsed().as_secs());
+        let _ = write!(std::io::stderr(), "{bar} {done} of {all} nodes finished, {seconds} s");
         self.has_line = true;
     }
 

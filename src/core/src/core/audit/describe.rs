@@ -49,6 +49,8 @@ pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
         Request::Deploy { nodes, profile, anyway, .. } => {
             (nodes.clone(), [vec![profile.clone()], flag(*anyway, "--anyway")].concat())
         }
+        Request::SubmitJob { job, .. } => (job.nodes.clone(), vec![job.operation()]),
+        Request::ControlJob { job, order } => (job.clone(), vec![order.word().to_owned()]),
         Request::CancelDeployment { nodes } => (nodes.clone(), flag(true, "--cancel")),
         Request::StartInstallation { node, client, .. } => (node.to_string(), vec![format!("from {}", client.address)]),
         Request::ReportInstallation { node, report, .. } => (node.to_string(), vec![report.word().to_owned()]),

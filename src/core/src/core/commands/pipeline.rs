@@ -144,15 +144,19 @@ impl Pipeline {
 
 impl Core {
     /// Begins a command that depends on stored data.
-    pub(super) fn enqueue(&mut self, id: RequestId, subject: Subject, until: Instant, entropy: Box<[u8; 40]>) {
+    pub(in crate::core) fn enqueue(&mut self, id: RequestId, subject: Subject, until: Instant, entropy: Box<[u8; 40]>) {
         let arrived = self.cx.clock.tick(self.cx.now.boot);
         let is_conditional = self.cx.requesters.get(&id).is_some_and(|by| by.precondition.is_some());
         let (needs, plain) = match &subject {
             Subject::Request(request) if is_conditional => (request.needs(), None),
             Subject::Request(request) => (request.needs(), self.parts().plain_write(self.cx.limited(id), request)),
-            Subject::MemberRename { .. } => (Needs::Seat, None),
+            Subject::MemberRename { .. } | Subject::JobRights { .. } => (Needs::Seat, None),
         };
-        let works_at_site = matches!(&subject, Subject::Request(request) if request.works_at_site());
+        let works_at_site = match &subject {
+            Subject::Request(request) => request.works_at_site(),
+            Subject::MemberRename { .. } => false,
+            Subject::JobRights { .. } => true,
+        };
         let lock = if plain.is_some() { None } else { lock_of(&self.cx, &subject) };
         let stage = match (&subject, plain) {
             (Subject::Request(request), Some(plain)) => self.try_write_at_once(id, request, plain, until),
@@ -578,6 +582,7 @@ fn lock_of(cx: &Context, subject: &Subject) -> Option<Lock> {
             _ => None,
         },
         Subject::MemberRename { .. } => Some(Lock::Nodes),
+        Subject::JobRights { .. } => None,
     };
     WRITE_LOCK.prefers(if cx.is_autonomous { lock.and(Some(Lock::Site)) } else { lock }, || None)
 }

@@ -61,7 +61,7 @@ impl Actions {
             nodes: nodes.len(),
             folded: noderange::fold(nodes),
         };
-        let summary = MachineSummary { reserved: found.into_iter().map(entry).collect(), states: Vec::new() };
+        let summary = MachineSummary { reserved: found.into_iter().map(entry).collect(), ..MachineSummary::default() };
         Machines { summary, ..Machines::default() }
     }
 }

@@ -13,6 +13,7 @@ use collective_types::name::NodeName;
 use collective_types::safeguards::ASK_EACH_TIME;
 use collective_types::time::Instant;
 
+use super::attempts::AttemptId;
 use super::{ActionInputs, Actions, Batch};
 use crate::calls::encoding::{self, Task};
 use crate::calls::{Arrived, Asker};
@@ -64,6 +65,8 @@ pub(super) struct Running {
     pub(super) lane: Lane,
     pub(super) weight: Weight,
     until: Instant,
+    /// Set if it is a step of a stored job.
+    pub(super) attempt: Option<AttemptId>,
 }
 
 /// On which nodes the member that asked has allowed a batch to begin.
@@ -168,14 +171,26 @@ impl Actions {
         work: Work,
         until: Instant,
     ) {
-        let Some(Batch { lane, weight, .. }) = self.batches.get(&key) else { return };
+        let Some(Batch { lane, weight, by, .. }) = self.batches.get(&key) else { return };
         let id = JobId(cx.next_number());
         let attributes = attributes_for_job(parts.data.documents.values(), &node, || parts.data.keyring(cx.me));
         let token = parts.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
         let job = Job { token, attributes, node: node.clone(), work };
+        let attempt = by.attempt.map(|attempt| (attempt, parts.data.documents.values().node_id(&node).clone()));
+        if let Some(attempt) = &attempt {
+            self.attempts.on_start(attempt.clone());
+        }
         self.jobs.insert(
             id,
-            Running { batch: key, node: node.clone(), name: node.clone(), lane: *lane, weight: *weight, until },
+            Running {
+                batch: key,
+                node: node.clone(),
+                name: node.clone(),
+                lane: *lane,
+                weight: *weight,
+                until,
+                attempt,
+            },
         );
         self.note_begin(cx, id, key, node);
         cx.out.push(Effect::Run { id, job, until });
@@ -234,7 +249,7 @@ pub(crate) fn attributes_for_job(
     attributes.collect()
 }
 
-fn not_managed(cx: &Context, node: &NodeName) -> Refusal {
+pub(super) fn not_managed(cx: &Context, node: &NodeName) -> Refusal {
     let message = match &cx.name {
         Some(me) if cx.stopping.is_some() => format!("{me} was stopped before the action started on {node}"),
         _ => format!("this member does not manage {node}"),

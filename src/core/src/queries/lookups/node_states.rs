@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use collective_api::{
-    KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation,
+    ArmedNodes, KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation,
     ReservedNodes, SERVICE_STATE, STATE_AWAITED, severity_of_state,
 };
-use collective_db::internal_keys::{RESERVATION_PREFIX, STATE_PREFIX};
+use collective_db::internal_keys::{DEPLOYMENT, RESERVATION_PREFIX, STATE_PREFIX};
 use collective_db::{Entity, ReservationRecord};
 use collective_nodes::attributes::{Scan, Scanned, Source};
 use collective_nodes::noderange;
@@ -34,7 +34,7 @@ impl ReadSnapshot {
         let mut scan = Scan::new(&self.values, StateReader::needs);
         let mut add = |node, values: &[_]| {
             let known = reader.read(node, values);
-            if known.is_empty() {
+            if known.is_empty() && (each || !known.is_armed) {
                 return;
             }
             let manager = self.manager_name(node);
@@ -48,7 +48,8 @@ impl ReadSnapshot {
             Some(nodes) => nodes.iter().for_each(|node| add(node, scan.read(node, self.values.node_attributes(node)))),
             None => self.values.rows().for_each(|(node, row)| add(node, scan.read(node, row.iter()))),
         }
-        Ok(Machines { summary: summary.finish(Named::All), ..machines })
+        let jobs = if nodes.is_none() && !each { self.unfinished_jobs() } else { Vec::new() };
+        Ok(Machines { summary: MachineSummary { jobs, ..summary.finish(Named::All) }, ..machines })
     }
 
     pub(super) fn manager_name(&self, node: &NodeName) -> Option<&MemberName> {
@@ -64,6 +65,8 @@ pub(super) struct NodeStates<'a> {
     /// The interval of each monitor in milliseconds; 0 if it is disabled.
     monitors: Vec<(&'a str, u64)>,
     pub(super) reserved: Vec<Reservation>,
+    /// Whether its next network boot starts an installer.
+    is_armed: bool,
 }
 
 impl NodeStates<'_> {
@@ -108,7 +111,8 @@ impl<'a> StateReader<'a> {
 
     /// Returns whether the scan must select an attribute.
     pub(super) fn needs(attribute: &str) -> bool {
-        [MONITOR, SERVICE, STATE_PREFIX, RESERVATION_PREFIX].iter().any(|prefix| attribute.starts_with(prefix))
+        attribute == DEPLOYMENT
+            || [MONITOR, SERVICE, STATE_PREFIX, RESERVATION_PREFIX].iter().any(|prefix| attribute.starts_with(prefix))
     }
 
     pub(super) fn read(&mut self, node: &NodeName, values: &[Scanned<'a>]) -> NodeStates<'a> {
@@ -138,6 +142,8 @@ impl<'a> StateReader<'a> {
             let records = ReservationRecord::in_force(&self.snapshot.values, node, self.snapshot.time);
             known.reserved.extend(records.map(reservation_of));
         }
+        known.is_armed = values.iter().any(|(attribute, _)| *attribute == DEPLOYMENT)
+            && self.snapshot.boot_data().armed(node).is_some();
         known
     }
 
@@ -178,6 +184,7 @@ pub(super) struct Summary<'a> {
     /// By monitor, whether the nodes lack a manager, and state.
     states: BTreeMap<(Cow<'a, str>, bool, Cow<'a, str>), SameState<'a>>,
     reserved: BTreeMap<Reservation, Vec<&'a str>>,
+    armed: Vec<&'a str>,
 }
 
 impl<'a> Summary<'a> {
@@ -197,6 +204,9 @@ impl<'a> Summary<'a> {
             if !detail.is_empty() && same.details.len() < DETAILS_MAX {
                 same.details.push(format!("{node}: {detail}"));
             }
+        }
+        if known.is_armed {
+            self.armed.push(node.as_str());
         }
         for reservation in known.reserved {
             self.reserved.entry(reservation).or_default().push(node.as_str());
@@ -220,6 +230,9 @@ impl<'a> Summary<'a> {
         }
         for (reservation, nodes) in self.reserved {
             summary.reserved.push(ReservedNodes { reservation, nodes: nodes.len(), folded: noderange::fold(nodes) });
+        }
+        if !self.armed.is_empty() {
+            summary.armed = Some(ArmedNodes { nodes: self.armed.len(), folded: noderange::fold(self.armed) });
         }
         summary
     }

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
-use collective_api::{Condition, Overview, Rack, RackedNode, Standing, severity_of_state};
+use collective_api::{Condition, MachineSummary, Overview, Rack, RackedNode, Standing, severity_of_state};
 use collective_db::internal_keys::DEPLOYMENT;
 use collective_nodes::attributes::{EVERYTHING, Scan, Scanned};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
@@ -24,7 +24,7 @@ impl ReadSnapshot {
     /// Answers [`Request::Overview`](collective_api::Request::Overview).
     pub(super) fn overview(&self) -> Overview {
         let mut scan = Scan::new(&self.values, |name| {
-            let others = [UNIT, HEIGHT, CANDIDATES, MANAGER, ManagerRecord::ATTRIBUTE, DEPLOYMENT];
+            let others = [UNIT, HEIGHT, CANDIDATES, MANAGER, ManagerRecord::ATTRIBUTE];
             RACK.contains(&name) || others.contains(&name) || StateReader::needs(name)
         });
         let mut reader = StateReader::new(self, true);
@@ -66,7 +66,8 @@ impl ReadSnapshot {
         });
         let groups = self.values.groups().cloned().chain(GroupName::new(EVERYTHING)).collect();
         deployments.retain(|found| found.state.is_armed() || self.time.0 < found.since_ms + DEPLOYMENT_SHOWN_MS);
-        Overview { racks, summary: summary.finish(Named::Problems), groups, deployments }
+        let summary = MachineSummary { jobs: self.unfinished_jobs(), ..summary.finish(Named::Problems) };
+        Overview { racks, summary, groups, deployments }
     }
 }
 

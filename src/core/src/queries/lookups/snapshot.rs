@@ -72,7 +72,7 @@ impl ReadSnapshot {
                     && is_node(name)
             }
             Request::Managers { nodes: Some(name), why: false } => is_node(name),
-            Request::CheckToken(_) => true,
+            Request::CheckToken(_) | Request::Jobs { job: Some(_), nodes: false, .. } => true,
             _ => false,
         }
     }
@@ -175,6 +175,7 @@ impl ReadSnapshot {
             Request::ListGroups { .. } => Response::Groups(self.groups()),
             Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
             Request::Renames => Response::Renames(renames::all(&self.values)),
+            Request::Jobs { job, nodes, .. } => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
             Request::Profiles => Response::Profiles(self.profiles()),
             Request::Deployments { nodes } => Response::Deployments(self.deployments(nodes.as_deref())?),
             Request::BootNodes { member, known } => Response::BootNodes(self.boot_nodes(member, known)),

@@ -125,6 +125,21 @@ impl Planner {
         Ok(missing)
     }
 
+    /// Like [`Self::sites_to_lock`], for a job of a site or of the collective.
+    pub(super) fn site_to_lock(&self, site: Option<SiteName>) -> Result<Option<SiteName>, Refusal> {
+        if let Some(own) = &self.sites.alone_at {
+            return if site.as_ref() == Some(own) { Ok(None) } else { Err(refuse_alone(own, "control other jobs")) };
+        }
+        let Some(site) = site.filter(|site| self.roster.sites().get(site).is_some()) else { return Ok(None) };
+        if self.sites.locked.as_ref().is_some_and(|locked| locked.contains(&site)) {
+            return Ok(None);
+        }
+        match self.sites.unreachable.get(&site) {
+            Some(unreachable) => Err(unreachable.refusal(None)),
+            None => Ok(Some(site)),
+        }
+    }
+
     /// Like [`Self::sites_to_lock`], for the nodes that a plan writes. It also refuses what no lock allows.
     pub(crate) fn sites_to_lock_for(&self, plan: &PlannedWrite) -> Result<BTreeSet<SiteName>, Refusal> {
         let puts = || plan.puts.iter().chain(&plan.unchanged).chain(plan.stored_as.iter().flatten());

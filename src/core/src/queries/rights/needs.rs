@@ -8,6 +8,8 @@ use collective_nodes::{attributes, schema};
 use collective_types::name::NodeName;
 
 use super::Held;
+use crate::jobs::record::JobName;
+use crate::jobs::steps::requests_of;
 use crate::queries::lookups::nodes_of;
 use crate::queries::stored_values::Stored;
 use crate::view::CoreView;
@@ -108,6 +110,18 @@ impl Held<'_> {
                 let word = arguments.first().filter(|word| right == Switch && word.len() < 20);
                 let what = format!("run `{action}{}` on", word.map(|word| format!(" {word}")).unwrap_or_default());
                 on(right, &what, nodes).or_else(|refusal| on(Right::Run(action.clone()), "", nodes).or(Err(refusal)))
+            }
+            // Jobs.
+            Request::SubmitJob { job, .. } => {
+                somewhere(Look, "submit jobs")?;
+                requests_of(job, &job.nodes).iter().try_for_each(|step| self.check_request(values, step))
+            }
+            Request::Jobs { .. } => somewhere(Look, "list jobs"),
+            Request::ControlJob { job, .. } | Request::JobOutput { job, .. } => {
+                match JobName::find(values, job).and_then(|job| job.definition(values)) {
+                    Some(job) if job.owner != self.person.user => everywhere(All, "control the jobs of other users"),
+                    _ => Ok(()),
+                }
             }
             Request::Reserve { nodes, .. } => on(Switch, "reserve", nodes),
             Request::Release { nodes, .. } => on(Switch, "release", nodes),

@@ -116,6 +116,7 @@ impl ReadFilter {
             // A user without any right gets the public view of the status socket.
             (Request::Machines { .. }, _) if held.giving(&Right::Look).next().is_none() => {}
             (_, Response::Machines(found)) => visible.trim_reservations(found),
+            (_, Response::Jobs(found)) => found.jobs.retain(|job| job.owner == self.person.user),
             (_, Response::Discovered(found)) => {
                 let known =
                     KnownMachines::new(&self.values, &self.members, found.machines.iter().map(|it| &it.sighting));

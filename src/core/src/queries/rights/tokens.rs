@@ -112,6 +112,11 @@ pub(super) fn named(values: &Values, person: &Person) -> Option<Person> {
     Some(Person { user: record(values, name)?.0.user(name), ..Person::default() })
 }
 
+/// Returns whether the token that acts under a user name exists and has not expired.
+pub(crate) fn is_valid(values: &Values, user: &str, now: WallTime) -> bool {
+    records(values).any(|(name, record)| record.user(name) == user && record.expires_ms > now.0)
+}
+
 /// Returns the rights of all tokens.
 pub(super) fn all_grants(values: &Values) -> impl Iterator<Item = Grant<'_>> {
     names(values).filter_map(|name| read(values, name)).flat_map(|(_, grants)| grants)

@@ -33,6 +33,7 @@ pub(super) fn page(content: &Content) -> String {
                     div .column {
                         section #members.panel data-live { (members::panel(status, &content.view)) }
                         section #monitors.panel data-live {
+                            (super::jobs::progress(&status.machines.jobs))
                             @if let Some(nodes) = &content.nodes { (nodes.deployments) }
                             @if let Some(discovered) = &content.discovered { (discovered.as_ref()) }
                             (monitors::panel(&status.machines))

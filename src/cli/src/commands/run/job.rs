@@ -1,0 +1,359 @@
+//! Submits a command as a stored job, and collects its results while the command stays attached. The members do the work.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::thread::sleep;
+use std::time::{Duration, Instant, SystemTime};
+
+use collective_api::{
+    ActionResult, ErrorCode, JobNode, JobNodeState, JobOrder, JobReport, JobSpec, JobState, NOT_BEGUN_IN_TIME, Ran,
+    Refusal, Response, RunSoFar, StoredJobs, call,
+};
+use collective_types::count::count;
+use collective_types::name::{MemberName, NodeName};
+use collective_types::time::millis;
+
+use super::batches::NodeOrder;
+use super::rollout::AtOnce;
+use super::{Order, Run, failover, interrupt, known_actions};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse, unique_number};
+use crate::options::Format;
+use crate::polling::is_transient;
+use crate::render::Form;
+use crate::timeouts::MANY_TIMEOUT;
+
+/// The first and the longest pause between two polls. Short jobs end soon, and long ones need no frequent polls.
+const POLL_INTERVALS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
+/// How long the command tries to reach a member with quorum. That covers a restart of the daemon.
+const PATIENCE: Duration = Duration::from_secs(15);
+
+/// Why a command stopped following its job before the job came to rest.
+enum Abort {
+    TimedOut,
+    Lost(String),
+}
+
+impl Run {
+    /// Returns whether an order runs as a job: it is a rollout, or it changes nodes in several batches or steps.
+    pub(crate) fn needs_job(&self, cx: &mut Context<'_, '_>, order: &Order, is_batched: bool) -> bool {
+        if self.run_options.rollout.is_set() {
+            return true;
+        }
+        // The steps of an action end with that action.
+        if self.part_of.is_some() {
+            return false;
+        }
+        // If the manager fails between off and on, only a job powers the node on again.
+        let is_cycle = order.action == "power" && order.arguments == ["cycle"];
+        is_cycle || ((is_batched || self.run_options.is_paced()) && order.changes(&known_actions(cx)) != Some(false))
+    }
+
+    /// Runs an operation as a job. Returns none if no job was stored, and the command can do without one.
+    pub(crate) fn try_job(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<Option<Ran>, Failure> {
+        let is_batched = self.run_options.is_paced() || operation.at_once.is_some();
+        match self.submit(cx, operation) {
+            Ok(job) => self.attach(cx, job).map(Some),
+            Err(Failure::Refused(refusal)) if !self.run_options.rollout.is_set() => {
+                let may_be_stored = refusal.code == ErrorCode::Indeterminate;
+                // A single power cycle must work whenever other power commands do.
+                let is_optional = refusal.code == ErrorCode::VersionMismatch
+                    || !(is_batched || may_be_stored || refusal.code == ErrorCode::ConditionFailed);
+                if is_optional { Ok(None) } else { Err(refusal.into()) }
+            }
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Like [`Self::ask_each`], but as a job if the order needs one.
+    pub(crate) fn ask_each_as_job(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        order: &Order,
+        orders: Vec<NodeOrder>,
+        at_once: Option<NonZeroUsize>,
+    ) -> Result<Ran, Failure> {
+        let mut operation = JobSpec { at_once, ..order.to_job() };
+        let mut nodes = Vec::new();
+        let mut refused = Vec::new();
+        for (node, arguments) in &orders {
+            match arguments {
+                Ok(arguments) if *arguments == order.arguments => nodes.push(node),
+                Ok(arguments) => {
+                    nodes.push(node);
+                    operation.node_arguments.insert(node.clone(), arguments.clone());
+                }
+                Err(refusal) => refused.push(ActionResult::not_run(node.clone(), None, refusal.clone())),
+            }
+        }
+        if nodes.is_empty() || !self.needs_job(cx, order, at_once.is_some()) {
+            return self.ask_each(cx, &order.action, orders, at_once);
+        }
+        // Without these nodes, a rollout would seem complete.
+        if let Some(ActionResult { node, error: Some(refusal), .. }) = refused.first()
+            && self.run_options.rollout.is_set()
+        {
+            let message = format!("nothing was done: {node}: {}", refusal.message);
+            return Err(Refusal { message, ..refusal.clone() }.into());
+        }
+        operation.nodes = failover::fold(nodes);
+        let Some(mut ran) = self.try_job(cx, operation)? else {
+            return self.ask_each(cx, &order.action, orders, at_once);
+        };
+        failover::replace(&mut ran, refused);
+        Ok(ran)
+    }
+
+    /// Stores a job with the command's options. Call [`Self::attach`] next.
+    pub(crate) fn submit(&mut self, cx: &mut Context<'_, '_>, operation: JobSpec) -> Result<JobReport, Failure> {
+        let mut spec = self.run_options.rollout.apply(operation);
+        if let Some(agreed) = self.agreed_nodes(&spec.nodes) {
+            spec.nodes = failover::fold(agreed);
+        }
+        match self.run_options.at_once {
+            Some(AtOnce::Nodes(nodes)) => spec.at_once = Some(spec.at_once.map_or(nodes, |own| own.min(nodes))),
+            Some(AtOnce::Percent(percent)) => spec.at_once_percent = Some(percent),
+            None => {}
+        }
+        spec.every_ms = self.run_options.every.map(millis);
+        spec.anyway = self.run_options.anyway;
+        spec.named_at = self.named_at;
+        self.interrupt.defer(true);
+        let submitted = submit_once(cx, spec);
+        if submitted.is_err() {
+            self.interrupt.defer(false);
+        }
+        submitted
+    }
+
+    /// Follows a job to its end, and returns a result for each node. With `--detach`, it only prints the job.
+    pub(crate) fn attach(&mut self, cx: &mut Context<'_, '_>, mut job: JobReport) -> Result<Ran, Failure> {
+        if self.run_options.rollout.detach {
+            self.is_detached = true;
+            print_started(cx, job)?;
+            return Ok(Ran::default());
+        }
+        // If the member is lost later, the nodes are known at least.
+        let mut nodes = read(cx, &job.id, true).map(|job| job.nodes).unwrap_or_default();
+        let mut results = Vec::new();
+        let abort = self.follow(cx, &mut job, &mut results);
+        if matches!(abort, Some(Abort::TimedOut)) {
+            order(cx, &job.id, JobOrder::Cancel);
+        }
+        self.interrupt.defer(false);
+        if results.len() != job.counts.total() {
+            let mut abort = abort;
+            match read(cx, &job.id, true) {
+                Ok(found) => nodes = found.nodes,
+                Err(refusal) if nodes.is_empty() => return Err(refusal.into()),
+                Err(refusal) => abort = Some(Abort::Lost(refusal.message)),
+            }
+            let mut fetched: BTreeMap<NodeName, _> = results.into_iter().map(|it| (it.node.clone(), it)).collect();
+            let result =
+                |node: JobNode| fetched.remove(&node.node).unwrap_or_else(|| result_of(node, &job, abort.as_ref()));
+            results = nodes.into_iter().map(result).collect();
+            self.next_step = next_step(&job, abort.as_ref());
+        }
+        if self.next_step.is_none() && self.run_options.rollout.is_set() && job.state == JobState::Failed {
+            let unknown = if job.counts.failed == 0 { " --unknown" } else { "" };
+            let (id, counts) = (&job.id, job.counts.words());
+            self.next_step = Some(format!("job {id}: {counts}; to try again: collective jobs retry {id}{unknown}"));
+        }
+        results.sort_by(|a, b| a.node.cmp(&b.node));
+        Ok(self.with_left_out(Ran { results, ..Ran::default() }))
+    }
+
+    /// Polls a job and its output until it is at rest.
+    fn follow(
+        &mut self,
+        cx: &mut Context<'_, '_>,
+        job: &mut JobReport,
+        results: &mut Vec<ActionResult>,
+    ) -> Option<Abort> {
+        let deadline = self.deadline.or(cx.timeout.map(|timeout| Instant::now() + timeout));
+        let mut cursors = BTreeMap::new();
+        let mut answered_at = Instant::now();
+        let mut interval = POLL_INTERVALS.0;
+        let abort = loop {
+            if let Some(code) = self.interrupt.pending() {
+                interrupt::exit(code, &pause_on_signal(cx, job));
+            }
+            match read(cx, &job.id, false) {
+                Ok(found) => (*job, answered_at) = (found, Instant::now()),
+                Err(refusal) if answered_at.elapsed() >= PATIENCE => break Some(Abort::Lost(refusal.message)),
+                Err(_) => {}
+            }
+            // A driver has a node's result before it stores the node's end, so none is missed.
+            let more = job.member.as_ref().map(|member| fetch_output(cx, &job.id, member, &mut cursors));
+            let more = more.unwrap_or_default();
+            results.extend_from_slice(&more);
+            if let Some(so_far) = &mut self.so_far {
+                let left = job.counts.total().saturating_sub(results.len());
+                so_far.show(RunSoFar { results: more, left, ..RunSoFar::default() }, cx.io);
+            }
+            if job.is_at_rest() {
+                break None;
+            }
+            if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                break Some(Abort::TimedOut);
+            }
+            sleep(interval);
+            interval = (interval + interval / 8).min(POLL_INTERVALS.1);
+        };
+        if let Some(so_far) = &mut self.so_far {
+            so_far.erase();
+        }
+        abort
+    }
+}
+
+/// Submits a job, and repeats the request while its outcome is unknown. The idempotency key makes that safe.
+fn submit_once(cx: &mut Context<'_, '_>, spec: JobSpec) -> Result<JobReport, Failure> {
+    let seconds = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+    let key = format!("{seconds:x}-{:x}", unique_number());
+    let request = call::SubmitJob { job: Box::new(spec), idempotency_key: Some(key) };
+    let mut in_doubt_since = None;
+    loop {
+        let refusal = match cx.call(request.clone(), MANY_TIMEOUT) {
+            Err(Failure::Refused(refusal)) => refusal,
+            answer => return Ok(only_job(answer?)?),
+        };
+        if refusal.code == ErrorCode::Usage && refusal.message.contains("unknown variant `submit-job`") {
+            let message = "this member runs an older release, which cannot store jobs";
+            return Err(refuse(
+                ErrorCode::VersionMismatch,
+                message,
+                "use an upgraded member: collective members -o wide",
+            ));
+        }
+        let is_in_doubt = matches!(refusal.code, ErrorCode::Indeterminate | ErrorCode::TimedOut);
+        if in_doubt_since.is_none() && !is_in_doubt {
+            return Err(refusal.into());
+        }
+        let may_recover = is_in_doubt || is_transient(&refusal) || refusal.code == ErrorCode::NoQuorum;
+        let patience = cx.timeout.map_or(PATIENCE, |_| Duration::ZERO);
+        if !may_recover || in_doubt_since.get_or_insert_with(Instant::now).elapsed() >= patience {
+            let message = format!("the job may or may not be stored: {}", refusal.message);
+            return Err(refuse(ErrorCode::Indeterminate, message, "check before you try again: collective jobs list"));
+        }
+        sleep(POLL_INTERVALS.1);
+    }
+}
+
+/// Returns the job in the response to a request about one.
+pub(crate) fn only_job(found: StoredJobs) -> Result<JobReport, Refusal> {
+    let missing = || Refusal::new(ErrorCode::NotFound, "job not found", "collective jobs list");
+    found.jobs.into_iter().next().ok_or_else(missing)
+}
+
+fn print_started(cx: &mut Context<'_, '_>, job: JobReport) -> Result<(), Failure> {
+    if !matches!(cx.format, Format::Table | Format::Wide) {
+        return cx.print(&Response::Jobs(StoredJobs { jobs: vec![job], ..StoredJobs::default() }), Form::Plain);
+    }
+    cx.print_text(&format!("job {} started: {}\n", job.id, count(job.counts.total(), "node")))?;
+    cx.note(&format!("to follow it: collective jobs watch {}", job.id))
+}
+
+/// Sends a call whose timeout `--timeout` does not override, because that limits the whole command.
+fn call_briefly<C: call::Call>(cx: &mut Context<'_, '_>, call: C) -> Result<C::Output, Refusal> {
+    let timeout = cx.timeout.take();
+    let answer = cx.call(call, ANSWER_TIMEOUT);
+    cx.timeout = timeout;
+    answer.map_err(|failure| match failure {
+        Failure::Refused(refusal) => refusal,
+        Failure::Output(error) => Refusal::new(ErrorCode::Failure, error.to_string(), ""),
+    })
+}
+
+/// Returns the present state of a job.
+fn read(cx: &mut Context<'_, '_>, id: &str, nodes: bool) -> Result<JobReport, Refusal> {
+    let found = call_briefly(cx, call::Jobs { job: Some(id.to_owned()), nodes, stale: false })?;
+    if found.stale {
+        return Err(Refusal::new(ErrorCode::NoQuorum, "the job's site is unreachable", "collective site list"));
+    }
+    only_job(found)
+}
+
+/// Sends an order, and returns whether it is stored. Without it, the job pauses because its client is gone.
+fn order(cx: &mut Context<'_, '_>, id: &str, order: JobOrder) -> bool {
+    call_briefly(cx, call::ControlJob { job: id.to_owned(), order }).is_ok()
+}
+
+/// Returns the new results that a job's driver has. A failure is left to the next poll.
+fn fetch_output(
+    cx: &mut Context<'_, '_>,
+    id: &str,
+    driver: &MemberName,
+    cursors: &mut BTreeMap<MemberName, u64>,
+) -> Vec<ActionResult> {
+    let after = cursors.entry(driver.clone()).or_default();
+    let mut results = Vec::new();
+    loop {
+        let call = call::At { member: driver.clone(), call: call::JobOutput { job: id.to_owned(), after: *after } };
+        match call_briefly(cx, call) {
+            Ok(output) if !output.results.is_empty() => {
+                *after = output.next;
+                results.extend(output.results);
+            }
+            _ => return results,
+        }
+    }
+}
+
+/// Pauses a job, and returns the last words of the command.
+fn pause_on_signal(cx: &mut Context<'_, '_>, job: &JobReport) -> String {
+    let id = &job.id;
+    let when = if order(cx, id, JobOrder::Pause) { "now" } else { "shortly" };
+    let text = format!(
+        "collective: interrupted; job {id} pauses {when}: nodes that have begun finish, and the others stay untouched\n\
+         for the state of each node: collective jobs show {id}\n\
+         to continue: collective jobs resume {id}\n"
+    );
+    text.lines().map(|line| cx.hint(line) + "\n").collect()
+}
+
+/// Returns the result of a node for which the driver has sent none, from its stored state.
+fn result_of(node: JobNode, job: &JobReport, abort: Option<&Abort>) -> ActionResult {
+    let refused =
+        |code, message: String| ActionResult::not_run(node.node.clone(), None, Refusal::new(code, message, ""));
+    let ended = |status, line: String| ActionResult {
+        status: Some(status),
+        output: vec![line],
+        stderr: vec![0],
+        ..ActionResult::new(node.node.clone(), None)
+    };
+    let message =
+        node.message.clone().unwrap_or_else(|| format!("{} failed", node.step.as_deref().unwrap_or("a step")));
+    match (node.state, abort) {
+        (JobNodeState::Done, _) => {
+            ended(0, "done, but the output was lost with the member that drove the job".to_owned())
+        }
+        (JobNodeState::Failed | JobNodeState::Unknown, _) => match node.status {
+            Some(status) => ended(status, message),
+            None => refused(node.code.unwrap_or(ErrorCode::Indeterminate), message),
+        },
+        (_, Some(Abort::Lost(why))) => refused(ErrorCode::Indeterminate, format!("lost contact with the job: {why}")),
+        (JobNodeState::Waiting, Some(Abort::TimedOut)) => refused(ErrorCode::TimedOut, NOT_BEGUN_IN_TIME.to_owned()),
+        (JobNodeState::Waiting, None) => {
+            refused(ErrorCode::Failure, format!("not started: the job is {}", job.state.word()))
+        }
+        (JobNodeState::Running, _) => {
+            refused(ErrorCode::TimedOut, "the action did not finish in time; it may still be running".to_owned())
+        }
+    }
+}
+
+/// Returns what to tell the user about a job that has not got through its nodes.
+fn next_step(job: &JobReport, abort: Option<&Abort>) -> Option<String> {
+    let (id, reason) = (&job.id, job.reason.as_deref().unwrap_or_default());
+    match (abort, job.state) {
+        (Some(Abort::Lost(_)), _) => Some(format!(
+            "job {id} finishes the nodes that have begun, and then pauses; check on another member: collective jobs show {id}"
+        )),
+        (None, JobState::Paused) => {
+            let order = if job.counts.failed > 0 { "retry" } else { "resume" };
+            Some(format!("job {id} is paused: {reason}; to continue: collective jobs {order} {id}"))
+        }
+        (None, JobState::Cancelled) => Some(format!("job {id} was {reason}")),
+        _ => None,
+    }
+}

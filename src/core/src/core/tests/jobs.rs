@@ -1,0 +1,88 @@
+//! Tests of how many jobs are stored, and for how long.
+
+use collective_api::{JobAction, JobSpec, JobState};
+
+use super::*;
+use crate::jobs::record::JobName;
+
+const DAY_MS: u64 = 86_400_000;
+
+impl Lone {
+    /// Sends a request, and returns its response once everything is saved.
+    fn response_to(&mut self, request: Request) -> Response {
+        self.request(request);
+        loop {
+            self.wake_after(Duration::from_millis(1));
+            self.finish_saves();
+            if let Some(response) = self.replies.pop() {
+                return response;
+            }
+        }
+    }
+
+    /// Submits a job of one step.
+    fn submit(&mut self, node: &str) -> Response {
+        let job = JobSpec { nodes: node.to_owned(), run: Some(JobAction::new("flash", &[])), ..JobSpec::default() };
+        let idempotency_key = Some(self.requests.to_string());
+        self.response_to(Request::SubmitJob { job: Box::new(job), idempotency_key })
+    }
+
+    fn listed_jobs(&self) -> Vec<JobState> {
+        let request = Request::Jobs { job: None, nodes: false, stale: true };
+        let moment = self.core.parts().moment_for(&request, Now { boot: self.now, wall: self.wall }).expect("a read");
+        let Response::Jobs(found) = moment.answer(&request) else { panic!("no jobs") };
+        found.jobs.iter().map(|job| job.state).collect()
+    }
+
+    fn stored_jobs(&self) -> usize {
+        JobName::all(self.core.parts().documents().values()).count()
+    }
+}
+
+/// Starts a member with the node n1, which no member may manage.
+fn with_unmanaged_node() -> Lone {
+    let mut lone = Lone::start();
+    let assignments = vec!["collective.managercandidates=mgt9".to_owned()];
+    let defined = lone.response_to(Request::DefineNodes { nodes: "n1".to_owned(), assignments });
+    assert!(matches!(defined, Response::Done(_)), "{defined:?}");
+    lone
+}
+
+fn wait_until_all_have_failed(lone: &mut Lone) {
+    for _ in 0..500 {
+        if lone.listed_jobs().iter().all(|state| *state == JobState::Failed) {
+            return;
+        }
+        lone.wake_after(Duration::from_millis(100));
+        lone.finish_saves();
+    }
+    panic!("{:?}", lone.listed_jobs());
+}
+
+#[test]
+fn a_finished_job_expires_after_a_week_and_the_next_submission_deletes_it() {
+    let mut lone = with_unmanaged_node();
+    lone.submit("n1");
+    wait_until_all_have_failed(&mut lone);
+    lone.wall.0 += 6 * DAY_MS;
+    assert_eq!(lone.listed_jobs(), [JobState::Failed]);
+    lone.wall.0 += 2 * DAY_MS;
+    assert_eq!(lone.listed_jobs(), []);
+    lone.submit("n1");
+    assert_eq!((lone.listed_jobs(), lone.stored_jobs()), (vec![JobState::Running], 1));
+}
+
+#[test]
+fn unfinished_jobs_are_limited_and_the_oldest_finished_ones_are_deleted() {
+    let mut lone = with_unmanaged_node();
+    for _ in 0..200 {
+        assert!(matches!(lone.submit("n1"), Response::Jobs(_)));
+    }
+    let refused = lone.submit("n1");
+    assert!(matches!(&refused, Response::Error(it) if it.error.code == ErrorCode::TryAgain), "{refused:?}");
+    for _ in 0..3 {
+        wait_until_all_have_failed(&mut lone);
+        assert!(matches!(lone.submit("n1"), Response::Jobs(_)));
+    }
+    assert_eq!(lone.stored_jobs(), 201);
+}

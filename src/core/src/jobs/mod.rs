@@ -1,0 +1,17 @@
+//! Jobs: operations on many nodes that are stored in the database, and driven by the member that holds their lease.
+//!
+//! | module | responsibility |
+//! |---|---|
+//! | `record` | the stored form of a job |
+//! | `steps` | the steps for one node, and what their results mean |
+//! | `rollout` | all decisions of a driver, as a pure state machine |
+//! | `lease` | which member drives a job |
+//! | `output` | the results that an attached client has yet to fetch |
+//!
+//! `core/jobs.rs` connects them to the database, the command pipeline and action routing.
+
+pub(crate) mod lease;
+pub(crate) mod output;
+pub(crate) mod record;
+pub(crate) mod rollout;
+pub(crate) mod steps;

@@ -1,0 +1,412 @@
+//! The stored form of a job.
+//!
+//! A job's values are stored under the reserved node name that is also claimed as its lease. No such node exists, so
+//! members that know no jobs replicate the values and ignore them. Each value has one kind of writer:
+//!
+//! | key | value | written by |
+//! |---|---|---|
+//! | `!job` | [`Definition`] | the submission |
+//! | `!job/nodes/N` | a piece of the JSON list of [`Target`]s | the submission |
+//! | `!job/order` | [`Order`] | pause, resume, retry and cancel, under a write lock |
+//! | `!job/progress/N` | the [`Progress`] of [`PAGE_NODES`] nodes | the lease holder |
+//! | `!job/status` | [`Status`] | the lease holder |
+//!
+//! An unconfirmed write of a former holder may arrive late. The last three therefore carry a term, and the highest counts.
+
+use collective_api::{ErrorCode, JobCounts, JobNodeState, JobOrder, JobSpec, JobState, Person};
+use collective_db::{Entity, JOB_PREFIX, Put, Values};
+use collective_types::identity::MemberId;
+use collective_types::name::{MemberName, NodeName, SiteName};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+const DEFINITION: &str = "!job";
+const NODES: &str = "!job/nodes/";
+const ORDER: &str = "!job/order";
+const PROGRESS: &str = "!job/progress/";
+const STATUS: &str = "!job/status";
+
+/// How many nodes share one value of progress. With [`MESSAGE_BYTES_MAX`], it stays below the size limit of a value.
+pub(crate) const PAGE_NODES: usize = 64;
+/// How much of the reason for a failure is stored.
+const MESSAGE_BYTES_MAX: usize = 300;
+/// The size of a piece of the node list.
+const PIECE_BYTES: usize = 32 << 10;
+
+/// What a job is. It never changes.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    /// Its nodes and their arguments are in the [`Target`]s.
+    pub(crate) spec: JobSpec,
+    /// The hash of the submitted spec, which tells a repeated request from another one with the same key.
+    pub(crate) digest: String,
+    pub(crate) owner: String,
+    /// The owner with their groups at the time; none for an administrator.
+    pub(crate) limited_by: Option<Person>,
+    /// The member that it was submitted to.
+    #[serde(serialize_with = "write_member", deserialize_with = "read_member")]
+    pub(crate) origin: MemberId,
+    pub(crate) submitted_ms: u64,
+    /// The logical time of the submission. A node that was defined later is another machine, even if it has the same ID.
+    pub(crate) logical_time: u64,
+    /// The generation of the roster. A recovery may have lost progress.
+    pub(crate) generation: u64,
+    pub(crate) nodes: usize,
+    /// The number of values that hold the node list.
+    pub(crate) pieces: usize,
+}
+
+fn write_member<S: Serializer>(member: &MemberId, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(member)
+}
+
+fn read_member<'de, D: Deserializer<'de>>(deserializer: D) -> Result<MemberId, D::Error> {
+    String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
+}
+
+/// The ID of a node of a job, and its own arguments if it has any.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Target(pub(crate) NodeName, pub(crate) Option<Vec<String>>);
+
+/// The last thing that a user told a job to do.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Order {
+    /// It rises with each order.
+    pub(crate) term: u64,
+    pub(crate) order: JobOrder,
+    pub(crate) user: String,
+}
+
+/// The state of a job as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    /// It rises with each holder of the lease.
+    pub(crate) term: u64,
+    pub(crate) driver: Option<MemberName>,
+    /// The term of the last order that was applied.
+    pub(crate) order: u64,
+    /// Why no further node begins.
+    pub(crate) stopped: Option<String>,
+    pub(crate) is_cancelled: bool,
+    pub(crate) is_attached: bool,
+    /// The number of nodes that have failed since the job was last resumed.
+    pub(crate) failures: usize,
+    pub(crate) counts: JobCounts,
+    /// When a node last ended.
+    pub(crate) last_end_ms: Option<u64>,
+    pub(crate) updated_ms: u64,
+}
+
+impl Status {
+    pub(crate) const fn state(&self) -> JobState {
+        let JobCounts { running, waiting, failed, unknown, .. } = self.counts;
+        if running + waiting == 0 {
+            if failed + unknown == 0 { JobState::Done } else { JobState::Failed }
+        } else if self.is_cancelled {
+            JobState::Cancelled
+        } else if self.stopped.is_some() {
+            JobState::Paused
+        } else {
+            JobState::Running
+        }
+    }
+
+    /// Returns whether a node is in progress or may begin.
+    pub(crate) fn has_work(&self) -> bool {
+        self.counts.running > 0 || self.state() == JobState::Running
+    }
+
+    /// Returns whether the job has work, or may be resumed.
+    pub(crate) fn is_unfinished(&self) -> bool {
+        self.has_work() || self.state() == JobState::Paused
+    }
+}
+
+/// How far a node is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Progress {
+    #[default]
+    Waiting,
+    /// It waits to be tried again from this step on, because its operation has succeeded.
+    Retrying(usize),
+    Running(RunningStep),
+    Done,
+    Failed(Failure),
+    Unknown(Failure),
+}
+
+impl Progress {
+    pub(crate) const fn state(&self) -> JobNodeState {
+        match self {
+            Self::Waiting | Self::Retrying(_) => JobNodeState::Waiting,
+            Self::Running(_) => JobNodeState::Running,
+            Self::Done => JobNodeState::Done,
+            Self::Failed(_) => JobNodeState::Failed,
+            Self::Unknown(_) => JobNodeState::Unknown,
+        }
+    }
+}
+
+/// A step that may have been started. It is stored on a quorum before it is.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RunningStep {
+    pub(crate) step: usize,
+    /// Identifies this attempt to the node's manager.
+    pub(crate) attempt: u64,
+    /// When the first attempt began.
+    pub(crate) since_ms: u64,
+    /// Why the step was interrupted, if the attempt is that of powering the node on again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) interrupted: Option<Failure>,
+}
+
+/// Why a step did not succeed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Failure {
+    pub(crate) step: usize,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) status: Option<i32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) code: Option<ErrorCode>,
+    pub(crate) message: String,
+}
+
+impl Failure {
+    /// Creates a failure without an exit status.
+    pub(crate) fn new(step: usize, code: ErrorCode, message: &str) -> Self {
+        Self { step, status: None, code: Some(code), message: one_line(message) }
+    }
+}
+
+/// Returns the beginning of a text, without control characters.
+pub(crate) fn one_line(text: &str) -> String {
+    let fitting = text.char_indices().take_while(|(at, _)| *at < MESSAGE_BYTES_MAX);
+    fitting.map(|(_, letter)| if letter.is_control() { ' ' } else { letter }).collect()
+}
+
+#[derive(Serialize, Deserialize)]
+struct Page {
+    term: u64,
+    nodes: Vec<Progress>,
+}
+
+/// The reserved name of a job: the prefix, its ID, and the name of its site if it has one.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct JobName(NodeName);
+
+impl JobName {
+    pub(crate) fn new(id: &str, site: Option<&SiteName>) -> Self {
+        let site = site.map(|site| format!(".{site}")).unwrap_or_default();
+        Self(NodeName::new(&format!("{JOB_PREFIX}{id}{site}")).expect("a valid name"))
+    }
+
+    /// Returns the job that is stored under a name; none for other names.
+    pub(crate) fn of(name: &NodeName) -> Option<Self> {
+        name.as_str().starts_with(JOB_PREFIX).then(|| Self(name.clone()))
+    }
+
+    /// Returns the names of all jobs of which anything is stored.
+    pub(crate) fn all(values: &Values) -> impl Iterator<Item = Self> {
+        values.absent_ids().filter_map(Self::of)
+    }
+
+    pub(crate) fn find(values: &Values, id: &str) -> Option<Self> {
+        Self::all(values).find(|name| name.id() == id)
+    }
+
+    pub(crate) const fn as_claim(&self) -> &NodeName {
+        &self.0
+    }
+
+    pub(crate) fn id(&self) -> &str {
+        let rest = &self.0.as_str()[JOB_PREFIX.len()..];
+        rest.split_once('.').map_or(rest, |(id, _)| id)
+    }
+
+    pub(crate) fn site(&self) -> Option<SiteName> {
+        SiteName::new(self.0.as_str()[JOB_PREFIX.len()..].split_once('.')?.1).ok()
+    }
+
+    fn entity(&self) -> Entity {
+        Entity::Node(self.0.clone())
+    }
+
+    fn put(&self, key: &str, value: Option<String>) -> Put {
+        Put { entity: self.entity(), attribute: key.into(), value }
+    }
+
+    /// Returns the writes that store a new job. They set the numbers of nodes and pieces in its definition.
+    pub(crate) fn put_new(&self, definition: &mut Definition, targets: &[Target]) -> Vec<Put> {
+        let list = to_json(&targets);
+        let mut rest = list.as_str();
+        let mut puts = Vec::new();
+        while !rest.is_empty() {
+            let end = (0..=PIECE_BYTES.min(rest.len())).rfind(|end| rest.is_char_boundary(*end)).unwrap_or_default();
+            puts.push(self.put(&format!("{NODES}{}", puts.len()), Some(rest[..end].to_owned())));
+            rest = &rest[end..];
+        }
+        definition.nodes = targets.len();
+        definition.pieces = puts.len();
+        puts.push(self.put(DEFINITION, Some(to_json(definition))));
+        puts
+    }
+
+    pub(crate) fn put_order(&self, order: &Order) -> Put {
+        self.put(ORDER, Some(to_json(order)))
+    }
+
+    pub(crate) fn put_status(&self, status: &Status) -> Put {
+        self.put(STATUS, Some(to_json(status)))
+    }
+
+    pub(crate) fn put_page(&self, number: usize, term: u64, nodes: Vec<Progress>) -> Put {
+        self.put(&format!("{PROGRESS}{number}"), Some(to_json(&Page { term, nodes })))
+    }
+
+    /// Returns the writes that delete all values of the job.
+    pub(crate) fn put_removal(&self, values: &Values) -> Vec<Put> {
+        values.stored_attributes(&self.entity()).map(|(key, _)| self.put(key, None)).collect()
+    }
+
+    /// Returns when a value of the job was last written, by its author's clock.
+    pub(crate) fn written_ms(&self, values: &Values) -> u64 {
+        let entity = self.entity();
+        let written = |key| values.author(&entity, key).map(|(_, time)| time.0);
+        [DEFINITION, ORDER, STATUS].into_iter().filter_map(written).max().unwrap_or_default()
+    }
+
+    pub(crate) fn definition(&self, values: &Values) -> Option<Definition> {
+        serde_json::from_str(&self.text(values, DEFINITION)?).ok()
+    }
+
+    /// Returns the order that the driver has not applied yet, if there is one.
+    fn order_after(&self, values: &Values, applied: u64) -> Option<Order> {
+        let order = self.latest(values, ORDER, |order: &Order| order.term)?;
+        (order.term > applied).then_some(order)
+    }
+
+    /// Returns the status; none before the job has had a driver.
+    pub(crate) fn status(&self, values: &Values) -> Option<Status> {
+        self.latest(values, STATUS, |status: &Status| status.term)
+    }
+
+    /// Returns the version of a value with the highest term.
+    fn latest<T: DeserializeOwned>(&self, values: &Values, key: &str, term: impl Fn(&T) -> u64) -> Option<T> {
+        let versions = values.all_by_id(&self.entity(), key);
+        // Of equal terms, `max_by_key` returns the last, and the visible version is the first.
+        versions.iter().rev().filter_map(|text| serde_json::from_str(text).ok()).max_by_key(term)
+    }
+
+    fn text(&self, values: &Values, key: &str) -> Option<String> {
+        values.all_by_id(&self.entity(), key).into_iter().next()
+    }
+}
+
+/// A job as it is stored at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct StoredJob {
+    pub(crate) name: JobName,
+    pub(crate) definition: Definition,
+    pub(crate) status: Status,
+    /// The order that the status does not reflect yet.
+    pub(crate) order: Option<Order>,
+}
+
+impl StoredJob {
+    /// Returns a job that has had no driver yet.
+    pub(crate) fn new(name: JobName, definition: Definition) -> Self {
+        let counts = JobCounts { waiting: definition.nodes, ..JobCounts::default() };
+        let status = Status { is_attached: definition.spec.attached, counts, ..Status::default() };
+        Self { name, definition, status, order: None }
+    }
+
+    /// Reads a job. Returns none if it is deleted, incomplete, or of a later release with options that this one does not know.
+    ///
+    /// `generation` is that of the current roster.
+    pub(crate) fn read(values: &Values, name: JobName, generation: u64) -> Option<Self> {
+        let definition = name.definition(values)?;
+        let mut job = Self::new(name, definition);
+        if let Some(status) = job.name.status(values) {
+            job.status = status;
+        } else if !job.has_all_pieces(values) {
+            return None;
+        }
+        if job.definition.generation == generation {
+            job.order = job.name.order_after(values, job.status.order);
+        } else {
+            // The recovery may have lost the record of steps that ran, so no member may continue.
+            job.status.is_cancelled = true;
+            job.status.stopped = Some("the collective was recovered".to_owned());
+            job.status.counts.unknown += std::mem::take(&mut job.status.counts.running);
+        }
+        Some(job)
+    }
+
+    fn has_all_pieces(&self, values: &Values) -> bool {
+        (0..self.definition.pieces)
+            .all(|number| values.author(&self.name.entity(), &format!("{NODES}{number}")).is_some())
+    }
+
+    pub(crate) fn needs_driver(&self) -> bool {
+        self.order.is_some() || self.status.has_work()
+    }
+
+    /// Returns its nodes; none unless the whole list has arrived.
+    pub(crate) fn targets(&self, values: &Values) -> Option<Vec<Target>> {
+        let pieces = (0..self.definition.pieces).map(|number| self.name.text(values, &format!("{NODES}{number}")));
+        let targets: Vec<Target> = serde_json::from_str(&pieces.collect::<Option<String>>()?).ok()?;
+        (targets.len() == self.definition.nodes).then_some(targets)
+    }
+
+    /// Returns the progress of each node.
+    pub(crate) fn progress(&self, values: &Values) -> Vec<Progress> {
+        let mut nodes = vec![Progress::Waiting; self.definition.nodes];
+        for (number, part) in nodes.chunks_mut(PAGE_NODES).enumerate() {
+            if let Some(page) = self.name.latest(values, &format!("{PROGRESS}{number}"), |page: &Page| page.term) {
+                for (node, stored) in part.iter_mut().zip(page.nodes) {
+                    *node = stored;
+                }
+            }
+        }
+        nodes
+    }
+}
+
+fn to_json(value: &impl Serialize) -> String {
+    serde_json::to_string(value).expect("strings and numbers can be serialized")
+}
+
+#[cfg(test)]
+mod tests {
+    use collective_db::{Actor, Documents, VALUE_BYTES_MAX};
+    use collective_types::time::WallTime;
+
+    use super::*;
+
+    #[test]
+    fn a_page_of_the_longest_failures_fits_into_a_value() {
+        let failure = Failure::new(9, ErrorCode::Indeterminate, &"\"".repeat(5_000));
+        let step = RunningStep { step: 9, attempt: u64::MAX, since_ms: u64::MAX, interrupted: Some(failure) };
+        let put = JobName::new("7f3a", None).put_page(0, u64::MAX, vec![Progress::Running(step); PAGE_NODES]);
+        assert!(put.value.expect("a page").len() <= VALUE_BYTES_MAX);
+    }
+
+    #[test]
+    fn the_late_write_of_a_former_holder_does_not_count() {
+        let name = JobName::new("7f3a", None);
+        for (former, present) in [(1, 2), (2, 1)] {
+            let mut documents = Documents::new();
+            // Both are prepared from the same values, so neither replaces the other.
+            let writes = [(former, 5), (present, 6)].map(|(author, term)| {
+                let put = name.put_status(&Status { term, ..Status::default() });
+                (Actor([author; 16]), documents.cut(vec![put]).expect("valid"))
+            });
+            for (actor, batches) in writes {
+                let written = documents.write_batch(&batches[0], actor, WallTime(0), None).expect("valid");
+                documents.durable(&written.changes[0].id);
+            }
+            assert_eq!(name.status(documents.values()).map(|status| status.term), Some(6));
+        }
+    }
+}
