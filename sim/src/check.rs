@@ -50,6 +50,14 @@ pub(crate) enum Rule {
     RefusedStaysOut,
     /// I16: no member serves an installer after its deployment was done, locked or cancelled.
     NoInstaller,
+    /// I17: no step of a job that is unsafe to repeat runs twice.
+    StepOnce,
+    /// I18: a job never has more nodes in progress than it allows.
+    JobPace,
+    /// I19: no node begins after its job was cancelled or has reached its failure limit.
+    JobStops,
+    /// I20: at the end, every node of a job is finished, untouched, or reported as failed or unknown.
+    JobEnds,
     /// An incarnation is durable before other members see it, and is never used twice.
     Incarnation,
     /// A time limit set by the scenario.
@@ -83,6 +91,10 @@ impl Rule {
             Self::BoundedWork => ("I15 bounded work", 3),
             Self::RefusedStaysOut => ("refused stays out", 2),
             Self::NoInstaller => ("I16 no installer", 2),
+            Self::StepOnce => ("I17 step once", 2),
+            Self::JobPace => ("I18 job pace", 2),
+            Self::JobStops => ("I19 job stops", 2),
+            Self::JobEnds => ("I20 job ends", 4),
             Self::Incarnation => ("incarnation", 2),
             Self::BoundedTime => ("bounded time", 3),
             Self::Convergence => ("I4 convergence", 4),

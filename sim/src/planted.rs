@@ -131,7 +131,7 @@ const DIRECTED: &[(&str, &str)] = &scenarios! { "planted":
     "forgetful" "unsaved-promises" "half-told" "lonely-decision" "votes-in-a-row" "slow-to-learn" "left-behind"
     "deleted-while-away" "old-disk" "two-machines" "rush" "returning" "overtaken" "shortened-lease" "released-unseen"
     "site-manager-away" "site-cancelled" "site-behind" "site-two-writers" "name-overruled" "name-used-twice"
-    "renamed-unheard" "deployed-before-recovery" "deployed-unconfirmed"
+    "renamed-unheard" "deployed-before-recovery" "deployed-unconfirmed" "job-failovers"
 };
 
 /// Scenarios with concurrent commands of all kinds.
@@ -210,6 +210,10 @@ const TABLE: &[Find] = &[
     Find::new(Bug::ArmedAfterRecovery, "deployed-before-recovery", 0..10, 0),
     Find::new(Bug::ArmedRecordWins, "deployed-unconfirmed", 0..10, 0),
     Find::new(Bug::ReservedIsInstalled, "deployed-unconfirmed", 0..10, 0),
+    Find::new(Bug::JobStepsRepeated, "job-failovers", 0..10, 0),
+    Find::new(Bug::JobPaceForgotten, "job-failovers", 0..10, 0),
+    Find::new(Bug::StoppedJobGoesOn, "job-failovers", 0..10, 0),
+    Find::new(Bug::BegunNodesDropped, "job-failovers", 0..10, 0),
     Find::new(Bug::NoTurns, "two-networks", 0..15, 0),
 ];
 

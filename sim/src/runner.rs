@@ -10,6 +10,7 @@ mod clients;
 mod consistency;
 mod deployments;
 mod faults;
+pub(crate) mod jobs;
 mod joins;
 mod load;
 mod manager_agreement;
@@ -244,6 +245,7 @@ impl<P: Platform> Runner<P> {
         if let Some(probing) = probing {
             let _ = probing.await;
         }
+        self.check_jobs().await;
         self.converge(scenario.expect.converge_ms, faults).await
     }
 

@@ -140,6 +140,9 @@ pub(crate) struct Load {
     /// The mean time between two OS deployments; zero for none.
     #[serde(rename = "deployments-every", with = "As::<Ms>")]
     pub(crate) deployments_every_ms: u64,
+    /// The mean time between two stored jobs; zero for none.
+    #[serde(rename = "jobs-every", with = "As::<Ms>")]
+    pub(crate) jobs_every_ms: u64,
     /// The mean time between two actions on nodes; zero for no actions.
     #[serde(rename = "actions-every", with = "As::<Ms>")]
     pub(crate) actions_every_ms: u64,
@@ -162,6 +165,7 @@ impl Default for Load {
             moves: false,
             churn: false,
             deployments_every_ms: 0,
+            jobs_every_ms: 0,
             actions_every_ms: 0,
             clients_every_ms: 0,
             commands_every_ms: 0,

@@ -8,6 +8,7 @@ use collective_core::event::{Job, Work};
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
+use super::jobs::JobStep;
 use super::run::Run;
 use crate::check::{Rule, token_of};
 use crate::fault::MS;
@@ -26,12 +27,15 @@ pub(crate) struct Action {
     pub(crate) until: Instant,
     /// Whether it was asked for with `--anyway`.
     insists: bool,
+    /// Set if it is a step of a stored job.
+    pub(super) step: Option<JobStep>,
 }
 
 impl Action {
     pub(crate) fn new(member: usize, job: &Job, until: Instant) -> Self {
         let insists = matches!(&job.work, Work::Run { arguments, .. } if arguments.iter().any(|word| word == ANYWAY));
-        Self { member, node: job.node.clone(), serial: job.attributes.get(SERIAL).cloned(), until, insists }
+        let serial = job.attributes.get(SERIAL).cloned();
+        Self { member, node: job.node.clone(), serial, until, insists, step: JobStep::of(&job.work) }
     }
 }
 
@@ -87,6 +91,10 @@ impl Run {
         }
         acting.push(action.member);
         self.checker.acting(time, action.node.as_str(), &acting);
+        if let Some(step) = &action.step {
+            let running = self.running_beside(&action.node, step, |other| now(other.member) < other.until);
+            self.on_step_started(time, &action.node, step, running);
+        }
         self.begun_actions += 1;
         let number = self.begun_actions;
         self.actions.insert(number, action);
@@ -95,8 +103,11 @@ impl Run {
 
     /// Ends an action. Returns its exit code, or `None` if it was killed before.
     pub(crate) fn end_action(&mut self, number: u64, now: &dyn Fn(usize) -> Instant) -> Option<i32> {
-        let is_done = self.actions.remove(&number).is_some_and(|action| now(action.member) < action.until);
-        self.count(if is_done { "action done" } else { "action killed" });
-        is_done.then_some(0)
+        let Some(action) = self.actions.remove(&number).filter(|action| now(action.member) < action.until) else {
+            self.count("action killed");
+            return None;
+        };
+        self.count("action done");
+        Some(action.step.map_or(0, |step| self.on_step_ended(&action.node, &step)))
     }
 }

@@ -9,6 +9,7 @@ use collective_types::planted::Planted;
 use tokio::sync::mpsc;
 
 use super::actions::{Action, Reserved};
+use super::jobs::TrackedJob;
 use super::joins::PendingCrash;
 use super::manager_agreement::Quiet;
 use super::probes::Probe;
@@ -52,6 +53,8 @@ pub(crate) struct Run {
     /// The actions that may still run, by number, and the number of all actions.
     pub(crate) actions: BTreeMap<u64, Action>,
     pub(super) begun_actions: u64,
+    /// The stored jobs, by the turn in which they were submitted.
+    pub(super) jobs: BTreeMap<u64, TrackedJob>,
     /// The services that may still run, by number.
     pub(crate) services: BTreeMap<u64, Served>,
     /// The reservations that were acknowledged, and that nobody has asked to end.
