@@ -1,11 +1,13 @@
-//! `collective demo`: three real members on loopback form a collective, import an inventory, lose a member, fail over,
-//! recover and resync, and then one of them works through a partition as a site. Every step is timed and checked.
+//! `collective demo`: three real members on loopback form a collective, import an inventory, lose a member during a
+//! rollout, fail over, recover and resync, and then one of them works through a partition as a site. Every step is timed
+//! and checked.
 //!
 //! Each member is a complete daemon with its own key, disk and sockets, and they communicate by QUIC over UDP. They
 //! share one process, so that a `Switch` can disconnect one of them without root privileges.
 
 mod branch;
 mod racks;
+mod rollout;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -271,10 +273,13 @@ impl DemoCluster {
         self.step("every node has one manager", manage(&self.sites, &NAMES)).await?;
         let victim = three;
         let moved = held_by(one, "mgt3").await?;
+        let rollout = rollout::Rollout::new(self.dir.path());
+        self.step("mgt3 starts a rollout", rollout.start(victim)).await?;
         victim.switch.cut(true);
         self.step("mgt3 is isolated and loses quorum", lose_quorum(victim)).await?;
         self.step("mgt3 rejects writes", refuse(victim)).await?;
         self.step("its nodes fail over to mgt1 and mgt2", fail_over(&[one, two], moved.len())).await?;
+        self.step("the rollout survives mgt3", rollout.finish(one)).await?;
         self.step("mgt1 accepts writes meanwhile", write(one, "n1", "custom.note", "written-while-mgt3-was-away"))
             .await?;
         victim.switch.cut(false);
