@@ -1,0 +1,187 @@
+#!/usr/bin/env python3
+"""Runs jobs on real members. The exit code is 0 if every guarantee held.
+
+usage: BIN=target/release benches/rollouts.py kills [KILLS [NODES]] | large [NODES]
+
+  kills  rolling power cycles and deployments of 200 simulated BMCs, while the client, the job's member
+         and managers are killed 50 times; judged by the commands that the BMCs received
+  large  a job of 10,000 nodes must cause neither a loss of quorum nor an event of 100 ms
+
+Needs root, iproute2, and Debian's package openipmi. SEED selects the kills.
+"""
+
+import os
+import random
+import subprocess
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+
+sys.dont_write_bytecode = True
+sys.path.insert(0, os.path.join(os.path.dirname(__file__), "support"))
+from servers import BIN, Site, apart, wait_until  # noqa: E402
+from switching import machines  # noqa: E402
+
+LEASE_SECONDS = 2
+# Called by ipmi_sim with the file of the power state, `get` or `set`, an item, and for `set` a value.
+CHASSIS = """#!/bin/sh
+if [ $2 = set ]; then
+    echo ${1##*power} $3 $4 >>${1%/*}/received
+    [ $3 != power ] || echo $4 >$1
+elif [ $3 = power ]; then
+    read -r on <$1; echo power:$on
+else
+    echo boot:default
+fi
+"""
+
+
+class Trial:
+    """Three members, whose nodes have simulated BMCs, and what has gone wrong with them."""
+
+    def __init__(self, site: Site, nodes: int):
+        self.site, self.nodes, self.at_once = site, nodes, max(nodes // 20, 2)
+        self.lab = Path(site.lab)
+        self.kills, self.outcomes, self.takeovers, self.violations = Counter(), Counter(), [], []
+        machines(site, nodes)
+        site.write("chassis", CHASSIS)
+        self.serve_profile()
+        site.ok(1, "power", "everything", "on", "-y")
+
+    def client(self, member: int) -> list[str]:
+        return [f"{BIN}/collective", "--socket", f"{self.lab}/mgt{member}/run/admin.sock"]
+
+    def serve_profile(self):
+        """Starts a boot service with the profile `tiny`, without which `deploy` reboots nothing."""
+        serve = ["os", "serve", "--listen", "10.77.0.1:7463", "--state-dir", f"{self.lab}/boot"]
+        env = {**os.environ, "COLLECTIVE_BOOT": "10.77.0.0/24", "COLLECTIVE_BOOT_DHCP": "false"}
+        words = ["ip", "netns", "exec", "m1", *self.client(1), *serve]
+        self.site.others.append(subprocess.Popen(words, env=env, stderr=subprocess.DEVNULL))
+        (self.lab / "tiny").mkdir()
+        self.site.write("tiny/profile.toml", "kind = 'install'\n")
+        self.site.write("tiny/boot.ipxe", "#!ipxe\nexit\n")
+        wait_until("the profile is added", lambda: self.site.on(1, "os", "add", f"{self.lab}/tiny").returncode == 0)
+        addresses = ["net.ipv4_address=10.78.{n1/250}.{n1%250+1}", "net.hwaddr=02:00:00:00:{n1/256:02x}:{n1%256:02x}"]
+        self.site.ok(1, "attrib", "everything", *addresses, "-y")
+
+    def job_ids(self) -> list[str]:
+        return self.site.ok(1, "jobs", "list", "-o", "names").split()
+
+    def job(self, job_id: str, member: int = 1) -> dict:
+        return self.site.json(member, "jobs", "show", job_id)["jobs"][0]
+
+    def roll_out(self, operation: list[str], kills_left: int):
+        """Runs one job to its end, with kills at random times."""
+        received = self.lab / "received"
+        received.write_text("")
+        known = self.job_ids()
+        words = [*self.client(random.choice(self.site.members)), *operation, "--at-once", str(self.at_once), "-y"]
+        client = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.site.others.append(client)
+        wait_until("the job is stored", lambda: len(self.job_ids()) > len(known))
+        job_id = self.job_ids()[-1]
+        while (job := self.job(job_id))["counts"]["waiting"] or job["counts"]["running"]:
+            if job["state"] == "paused":
+                self.site.ok(1, "jobs", "resume", job_id)
+            time.sleep(random.uniform(0, 1))
+            if kills_left and job.get("member"):
+                self.kill(client, job_id)
+                self.check_armed(job_id)
+                kills_left -= 1
+        client.wait()
+        self.judge(job, [line.split() for line in received.read_text().splitlines()])
+        self.site.ok(1, "deploy", "everything", "--cancel")
+
+    def kill(self, client: subprocess.Popen, job_id: str):
+        victim = random.choice(["driver", "manager"] + ["client"] * (client.poll() is None))
+        self.kills[victim] += 1
+        if victim == "client":
+            client.kill()
+            client.wait()
+            return
+        driver = self.job(job_id)["member"]
+        others = [member for member in self.site.members if f"mgt{member}" != driver]
+        began = time.monotonic()
+        restart = self.site.fail(int(driver[3:]) if victim == "driver" else random.choice(others), "kill")
+
+        def is_taken_over() -> bool:
+            job = self.job(job_id, others[0])
+            return job["member"] != driver or (job["state"] != "running" and not job["counts"]["running"])
+
+        if victim == "driver":
+            wait_until("another member drives the job", is_taken_over)
+            self.takeovers.append(time.monotonic() - began)
+        time.sleep(random.uniform(0, LEASE_SECONDS))
+        restart()
+        self.site.settle()
+
+    def check_armed(self, job_id: str):
+        armed = {it["node"] for it in self.site.json(1, "deploy")["nodes"] if it["state"] == "waiting"}
+        self.site.ok(1, "wait", "--converged")
+        waiting = {it["node"] for it in self.job(job_id)["nodes"] if it["state"] == "waiting"}
+        self.violations += [f"{node} is armed while it waits" for node in armed & waiting]
+
+    def judge(self, job: dict, received: list[list[str]]):
+        """Compares the end of a job with the commands that the BMCs received, each as node, item and value."""
+        states = {it["node"]: it for it in job["nodes"]}
+        self.outcomes.update(it["state"] for it in states.values())
+        reboots, last = Counter(), {}
+        for position, (number, item, value) in enumerate(received):
+            reboots[f"n{number}"] += item == "reset" or (item, value) == ("power", "0")
+            last[number] = position
+        in_progress, most = set(), 0
+        for position, (number, _, _) in enumerate(received):
+            in_progress.add(number)
+            most = max(most, len(in_progress))
+            if last[number] == position:
+                in_progress.remove(number)
+        if most > self.at_once:
+            self.violations.append(f"{most} nodes were in progress at once")
+        for node, it in states.items():
+            if (self.lab / f"power{node[1:]}").read_text().strip() != "1":
+                self.violations.append(f"{node} stays off: {it}")
+            if reboots[node] > 1 or it["state"] == "failed" or (it["state"] == "done" and not reboots[node]):
+                self.violations.append(f"{node} was rebooted {reboots[node]} times: {it}")
+
+
+def kills(count: int = 50, nodes: int = 200) -> bool:
+    with Site(3) as site:
+        trial, jobs = Trial(site, nodes), 0
+        while jobs < 2 or trial.kills.total() < count:
+            operation = ["deploy", "everything", "tiny"] if jobs % 2 else ["power", "everything", "cycle"]
+            # Neither kind of job gets more than half of the kills at a time.
+            trial.roll_out(operation, min(count - trial.kills.total(), (count + 1) // 2))
+            jobs += 1
+        slowest = max(trial.takeovers, default=0)
+        print(f"{jobs} jobs of {nodes} nodes, kills {dict(trial.kills)}, nodes {dict(trial.outcomes)}")
+        print(f"a job had a new member after at most {slowest:.1f} s", *trial.violations, sep="\n")
+        return not trial.violations and slowest <= 2 * LEASE_SECONDS
+
+
+def large(nodes: int = 10_000) -> bool:
+    with Site(3) as site:
+
+        def slow_events() -> int:
+            logs = [Path(f"{site.lab}/mgt{member}/log").read_text() for member in site.members]
+            return sum(log.count("kept this member busy") for log in logs)
+
+        site.ok(1, "action", "add", site.write("nothing.toml", "command = ['/bin/true']\n"))
+        site.ok(1, "node", "define", f"n[1-{nodes}]", "collective.managercandidates=mgt[1-3]")
+        site.settle()
+        losses, slow, began = site.quorum_losses(), slow_events(), time.monotonic()
+        ran = site.on(1, "run", "--at-once", "5%", "-y", "everything", "nothing")
+        took = time.monotonic() - began
+        losses, slow = site.quorum_losses() - losses, slow_events() - slow
+        done = site.json(1, "jobs", "list")["jobs"][0]["counts"]["done"]
+        print(f"{done} of {nodes} nodes done in {took:.1f} s; quorum lost {losses} times; {slow} events of 100 ms")
+        return done == nodes and ran.returncode == losses == slow == 0
+
+
+if __name__ == "__main__":
+    modes = {"kills": kills, "large": large}
+    if len(sys.argv) < 2 or sys.argv[1] not in modes:
+        sys.exit(__doc__)
+    apart()
+    random.seed(os.environ.get("SEED"))
+    sys.exit(0 if modes[sys.argv[1]](*map(int, sys.argv[2:])) else 1)
