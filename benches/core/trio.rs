@@ -79,6 +79,7 @@ impl Trio {
                 documents: documents.clone(),
                 removed: None,
                 is_refilling: false,
+                logical_time: None,
                 addresses: vec![address(index)],
                 software: "bench".to_owned(),
                 seed,

@@ -275,11 +275,11 @@ fn entries(lines: impl IntoIterator<Item = AuditRecord>) -> Vec<LogEntry> {
                     }
                 }
             }
-            AuditRecord::Ended { id, at_ms, node, status, error, unknown } => {
-                // The copy of a member that runs release 0.4 lacks `unknown`.
-                if unknown || !ended.contains_key(&(id.clone(), node.clone())) {
-                    ended.insert((id, node), (at_ms, status, error, unknown));
-                }
+            // The copy of a member that runs release 0.4 lacks `unknown`.
+            AuditRecord::Ended { id, at_ms, node, status, error, unknown }
+                if unknown || !ended.contains_key(&(id.clone(), node.clone())) =>
+            {
+                ended.insert((id, node), (at_ms, status, error, unknown));
             }
             _ => {}
         }

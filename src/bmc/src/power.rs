@@ -218,7 +218,9 @@ mod tests {
 
     #[test]
     fn a_transition_satisfies_no_request() {
-        let rows: [(&[PowerState], &str, &str, &[Power], PowerState); 11] = [
+        /// The states that the BMC reports, the operation, its output, the commands sent and the final state.
+        type Row = (&'static [PowerState], &'static str, &'static str, &'static [Power], PowerState);
+        let rows: [Row; 11] = [
             (&[PoweringOn], "status", "on", &[], PoweringOn),
             (&[PoweringOff], "status", "on", &[], PoweringOff),
             (&[PoweringOn], "off", "off", &[Power::Off], Off),

@@ -21,6 +21,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// What a member does once it has received a request.
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "a test has a few of these")]
 enum Reaction {
     Respond(Response),
     Hang,

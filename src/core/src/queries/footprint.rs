@@ -22,7 +22,7 @@ pub(super) fn of_assignments(stored: &impl Source, owners: &[Owner], assignments
                     owners.iter().filter_map(|it| it.own(stored, attribute.as_str())).map(str::len).sum::<usize>();
             }
             Assignment::Clear { pattern } if pattern.contains('*') => {
-                rewritten = rewritten.max(of_removal(stored, owners))
+                rewritten = rewritten.max(of_removal(stored, owners));
             }
             Assignment::Clear { .. } => {}
         }

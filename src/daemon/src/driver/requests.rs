@@ -92,7 +92,7 @@ impl Driver {
                     }
                     match imports::read(&import, &stored, machine.as_ref()) {
                         Ok(request) => {
-                            drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer })))
+                            drop(to_loop.send(LoopEvent::Asked(PendingRequest { request, by, within, answer })));
                         }
                         Err(refusal) => drop(answer.send(refusal.into())),
                     }
