@@ -20,8 +20,8 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 sys.path.insert(0, os.path.join(os.path.dirname(__file__), "support"))
-from servers import BIN, Site, apart, wait_until  # noqa: E402
-from switching import machines  # noqa: E402
+from servers import BIN, Site, apart, wait_until
+from switching import machines
 
 LEASE_SECONDS = 2
 # Called by ipmi_sim with the file of the power state, `get` or `set`, an item, and for `set` a value.
