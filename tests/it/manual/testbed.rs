@@ -91,7 +91,8 @@ impl Testbed {
             output = output.replace(&actual, &shown);
         }
         // Whether a command reports that it is waiting depends on the load.
-        let output: String = output.split_inclusive('\n').filter(|line| !line.starts_with("waiting")).collect();
+        let is_wait_note = |line: &str| line.starts_with("waiting for ") || line.starts_with("waiting: ");
+        let output: String = output.split_inclusive('\n').filter(|line| !is_wait_note(line)).collect();
         let user = nix::unistd::User::from_uid(nix::unistd::getuid()).ok().flatten().expect("a user name");
         (code, output.replace(&format!("{}@", user.name), "root@"))
     }
