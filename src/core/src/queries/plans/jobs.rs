@@ -49,8 +49,10 @@ impl Planner {
         let (owner, generation) = (self.user(), self.roster.version.generation);
         let digest = short_hash(&serde_json::to_vec(spec).unwrap_or_default());
         // With a key, a repeated request writes the same job even if the first write is still on its way.
+        // Without a user, the owner is this member's name, which differs if the request is repeated on another member.
+        let user = self.requester.as_ref().map_or("", |by| by.user.as_str());
         let seed = match key {
-            Some(key) => format!("{owner}\n{key}").into_bytes(),
+            Some(key) => format!("{user}\n{key}").into_bytes(),
             None => self.extras.as_ref().ok_or_else(unserved)?.1.to_vec(),
         };
         let id = &short_hash(&seed)[..ID_CHARS];
