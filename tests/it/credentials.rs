@@ -112,3 +112,30 @@ fn the_ssh_authority_survives_restores_imports_and_undo() {
     assert!(run(&site, "attrib undo --group everything").contains("replaces the SSH certificate authority"));
     assert_eq!(authority(), "hush-first");
 }
+
+#[test]
+fn a_restore_keeps_the_rotated_password_of_a_node_whose_name_was_reused() {
+    let (site, backup) = start();
+    rotate(&site, "n[1-2]", 1);
+    run(&site, "node remove n[1-2]");
+    for line in ["node define n1", "claim n2"] {
+        assert!(run(&site, line).contains("is not brought back"), "{line}");
+    }
+    assert!(run(&site, &format!("restore {backup}")).contains(KEPT));
+    assert_eq!(["n1", "n2"].map(|node| secret(&site, node, "bmcpass")), ["hush-1"; 2]);
+}
+
+#[test]
+fn a_restore_gives_removed_nodes_and_groups_their_last_ssh_authority() {
+    let (site, backup) = start();
+    let set = |value: &str| {
+        ["--group rack", "n2"].map(|owner| run(&site, &format!("attrib {owner} secret.sshauthority={value}")))
+    };
+    set("hush-first");
+    site.ok(&["backup", &backup]);
+    set("hush-second");
+    run(&site, "node remove n2");
+    run(&site, "group remove rack");
+    assert!(run(&site, &format!("restore {backup}")).contains("gets back its last SSH certificate authority"));
+    assert_eq!(["n1", "n2"].map(|node| secret(&site, node, "secret.sshauthority")), ["hush-second"; 2]);
+}

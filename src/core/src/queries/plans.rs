@@ -95,6 +95,8 @@ impl Planner {
         }
         if self.is_undo() {
             self.keep_credentials(&mut plan, Replay::Undo)?;
+        } else {
+            self.carry_over_rotations(&mut plan);
         }
         self.complete(&mut plan, if self.is_undo() { ValueSource::Past } else { ValueSource::Typed })?;
         self.with_secrets(plan)
@@ -266,7 +268,7 @@ impl Planner {
         let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
         let mut plan = self.plan_of(changes, ask.describe(&count(owners.len(), "node"), "removed"))?;
         plan.puts.extend(meant.nodes.iter().filter_map(|node| self.mark_as_gone(node)));
-        plan.bookkeeping.extend(meant.nodes.iter().filter_map(|node| self.remember_rotation(node)));
+        plan.bookkeeping.extend(self.remember_credentials(&plan.puts));
         plan.notes.extend(self.notes_on_ended(&meant.nodes));
         Ok(plan)
     }
@@ -274,7 +276,8 @@ impl Planner {
     fn plan_remove_groups(&self, groups: &str, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {
         let owners = owners_of(&spelt_names(groups)?, GroupName::new, Owner::Group)?;
         let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;
-        self.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))
+        let plan = self.plan_of(changes, ask.describe(&count(owners.len(), "group"), "removed"))?;
+        Ok(PlannedWrite { bookkeeping: self.remember_credentials(&plan.puts), ..plan })
     }
 
     fn plan_move(&self, nodes: &str, to: &MemberName, ask: RequestOptions) -> Result<PlannedWrite, Refusal> {

@@ -19,7 +19,9 @@ use crate::queries::lookups::{owner_of, some_of};
 use crate::queries::planner::Planner;
 use crate::queries::rights::needs::has_right;
 
-/// The internal attribute of a removed node with its [`Rotation`].
+/// The internal attribute of a removed node or group with its encrypted SSH certificate authority.
+const LAST_AUTHORITY: &str = "!ssh-authority";
+/// The internal attribute of a removed node with its [`Rotation`]. A new node of the same name takes it over.
 const LAST_ROTATION: &str = "!bmc-password";
 /// The attributes that `bmcpassword` writes.
 const ROTATED: [&str; 4] = [CURRENT, NEXT, PENDING, CHANGED];
@@ -61,14 +63,51 @@ impl Planner {
         Some(Rotation { bmc: value_of(&self.values, node, CONTROLLER), values: values.collect() })
     }
 
-    /// Returns the put that remembers the rotated password of a node that is removed. Its BMC keeps that password.
-    pub(super) fn remember_rotation(&self, node: &NodeName) -> Option<Put> {
-        Some(put(node, LAST_ROTATION, Some(&serde_json::to_string(&self.rotation(node)?).ok()?)))
+    /// Returns the puts that remember the credentials of the nodes and groups that a plan removes. Their machines still have
+    /// the password and trust the authority.
+    pub(super) fn remember_credentials(&self, puts: &[Put]) -> Vec<Put> {
+        let mut remembered = Vec::new();
+        for Put { entity, .. } in puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_none()) {
+            if let Entity::Node(node) = entity
+                && let Some(rotation) = self.rotation(node)
+            {
+                remembered.push(put(node, LAST_ROTATION, serde_json::to_string(&rotation).ok().as_deref()));
+            }
+            if let Some(authority) = self.values.get(entity, SSH_AUTHORITY).filter(|stored| !stored.is_empty()) {
+                let value = Some(authority.to_owned());
+                remembered.push(Put { entity: entity.clone(), attribute: LAST_AUTHORITY.into(), value });
+            }
+        }
+        remembered
     }
 
-    /// Returns the rotation of the removed node that last had this name.
+    /// Returns an internal attribute of the node or group that has this name, or had it last.
+    fn remembered(&self, entity: &Entity, attribute: &str) -> Option<String> {
+        self.values.all_by_id(&self.values.last_holder(entity), attribute).into_iter().next()
+    }
+
     fn remembered_rotation(&self, node: &Entity) -> Option<Rotation> {
-        serde_json::from_str(self.values.all_by_id(&self.values.last_holder(node), LAST_ROTATION).first()?).ok()
+        serde_json::from_str(&self.remembered(node, LAST_ROTATION)?).ok()
+    }
+
+    /// Passes the rotations of removed nodes to the new nodes that reuse their names, for a later restore.
+    pub(super) fn carry_over_rotations(&self, plan: &mut PlannedWrite) {
+        // A rename moves all values as they are.
+        if plan.stored_as.is_some() {
+            return;
+        }
+        let mut nodes = BTreeSet::new();
+        for new in plan.puts.iter().filter(|put| is_definition(put)) {
+            if let (Entity::Node(node), Some(rotation)) = (&new.entity, self.remembered(&new.entity, LAST_ROTATION)) {
+                plan.bookkeeping.push(put(node, LAST_ROTATION, Some(&rotation)));
+                nodes.insert(node.clone());
+            }
+        }
+        if !nodes.is_empty() {
+            // A definition clears what is left of the removed node.
+            plan.puts.retain(|put| &*put.attribute != LAST_ROTATION);
+            plan.notes.push(lost_note(&Vec::from_iter(nodes)));
+        }
     }
 
     /// Changes a plan so that it keeps rotated BMC passwords and SSH certificate authorities, and says so in its notes.
@@ -80,6 +119,7 @@ impl Planner {
         }
         self.keep_passwords(plan, replay);
         self.revive_passwords(plan, replay)?;
+        self.revive_authorities(plan, replay);
         self.keep_authorities(plan, replay)
     }
 
@@ -104,7 +144,7 @@ impl Planner {
         }
     }
 
-    /// Gives removed nodes that the plan defines again their rotated passwords back.
+    /// Gives removed nodes their rotated passwords back, if the plan defines them again or gives a namesake their BMC.
     fn revive_passwords(&self, plan: &mut PlannedWrite, replay: Replay) -> Result<(), Refusal> {
         let may_set = plan.is_undo || self.person().is_none_or(|it| has_right(&self.values, it, &Right::Secrets));
         let (mut revived, mut lost, mut values) = (BTreeSet::new(), Vec::new(), Vec::new());
@@ -113,16 +153,25 @@ impl Planner {
         let changes =
             puts.iter().filter_map(|put| Some((owner_of(&put.entity)?, &*put.attribute, put.value.as_deref())));
         let after = LazyCell::new(|| Changed::new(&self.values, changes));
-        for new in puts.iter().filter(|put| &*put.attribute == PRESENT && put.value.is_some()) {
-            let (Entity::Node(node), Some(rotation)) = (&new.entity, self.remembered_rotation(&new.entity)) else {
-                continue;
+        let entities: BTreeSet<_> = puts.iter().map(|put| &put.entity).collect();
+        for entity in entities {
+            let (Entity::Node(node), Some(rotation)) = (entity, self.remembered_rotation(entity)) else { continue };
+            let had_bmc = || value_of(&self.values, node, CONTROLLER) == rotation.bmc;
+            let gets_bmc = || value_of(&*after, node, CONTROLLER) == rotation.bmc;
+            let is_returning = if self.values.node_exists(node) {
+                self.rotation(node).is_none() && !had_bmc() && gets_bmc()
+            } else {
+                after.node_exists(node)
             };
+            if !is_returning {
+                continue;
+            }
             let change_time = written.get(node).copied().flatten();
             if !rotation.is_later_than(change_time.and_then(|put| put.value.as_deref())) {
                 continue;
             }
             // A file may describe another machine under the same name.
-            if may_set && (replay != Replay::Import || value_of(&*after, node, CONTROLLER) == rotation.bmc) {
+            if may_set && (replay != Replay::Import || gets_bmc()) {
                 values.extend(rotation.values.iter().map(|(name, value)| put(node, name, Some(value))));
                 revived.insert(node.clone());
             } else {
@@ -131,11 +180,7 @@ impl Planner {
         }
         drop((written, after));
         if !lost.is_empty() {
-            plan.notes.push(format!(
-                "! the BMC password that bmcpassword had set on the removed {} is not brought back; for that, undo the removal \
-                 instead",
-                some_of(&lost)
-            ));
+            plan.notes.push(lost_note(&lost));
         }
         if !revived.is_empty() {
             self.sealer().seal(&mut values)?;
@@ -144,6 +189,22 @@ impl Planner {
             plan.notes.push(kept_note(revived));
         }
         Ok(())
+    }
+
+    /// Gives removed nodes and groups that the plan defines again their last authority, in place of an older one.
+    fn revive_authorities(&self, plan: &mut PlannedWrite, replay: Replay) {
+        // The undo of a removal brings back the values at that time.
+        if replay == Replay::Undo {
+            return;
+        }
+        for put in plan.puts.iter_mut().filter(|put| &*put.attribute == SSH_AUTHORITY && put.value.is_some()) {
+            if owner_of(&put.entity).is_none_or(|owner| owner.exists(&self.values)) {
+                continue;
+            }
+            let Some(last) = self.remembered(&put.entity, LAST_AUTHORITY) else { continue };
+            put.value = Some(last);
+            plan.notes.push(format!("{} gets back its last SSH certificate authority", put.entity));
+        }
     }
 
     /// Keeps the SSH certificate authorities. Only an undo may replace one, with the one that it had replaced.
@@ -185,6 +246,17 @@ fn written_passwords(puts: &[Put]) -> BTreeMap<&NodeName, Option<&Put>> {
 
 fn is_rotated_of(put: &Put, nodes: &BTreeSet<NodeName>) -> bool {
     matches!(&put.entity, Entity::Node(node) if ROTATED.contains(&&*put.attribute) && nodes.contains(node))
+}
+
+fn is_definition(put: &Put) -> bool {
+    &*put.attribute == PRESENT && put.value.is_some()
+}
+
+fn lost_note(nodes: &[NodeName]) -> String {
+    format!(
+        "! the BMC password that bmcpassword had set on the removed {} is not brought back; for that, undo the removal instead",
+        some_of(nodes)
+    )
 }
 
 fn kept_note(nodes: BTreeSet<NodeName>) -> String {
