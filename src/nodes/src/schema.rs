@@ -327,6 +327,10 @@ pub fn nearest_attribute(name: &str) -> Option<String> {
 /// Returns the attribute that somebody meant who wrote a name where only attributes stand. A short name may be mistyped, too:
 /// `rakc` is `location.rack`. For a name that suggests a secret, the result is always an encrypted attribute.
 pub fn meant_attribute(name: &str) -> Option<String> {
+    let letters = secrets::names::words(name).concat();
+    if ["bmcpass", "bmcpassword", "ipmipass", "ipmipassword"].iter().any(|ending| letters.ends_with(ending)) {
+        return Some(bmc_password::CURRENT.to_owned());
+    }
     let last_words = DEFINITIONS.iter().filter_map(|definition| definition.name.rsplit('.').next());
     let words = last_words.chain(ALIASES.map(|(alias, _)| alias)).filter(|word| resolve(word) != *word);
     // Any word of two letters is near to `u`.
@@ -539,6 +543,10 @@ mod tests {
             ("crypted.luks", "custom.nodesecret.luks"),
             ("api_token", "custom.nodesecret.api_token"),
             ("net.eth0.psk", "custom.nodesecret.net.eth0.psk"),
+            ("sshkey", "custom.nodesecret.sshkey"),
+            ("munge_key", "custom.nodesecret.munge_key"),
+            ("bmc_password", bmc_password::CURRENT),
+            ("secret.bmcpassword", bmc_password::CURRENT),
             ("bmcpas", bmc_password::CURRENT),
             ("hardwaremanagement.password", bmc_password::CURRENT),
             ("hardwaremanagement.pasword", "custom.nodesecret.hardwaremanagement.pasword"),

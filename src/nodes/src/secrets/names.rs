@@ -158,8 +158,10 @@ const ABOUT: &[&str] = &[
 pub fn secret_attribute(name: &str) -> Option<String> {
     let own = name.strip_prefix("custom.").unwrap_or(name);
     let in_family = own.split_once('.').filter(|(family, _)| schema::nearest(family, FAMILIES).is_some());
-    let is_mistyped_password = |word: &String| word.len() < 10 && schema::nearest(word, ["password"]).is_some();
-    if in_family.is_none() && !is_secret_name(name) && !words(name).last().is_some_and(is_mistyped_password) {
+    // A hint may be more cautious than an import: a key is often public, but proposing encryption for it does no harm.
+    let is_suspect =
+        |word: &String| word.ends_with("key") || (word.len() < 10 && schema::nearest(word, ["password"]).is_some());
+    if in_family.is_none() && !is_secret_name(name) && !words(name).last().is_some_and(is_suspect) {
         return None;
     }
     let secrets = DEFINITIONS.iter().map(|definition| definition.name).filter(|name| schema::is_sealed(name));
