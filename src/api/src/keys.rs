@@ -16,8 +16,23 @@ use crate::{ErrorCode, Refusal, Request, WARNING_PREFIX, openapi};
 const UNKNOWN_KEYS_MAX: usize = 100;
 /// How many characters of an unknown key are examined and shown.
 const KEY_CHARS_MAX: usize = 64;
-/// Options of the command line and headers that restrict a change, and are not the names of keys.
-const OTHER_NAMES: [&str; 4] = ["check", "if", "timeout", "deadline_ms"];
+/// Names under which the command line, the headers and Ansible restrict a change, and that are not keys.
+const OTHER_NAMES: [&str; 12] = [
+    "check",
+    "check_mode",
+    "deadline_ms",
+    "dry",
+    "exclude",
+    "expires",
+    "if",
+    "maxnodes",
+    "prune",
+    "simulate",
+    "timeout",
+    "ttl",
+];
+/// The [`letters`] of the keys that do the most harm if they are ignored. Their typos count for every request.
+const SAFEGUARDS: [&str; 3] = ["dryrun", "conditions", "noderange"];
 
 static KNOWN: LazyLock<KnownKeys> = LazyLock::new(|| KnownKeys::of(&openapi()));
 
@@ -153,9 +168,8 @@ impl Search<'_> {
         let shown: String = key.chars().take(KEY_CHARS_MAX).collect();
         let own: BTreeMap<String, &str> = object.keys.keys().map(|own| (letters(own), own.as_str())).collect();
         let meant = nearest(&letters(key), own.keys().map(String::as_str)).map(|near| own[near]);
-        // Ignoring a dry run does the most harm, so its typos count for every request.
-        let is_dry_run = nearest(&letters(key), ["dryrun"]).is_some();
-        if self.request.has_effect() && (meant.is_some() || is_dry_run || KNOWN.stems.contains(&stem(key))) {
+        let is_safeguard = nearest(&letters(key), SAFEGUARDS).is_some();
+        if self.request.has_effect() && (meant.is_some() || is_safeguard || KNOWN.stems.contains(&stem(key))) {
             let hint = match meant {
                 Some(meant) => format!("did you mean the key `{meant}` in the body?"),
                 None if own.is_empty() => "remove it".to_owned(),

@@ -224,8 +224,9 @@ table! {
     RenameMember { .. }                => "rename-member",        Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
     SetAddresses { .. }                => "set-addresses",        Nothing,      SKIP,      Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
     Drain { .. }                       => "drain",                Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    // A change with a mistyped key looks like this query, so its keys are checked as strictly.
     Voters { ideal: None, replace_after_ms: None }
-                                       => "voters",               Nothing,      View,      Admin,  Whole,  Any,    Reads,   Open,     Never,   Brief;
+                                       => "voters",               Nothing,      View,      Admin,  Whole,  Any,    Notes,   Open,     Never,   Brief;
     Voters { .. }                      => "voters",               Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     // Rights.
     Rights { .. }                      => "rights",               Nothing,      Snapshot,  Anyone, Whole,  Asked,  Reads,   Open,     Never,   Brief;

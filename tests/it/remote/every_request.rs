@@ -130,7 +130,7 @@ fn no_request_with_an_effect_ignores_a_meaningful_key() {
     for example in examples() {
         let name = example.request.kind();
         let mut ignored: Vec<String> =
-            ["dry_run", "Dry-Run", "dry_rnu", "noderange", "condition"].map(Into::into).into();
+            ["dry_run", "Dry-Run", "dry_rnu", "noderange", "conditon"].map(Into::into).into();
         ignored.extend(example.keys.iter().map(|key| format!("{key}x")));
         for key in ignored.iter().filter(|key| !example.keys.contains(*key)) {
             let reply = post(&member, &example.with(key, json!(true)));
