@@ -55,3 +55,16 @@ pub(crate) fn taken_over(site: &Site, from: &str, since: Instant) -> Duration {
     });
     since.elapsed()
 }
+
+#[test]
+fn options_and_values_that_would_be_ignored_are_refused() {
+    let site = Site::on_loopback("mgt1");
+    site.ok(&["node", "define", "n1"]);
+    site.refuses(&crate::rights::words("attrib n1 --literal custom.list,={n1}"), 64);
+    site.refuses(&crate::rights::words("claim n9 collective.manager=mgt2"), 64);
+    let nodelist = site.home().join("nodelist");
+    std::os::unix::fs::symlink(crate::site::COLLECTIVE, &nodelist).expect("our own directory");
+    let mut command = crate::site::clean(&nodelist.to_string_lossy());
+    crate::site::run(command.env("COLLECTIVE_SOCKET", site.socket()).args(["n1", "custom.x=1"])).refused(64);
+    assert_eq!(site.attribute("n1", "custom.x"), None);
+}

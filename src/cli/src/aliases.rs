@@ -59,6 +59,18 @@ pub(super) fn lacks_group(args: &[OsString]) -> bool {
     confluent_name(args).is_some_and(|name| name == "nodegroupattrib") && words(&args[1..]).is_empty()
 }
 
+/// Returns whether a command line asks one of Confluent's listing commands to change attributes. A user may mean
+/// `NAME=VALUE` as a filter there.
+pub(super) fn writes_by_listing(args: &[OsString]) -> bool {
+    if !confluent_name(args).is_some_and(|name| name == "nodelist" || name == "nodegrouplist") {
+        return false;
+    }
+    let (rest, _) = without_display(&args[1..]);
+    let is_assignment = |place: &usize| rest[*place].as_encoded_bytes().contains(&b'=');
+    let is_write_option = |word: &OsString| ["-c", "-e", "-p", "--clear", "--set"].iter().any(|it| word == it);
+    words(&rest).iter().skip(1).any(is_assignment) || rest.iter().any(is_write_option)
+}
+
 /// Translates a command line whose first word is one of Confluent's names. Others are returned unchanged.
 pub(super) fn translate(args: Vec<OsString>) -> Vec<OsString> {
     let Some((program, rest)) = args.split_first() else { return args };

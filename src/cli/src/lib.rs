@@ -79,6 +79,11 @@ pub fn run(
     if aliases::lacks_group(&args) {
         return print_group_usage(args.iter().any(|word| word == "-h" || word == "--help"), io);
     }
+    if aliases::writes_by_listing(&args) {
+        let hint =
+            "to filter, use NAME=VALUE as the noderange; to change attributes, use nodeattrib or nodegroupattrib";
+        return report(&Refusal::new(ErrorCode::Usage, "this command only lists; nothing was done", hint), false, io);
+    }
     let confluents = aliases::confluent_name(&args);
     let typed = args.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     // There, `@` belongs to a noderange.

@@ -114,6 +114,8 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
             let name_end = assigned_name(assignment).len();
             if assignment[name_end..].starts_with('=') {
                 assignment.insert(name_end, ':');
+            } else if !assignment[name_end..].starts_with(":=") {
+                refuse_unused(&[("--literal", true)], "with ,= or ^=")?;
             }
         }
     }

@@ -79,6 +79,11 @@ impl Planner {
             return Err(Refusal::new(ErrorCode::Exists, format!("{node} is already assigned to {preferred}"), hint));
         }
         let mut assignments = parse_all(assignments)?;
+        let claim = set(MANAGER, self.name.as_str())?;
+        if assignments.iter().any(|assignment| assignment.attribute() == MANAGER && *assignment != claim) {
+            let message = format!("a claim sets {MANAGER} to this member, {}", self.name);
+            return Err(Refusal::new(ErrorCode::Usage, message, "for another member, use: collective node define"));
+        }
         let values = assignments.iter().filter_map(|assignment| match assignment {
             Assignment::Set { attribute, value } => Some((attribute.as_str(), value.as_str())),
             _ => None,
@@ -88,7 +93,7 @@ impl Planner {
         if !keys.is_empty() {
             refuse_known(&IdentityIndex::of(&self.values), node, &keys)?;
         }
-        assignments.push(set(MANAGER, self.name.as_str())?);
+        assignments.push(claim);
         let changes = attributes::plan_complete(&self.values, &[self.owner_to_define(node)?], &assignments);
         self.plan_of(changes.map_err(|error| refuse_attribute(&error))?, format!("{} claimed {node}", self.name))
     }

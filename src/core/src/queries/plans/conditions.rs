@@ -26,6 +26,8 @@ impl<'a> Condition<'a> {
         let invalid = |message| Refusal::new(ErrorCode::Usage, message, "for example: --if custom.owner=free");
         let (name, value) =
             text.split_once('=').ok_or_else(|| invalid("a condition must have the form NAME=VALUE or NAME!=VALUE"))?;
+        // A condition has no expressions, so `:=` means the same as `=`.
+        let name = name.strip_suffix(':').unwrap_or(name);
         let (name, is_equal) = name.strip_suffix('!').map_or((name, true), |name| (name, false));
         let attribute = attributes::check_name(schema::resolve(name)).map_err(|error| refuse_attribute(&error))?;
         if schema::is_sealed(attribute.as_str()) {
