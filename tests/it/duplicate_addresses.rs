@@ -66,8 +66,12 @@ fn a_malformed_address_is_refused_but_a_stored_one_is_restored_and_reaches_no_ac
     }
     let file = site.home().join("main.json");
     let export = site.ok(&words("node export --format confluent"));
-    std::fs::write(&file, export.replace("192.0.2.{n1}", "--version")).expect("our own directory");
-    site.ok(&["node", "import", &file.to_string_lossy()]);
+    let document = export.replace("192.0.2.{n1}", "--version");
+    let restore = serde_json::json!({ "format": "confluent", "replace": "all", "document": document });
+    std::fs::write(&file, restore.to_string()).expect("our own directory");
+    let mut curl = crate::site::clean("curl");
+    curl.args(["-sf", "--noproxy", "*", "--data-binary", &format!("@{}", file.display()), "--unix-socket"]);
+    crate::site::run(curl.arg(site.socket()).arg("http://localhost/v1/requests/import")).good();
     assert_eq!(site.attribute("n1", "hardwaremanagement.manager").as_deref(), Some("--version"));
 
     let definition = "command = [\"/bin/echo\", \"got\", \"{bmc}\"]\nchanges = false\n";

@@ -55,7 +55,7 @@ fn nodes_that_share_a_bmc_get_one_new_password_which_undo_and_restore_keep() {
     fails(&["attrib", "undo", "n2"], "BMC password");
     fails(&["attrib", "undo", "n1", "bmcpass"], "BMC password");
     let restored = site.run(&["restore", "-y", &backup]);
-    assert!(restored.code == 0 && restored.stderr.contains("BMC passwords that were changed"), "{restored:?}");
+    assert!(restored.code == 0 && restored.stderr.contains("bmcpassword has changed are kept"), "{restored:?}");
     for node in ["n1", "n2", "n3"] {
         assert_eq!((revealed(&site, node, "bmcpass").as_ref(), revealed(&site, node, NEXT)), (Some(&password), None));
     }
