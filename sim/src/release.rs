@@ -25,7 +25,7 @@ const FIELD: u8 = 200;
 /// The values that are added to maps of fields and to choices: a number, a text, a map with a list, bytes.
 const ADDITIONS: [&[u8]; 4] = [&[0x17], b"\x63new", &[0xa1, 0x00, 0x82, 0xf5, 0xf6], &[0x42, 0xff, 0xff]];
 /// How many optional values a choice has at its end at most. A remote Run has that many.
-const OPTIONAL_MAX: u64 = 3;
+const OPTIONAL_MAX: u64 = 4;
 /// The key that is added to the facts that a member gossips, and to its settings.
 const NEW_KEY: &str = "next";
 
@@ -194,7 +194,7 @@ mod tests {
         // [1, {0: 7, 1: 9}]; [3, [5]]; {h'aa': 1}; [7, 8], which is a version; [], an empty list.
         assert_eq!(next(&[0x82, 1, 0xa2, 0, 7, 1, 9]), [0x82, 1, 0xa3, 0, 7, 1, 9, 0x18, 200, 0x63, b'n', b'e', b'w']);
         let choice = next(&[0x82, 3, 0x81, 5]);
-        assert!(choice.starts_with(&[0x82, 3, 0x85, 5, 0xf6, 0xf6, 0xf6]) && choice.len() > 7, "{choice:?}");
+        assert!(choice.starts_with(&[0x82, 3, 0x86, 5, 0xf6, 0xf6, 0xf6, 0xf6]) && choice.len() > 8, "{choice:?}");
         for data in [&[0xa1, 0x41, 0xaa, 1][..], &[0x82, 7, 8], &[0x80], &[0xa0]] {
             assert_eq!(next(data), data);
         }
