@@ -31,7 +31,9 @@ pub(crate) struct EventLog {
 impl EventLog {
     /// Returns the number of the next event, for the member at this position in the roster.
     pub(crate) fn next_seq(&self, now: WallTime, position: usize) -> u64 {
-        let step = (now.0.saturating_mul(1_000) / STRIDE).max(self.last / STRIDE + 1);
+        // An absurd wall clock must leave room for further numbers.
+        let micros = now.0.saturating_mul(1_000).min(1 << 53);
+        let step = (micros / STRIDE).max(self.last / STRIDE + 1);
         step * STRIDE + position as u64 % STRIDE
     }
 
