@@ -332,6 +332,20 @@ fn an_interrupted_deployment_arms_only_the_nodes_that_it_reboots() {
 }
 
 #[test]
+fn a_cancellation_keeps_a_job_from_deploying_its_waiting_nodes() {
+    let (site, service, machines) = one_member_with_machines();
+    machines.set("hold n1 bootdev network");
+    let id = detach(&site, "deploy n[1-3] tiny --at-once 1 --max-failures 9");
+    machines.wait_for("n1 bootdev network");
+    ok(&site, "deploy n[1-2] --cancel");
+    machines.clear("hold n1 bootdev network");
+    assert_eq!(service.post(&format!("{}/state", service.install(3)[0]), "done"), 200);
+    assert_eq!(outcome(&site, &id), "failed: failed failed done");
+    assert_eq!(machines.calls(), ["n1 bootdev network", "n3 bootdev network", "n3 power boot"]);
+    service.serves_no_installer(2);
+}
+
+#[test]
 fn a_failed_installation_stops_a_rollout() {
     let (site, service, machines) = one_member_with_machines();
     let id = detach(&site, "deploy n[1-3] tiny --at-once 1");

@@ -26,6 +26,9 @@ const ORDER: &str = "!job/order";
 const PROGRESS: &str = "!job/progress/";
 const STATUS: &str = "!job/status";
 
+/// On a node: the IDs of the jobs that `deploy --cancel` has withdrawn it from, separated by spaces.
+pub(crate) const CANCELLED_JOBS: &str = "!deployment-cancelled";
+
 /// How many nodes share one value of progress. With [`MESSAGE_BYTES_MAX`], it stays below the size limit of a value.
 pub(crate) const PAGE_NODES: usize = 64;
 /// How much of the reason for a failure is stored.

@@ -14,7 +14,7 @@ use crate::calls::encoding::{self, ActionRequest, RequestedBy};
 use crate::context::Context;
 use crate::core::Core;
 use crate::event::RequestId;
-use crate::jobs::record::{Failure, Progress};
+use crate::jobs::record::{CANCELLED_JOBS, Failure, Progress};
 use crate::jobs::rollout::{Task, TaskKind};
 use crate::jobs::steps::{Outcome, Role, Step, power_on};
 use crate::planning::Subject;
@@ -56,6 +56,14 @@ impl Driver {
         values.node_name(id)
     }
 
+    /// Returns whether a task leads up to the reboot of a node whose deployment was cancelled.
+    fn is_cancelled(&self, values: &Values, name: &NodeName, task: Task) -> bool {
+        let step = &self.rollout.steps[task.step];
+        let is_past_reboot = step.follows_operation() || matches!(step, Step::Install(_));
+        let jobs = values.get(&Entity::Node(name.clone()), CANCELLED_JOBS).unwrap_or_default();
+        task.kind == TaskKind::Perform && !is_past_reboot && jobs.split(' ').any(|id| id == self.name.id())
+    }
+
     /// Returns the user in whose name the steps run.
     fn user(&self, cx: &Context) -> String {
         let owner = &self.definition.owner;
@@ -77,6 +85,11 @@ impl Core {
                 self.on_refused(driver, task, driver.targets[task.node].0.clone(), refusal);
                 continue;
             };
+            if driver.is_cancelled(self.data.documents.values(), &name, task) {
+                let refusal = Refusal::new(ErrorCode::Failure, "the deployment was cancelled", "");
+                self.on_refused(driver, task, name, refusal);
+                continue;
+            }
             let step = &driver.rollout.steps[task.step];
             let run = |JobAction { action, arguments }| Work::Run { attempt: task.attempt, action, arguments };
             let work = match (task.kind, step) {
@@ -133,7 +146,9 @@ impl Core {
         let request =
             Request::Deploy { nodes: fold(&names), profile, anyway: driver.definition.spec.anyway, dry_run: false };
         // R19: the request has names, which may pass to other nodes while it waits for the write lock.
-        let scope = names.into_iter().map(|name| (Entity::Node(name), vec![PRESENT.to_owned()])).collect();
+        // Their deployments may be cancelled in that time, too.
+        let keys = vec![PRESENT.to_owned(), CANCELLED_JOBS.to_owned()];
+        let scope = names.into_iter().map(|name| (Entity::Node(name), keys.clone())).collect();
         let requester = Requester {
             request: Some(id.0),
             precondition: Some(Arc::new(Precondition::new(self.data.documents.values(), scope))),

@@ -73,7 +73,12 @@ impl Planner {
             Request::Deploy { nodes, profile, anyway, dry_run } => {
                 deployer.arm(&self.some_nodes(nodes)?, profile, *anyway, *dry_run)
             }
-            Request::CancelDeployment { nodes } => Ok(deployer.cancel(&self.some_nodes(nodes)?)),
+            Request::CancelDeployment { nodes } => {
+                let nodes = self.some_nodes(nodes)?;
+                let mut plan = deployer.cancel(&nodes);
+                self.withdraw_from_jobs(&nodes, &mut plan);
+                Ok(plan)
+            }
             Request::StartInstallation { node, client, ticket } => {
                 candidates_with(&self.name, election, &self.values, node)?;
                 deployer.start(node, *client, &ticket.0, self.name.clone())

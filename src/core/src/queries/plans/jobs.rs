@@ -1,16 +1,16 @@
 //! Plans the submission of a job and the orders to it, and checks the rights of its owner.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{
     Done, ErrorCode, JobOrder, JobSpec, JobState, Refusal, Request, Response, StoredJobs, TOKEN_USER_PREFIX, Wait,
 };
-use collective_db::{Put, WriteOptions};
+use collective_db::{Entity, Put, WriteOptions};
 use collective_types::count::count;
 use collective_types::name::{NodeName, SiteName};
 
 use crate::data::writes::refuse_write;
-use crate::jobs::record::{Definition, JobName, Order, StoredJob, Target, one_line};
+use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Order, StoredJob, Target, one_line};
 use crate::jobs::steps::requests_of;
 use crate::planning::{Audited, Plan, PreparedWrite, Subject};
 use crate::queries::boot::short_hash;
@@ -18,6 +18,7 @@ use crate::queries::capacity::check_capacity;
 use crate::queries::lookups::jobs::{find_job, is_expired, report};
 use crate::queries::lookups::{fold, unserved};
 use crate::queries::planner::Planner;
+use crate::queries::plans::PlannedWrite;
 use crate::queries::rights::needs::check_rights;
 use crate::queries::rights::tokens;
 
@@ -144,7 +145,7 @@ impl Planner {
         let is_cancelled = job.status.is_cancelled || pending == Some(JobOrder::Cancel);
         let has_ended = !job.status.is_unfinished() && pending.is_none();
         let refuse = |why: &str| {
-            let message = format!("cannot {} job {id}: {why}", order.word());
+            let message = format!("cannot {} job {id}: {why}", order.word().trim_end_matches("-unknown"));
             Err(Refusal::new(ErrorCode::ConditionFailed, message, format!("collective jobs show {id}")))
         };
         let counts = job.status.counts;
@@ -188,6 +189,31 @@ impl Planner {
             awaited_sites: BTreeSet::new(),
             shortfall: None,
         }))
+    }
+
+    /// Extends the cancellation of deployments, so that no unfinished job arms or reboots these nodes later.
+    pub(super) fn withdraw_from_jobs(&self, nodes: &[NodeName], plan: &mut PlannedWrite) {
+        let by_id: BTreeMap<_, _> = nodes.iter().map(|node| (self.values.node_id(node), node)).collect();
+        let mut jobs_of: BTreeMap<&NodeName, Vec<String>> = BTreeMap::new();
+        for name in JobName::all(&self.values) {
+            let Some(job) = StoredJob::read(&self.values, name, self.roster.version.generation) else { continue };
+            if job.definition.spec.deploy.is_none() || !(job.needs_driver() || job.status.is_unfinished()) {
+                continue;
+            }
+            let targets = job.targets(&self.values).unwrap_or_default();
+            let selected: Vec<_> = targets.iter().filter_map(|Target(id, _)| by_id.get(id).copied()).collect();
+            for node in &selected {
+                jobs_of.entry(node).or_default().push(job.name.id().to_owned());
+            }
+            if !selected.is_empty() {
+                plan.is_precaution = false;
+                plan.notes.push(format!("job {} no longer deploys {}", job.name.id(), count(selected.len(), "node")));
+            }
+        }
+        for (node, ids) in jobs_of {
+            let entity = Entity::Node(node.clone());
+            plan.puts.push(Put { entity, attribute: CANCELLED_JOBS.into(), value: Some(ids.join(" ")) });
+        }
     }
 
     /// Checks that the owner of a job still has the rights for all its steps, on the nodes with these IDs.
