@@ -356,3 +356,14 @@ fn a_declined_or_mistyped_rollout_stores_no_job() {
     assert_eq!(site.json(&["jobs", "list"])["jobs"], json!([]));
     assert_eq!(machines.calls(), [""; 0]);
 }
+
+#[test]
+fn rollout_options_after_an_action_are_its_arguments() {
+    let sites = [Site::on_loopback("mgt1")];
+    action(&sites, "say", "echo \"[$1]\"", ", \"{0}\"");
+    managed(&sites[0], "n1", &[]);
+    for option in ["--detach", "--check", "--after=x"] {
+        assert_eq!(sites[0].ok(&["run", "n1", "say", option]), format!("n1: [{option}]\n"));
+    }
+    assert!(sites[0].ok(&words("run --detach n1 say x")).contains("started"));
+}

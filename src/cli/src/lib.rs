@@ -89,7 +89,7 @@ pub fn run(
     // There, `@` belongs to a noderange.
     let (args, other) = if confluents.is_some() { (args, None) } else { without_member(args) };
     let args = match aliases::options::translate(confluents.as_deref().unwrap_or_default(), &args) {
-        Ok(args) => with_options_first(aliases::translate(args)),
+        Ok(args) => with_action_arguments_apart(with_options_first(aliases::translate(args))),
         Err(refusal) => return report(&refusal, wants_json(&args, environment), io),
     };
     // Confluent's commands accept the beginning of an option, too.
@@ -143,6 +143,23 @@ pub fn run(
             report(&Refusal::new(ErrorCode::Failure, format!("cannot write the output: {error}"), ""), false, io)
         }
     }
+}
+
+/// Inserts `--` before a rollout option that follows the action of `run`. Actions take such options, too.
+fn with_action_arguments_apart(mut args: Vec<OsString>) -> Vec<OsString> {
+    const OPTIONS: [&str; 7] =
+        ["--canary", "--max-failures", "--before", "--check", "--check-timeout", "--after", "--detach"];
+    let is_option = |word: &OsString| word.to_string_lossy().split('=').next().is_some_and(|it| OPTIONS.contains(&it));
+    let is_first_argument = |at: usize| {
+        let line = args[..at].iter().cloned().chain(["--", "probe"].map(OsString::from));
+        let Ok(words) = Cli::command().try_get_matches_from(line) else { return false };
+        let arguments = words.subcommand_matches("run").and_then(|run| run.get_many::<String>("arguments"));
+        arguments.is_some_and(|arguments| arguments.len() == 1)
+    };
+    if let Some(at) = (0..args.len()).find(|at| is_option(&args[*at]) && is_first_argument(*at)) {
+        args.insert(at, "--".into());
+    }
+    args
 }
 
 /// Returns whether a command changes the state directory or the services of this machine.
