@@ -207,8 +207,11 @@ impl Core {
 /// Writes down that a job has paused or ended.
 pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, status: &Status) {
     let state = status.state();
-    let reason = match &status.stopped {
-        Some(reason) if matches!(state, JobState::Paused | JobState::Cancelled) => format!(" ({reason})"),
+    // The outcome already says whether a job that has ended is done or has failed.
+    let stop = match &status.stopped {
+        Some(reason) if matches!(state, JobState::Paused | JobState::Cancelled) => {
+            format!("{} ({reason}): ", state.word())
+        }
         _ => String::new(),
     };
     let line = ChangeLine {
@@ -219,7 +222,7 @@ pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, stat
         request: "job".to_owned(),
         command: "job".to_owned(),
         target: id.to_owned(),
-        message: describe::cut(&format!("{}{reason}: {}", state.word(), status.counts.words())),
+        message: describe::cut(&format!("{stop}{}", status.counts.words())),
         outcome: Some(if status.counts.failed + status.counts.unknown == 0 { Outcome::Done } else { Outcome::Failed }),
         ..ChangeLine::default()
     };

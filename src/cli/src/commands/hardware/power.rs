@@ -11,6 +11,7 @@ use super::{MachineArgs, run_with_synonyms};
 use crate::commands::run::{Order, RolloutOptions, Run, trouble};
 use crate::context::{Context, Failure};
 use crate::format::fold_for_people;
+use crate::hints::shell_word;
 use crate::render::shortened;
 
 /// How long the warning about armed nodes may delay a power command.
@@ -70,7 +71,8 @@ pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> 
     }
     cx.note(&format!(
         "! a deployment is armed on {}: the next network boot starts an installer, which erases the disk; \
-         to disarm: collective deploy NODES --cancel",
-        shortened(&armed)
+         to disarm: collective deploy {} --cancel",
+        shortened(&armed),
+        shell_word(noderange)
     ))
 }
