@@ -70,7 +70,9 @@ impl Reservation {
         }
         let mut ledger = self.budget.ledger.lock().unwrap_or_else(PoisonError::into_inner);
         let others = ledger.reserved - self.reserved;
-        let set_aside = if self.spent <= SMALL_BYTES { MARGIN_BYTES / 2 } else { MARGIN_BYTES + others };
+        // The lists that a stage has filled so far double their capacity without an announcement.
+        let growth = (self.spent - bytes) / 4;
+        let set_aside = if self.spent <= SMALL_BYTES { MARGIN_BYTES / 2 } else { MARGIN_BYTES + others + growth };
         let mut available = (self.budget.headroom)().saturating_sub(set_aside);
         if bytes > available && ledger.released_at.is_none_or(|at| at.elapsed() >= RELEASE_EVERY) {
             release_free_pages();
@@ -136,6 +138,14 @@ mod tests {
 
         drop((first, second, small));
         assert_eq!(BUDGET.allowance().spend(100 * MIB), Ok(()));
+    }
+
+    #[test]
+    fn a_stage_leaves_room_for_the_growth_of_what_it_has() {
+        static BUDGET: Budget = Budget::new(|| MARGIN_BYTES + 100 * MIB);
+        let stage = BUDGET.allowance();
+        assert_eq!(stage.spend(80 * MIB), Ok(()));
+        assert!(stage.spend(81 * MIB).is_err());
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl JobLease {
             (Self::Free { .. }, _) => {}
             // Another member may have held it during a gap.
             (Self::Held { until }, _) if until <= now || !leases.holder.is_claimed(name) => {
-                self.release(cx, leases, job)
+                self.release(cx, leases, job);
             }
             (Self::Claimed { .. } | Self::Held { .. }, Some(until)) => *self = Self::Held { until },
             (Self::Claimed { until }, None) if until <= now => {

@@ -7,8 +7,10 @@ use collective_nodes::attributes::{Assignment, Owner, Source};
 
 /// A value in a draft and then in the list of puts, without its text.
 const DRAFTED_VALUE_BYTES: usize = 260;
-/// A put during the review, and then as a line of a dry run or in the database, without its text.
-const FINISHED_PUT_BYTES: usize = 130;
+/// A put during the review, and then in the database, without its text.
+const STORED_PUT_BYTES: usize = 130;
+/// The same as a line of a dry run.
+const DESCRIBED_PUT_BYTES: usize = 70;
 
 /// Estimates the puts for assignments to nodes or groups.
 pub(super) fn of_assignments(stored: &impl Source, owners: &[Owner], assignments: &[Assignment]) -> usize {
@@ -47,7 +49,8 @@ pub(super) fn of_inventory(inventory: &Inventory) -> usize {
 }
 
 /// Estimates the review of puts, and their conversion to a response or to changes.
-pub(super) fn of_finishing(puts: &[Put]) -> usize {
+pub(super) fn of_finishing(puts: &[Put], is_dry_run: bool) -> usize {
+    let overhead = if is_dry_run { DESCRIBED_PUT_BYTES } else { STORED_PUT_BYTES };
     let text = |put: &Put| put.entity.name().len() + put.attribute.len() + put.value.as_ref().map_or(0, String::len);
-    puts.iter().map(|put| FINISHED_PUT_BYTES + 2 * text(put)).sum()
+    puts.iter().map(|put| overhead + 2 * text(put)).sum()
 }

@@ -198,7 +198,7 @@ impl Planner {
             (Err(refusal), Some(request)) => return Err(self.qualify_refusal(request, refusal)),
             (planned, _) => planned?,
         };
-        self.memory.spend(footprint::of_finishing(&plan.puts))?;
+        self.memory.spend(footprint::of_finishing(&plan.puts, plan.dry_run))?;
         if !is_restore {
             check_capacity(&self.values, plan.stored_as.as_ref().unwrap_or(&plan.puts))?;
         }
