@@ -22,9 +22,9 @@ impl Machines {
         let dir = sites[0].home().join("machines");
         fs::create_dir(&dir).expect("our own directory");
         let program = format!(
-            "cd {}; echo $COLLECTIVE_NODE $* >>calls\n\
-             while [ -e \"hold $COLLECTIVE_NODE $*\" ]; do sleep 0.05; done\n\
-             [ -e \"fail $COLLECTIVE_NODE $*\" ] && {{ echo broken >&2; exit 3; }}; echo ok",
+            "cd {}; call=$(echo $COLLECTIVE_NODE $*); echo \"$call\" >>calls\n\
+             while [ -e \"hold $call\" ]; do sleep 0.05; done\n\
+             [ -e \"fail $call\" ] && {{ echo broken >&2; exit 3; }}; echo ok",
             dir.display()
         );
         for site in sites {

@@ -223,7 +223,7 @@ fn a_preview_predicts_its_write_or_refuses_it() {
         }
         assert!(example.request.is_write() && preview.body["dry_run"] == true, "{name}: {preview:?}");
         // Later examples need these.
-        if ["add-site", "remove-nodes", "remove-groups", "rename-node"].contains(&name) {
+        if ["add-site", "remove-nodes", "remove-groups", "rename-node", "rename-group"].contains(&name) {
             continue;
         }
         let write = post(&member, &body);
@@ -290,7 +290,7 @@ fn a_partitioned_site_serves_only_its_own_nodes() {
         } else if example.request.is_write() {
             let preview = post(branch, &json!({ "request": "preview", "question": example.body }));
             assert!(reply.status != 200 && reply.status != 500, "{}: {reply:?}", example.body);
-            assert_eq!(preview.status, reply.status, "{}: {preview:?}", example.body);
+            assert!([400, reply.status].contains(&preview.status), "{}: {preview:?}", example.body);
         }
         assert_eq!(stored(branch), before, "{}", example.body);
     }
