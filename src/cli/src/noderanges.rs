@@ -11,15 +11,6 @@ use crate::render::Form;
 /// The maximum length of a folded noderange in a note.
 const SHOWN_MAX: usize = 60;
 
-/// Drops the error of a query that precedes a command, because the command reports it. A lost daemon is the exception:
-/// each further request would wait for it again.
-pub(crate) fn if_reachable<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
-    match result {
-        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Unreachable => Err(Failure::Refused(refusal)),
-        other => Ok(other.ok()),
-    }
-}
-
 /// Returns the nodes of a noderange, and when they got their names.
 pub(crate) fn expand(cx: &mut Context<'_, '_>, noderange: &str) -> Result<Nodes, Failure> {
     cx.call(call::Expand { expression: noderange.to_owned(), stale: false }, ANSWER_TIMEOUT)
@@ -55,7 +46,8 @@ pub(crate) fn print_nodes(cx: &mut Context<'_, '_>, found: Nodes, delimiter: Opt
 pub(crate) fn note_expansion(cx: &mut Context<'_, '_>, name: &str, verb: &str) -> Result<(), Failure> {
     let Ok(node) = NodeName::new(name) else { return Ok(()) };
     let request = call::Expand { expression: name.to_owned(), stale: true };
-    let Some(found) = if_reachable(cx.call(request, ANSWER_TIMEOUT))? else { return Ok(()) };
+    // The command itself reports errors in the name.
+    let Ok(found) = cx.call(request, ANSWER_TIMEOUT) else { return Ok(()) };
     if found.nodes.is_empty() || found.nodes == [node] {
         return Ok(());
     }

@@ -6,7 +6,7 @@ use collective_types::count::count;
 use super::preview::Preview;
 use super::{Order, RunOptions, known_actions};
 use crate::context::{Context, Failure, refuse};
-use crate::noderanges::{expand, if_reachable, nodes_of, note_expansion};
+use crate::noderanges::{expand, nodes_of, note_expansion};
 use crate::prompts::{confirm_node_limit, is_interactive};
 
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
@@ -74,7 +74,7 @@ fn ask_at_terminal(
 
 /// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless a yes comes.
 fn refuse_very_many(cx: &mut Context<'_, '_>, order: &Order) -> Result<(), Failure> {
-    let nodes = if_reachable(nodes_of(cx, &order.nodes))?.map_or(0, |nodes| nodes.len());
+    let nodes = nodes_of(cx, &order.nodes).map_or(0, |nodes| nodes.len());
     if nodes <= NODES_UNASKED_MAX || order.changes(&known_actions(cx)) == Some(false) {
         return Ok(());
     }
