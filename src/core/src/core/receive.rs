@@ -140,6 +140,10 @@ impl Core {
         self.cx.trouble.remove(&id);
         self.peers.learn_addresses(&mut self.cx, id, &[address]);
         let behind = hello.version > self.cx.roster.version;
+        // A member that switches to its new key restarts, and has forgotten the calls on its former link.
+        if self.cx.links.get(&id).is_some_and(|former| former.fingerprint != peer) {
+            self.lose_calls(id);
+        }
         self.cx.links.insert(id, Link { fingerprint: peer, address });
         self.cx.relays.remove(&id);
         self.data.meet(&self.cx, id);
