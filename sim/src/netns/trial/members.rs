@@ -97,7 +97,7 @@ impl Members {
     pub(super) async fn exchange(&self, at: usize, request: ClientRequest, within: Duration) -> Answer {
         match self.send(at, request, within).await {
             Ok(response) => Answer::Response(Box::new(response)),
-            Err(ClientError::Timeout(_)) => Answer::Silent,
+            Err(ClientError::Timeout(_) | ClientError::Silent | ClientError::Indeterminate { .. }) => Answer::Silent,
             Err(ClientError::Broken(_)) => Answer::Crashed,
             Err(_) => Answer::Unreachable,
         }
