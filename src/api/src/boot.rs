@@ -209,6 +209,12 @@ pub struct BootInterface {
     pub bootable: bool,
     /// When its addresses were last set, in milliseconds since 1970.
     pub since_ms: u64,
+    /// The names of its address in `/etc/hosts`.
+    #[serde(default)]
+    pub names: Vec<String>,
+    /// The ID of its tagged VLAN.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vlan: Option<u16>,
 }
 
 /// The sender of a boot request.

@@ -10,6 +10,7 @@ pub mod addresses;
 pub mod attributes;
 pub mod expression;
 pub mod identity;
+pub mod interfaces;
 pub mod noderange;
 mod parsing;
 pub mod schema;

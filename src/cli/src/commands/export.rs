@@ -4,7 +4,6 @@ mod ansible;
 pub(crate) mod confluent;
 mod file;
 pub(crate) mod formats;
-mod networks;
 mod render;
 mod site;
 mod template;

@@ -8,11 +8,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use collective_api::{ErrorCode, Refusal};
+use collective_types::name::NodeName;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::Value;
 use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior};
-
-use super::networks::is_word;
 
 /// How long a template may run, unless `--timeout` sets another time.
 pub(super) const RENDER_TIMEOUT: Duration = Duration::from_secs(20);
@@ -70,7 +69,7 @@ fn fill(template: &str, variables: Value, notes: &mut Vec<String>) -> Result<Vec
     let refused = Arc::new(Mutex::new(BTreeSet::new()));
     let seen = Arc::clone(&refused);
     environment.add_filter("word", move |value: Value, about: Option<String>| match value.as_str() {
-        Some(text) if !is_word(text) => {
+        Some(text) if NodeName::new(text).is_err() => {
             // The value may be a secret, so only what it is about is told.
             seen.lock().unwrap_or_else(PoisonError::into_inner).insert(about.unwrap_or_else(|| "a value".to_owned()));
             Value::UNDEFINED

@@ -4,16 +4,18 @@
 pub(crate) mod node;
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
 use collective_api::call;
+use collective_inventory::is_unusable;
+use collective_nodes::interfaces::{self, Interface};
 use collective_nodes::schema;
 use minijinja::value::{Enumerator, Object, Value};
 
 use super::file::{is_up_to_date, write_file};
 use super::formats::Site;
-use super::networks::{self, Network};
 use super::render::{RENDER_TIMEOUT, render};
 use super::{EXPORT_TIMEOUT, ExportArgs, cannot_write, read_site};
 use crate::context::{Context, Failure};
@@ -111,16 +113,14 @@ fn variables(
         let values =
             node.attributes.iter().filter_map(|(name, held)| Some((name.clone(), one_line(held.value.as_deref()?))));
         let values: BTreeMap<String, String> = values.filter(|(_, value)| !value.is_empty()).collect();
-        let networks = networks::of(&node.name, &values, notes);
+        let networks = networks_of(&node.name, &values, notes);
         let candidates = candidates.get(node.name.as_str()).map_or(&[][..], Vec::as_slice);
-        let controller = networks::controller(&node.name, &values)
-            .map(|(address, name)| Value::from_pairs([("address", address.to_string()), ("hostname", name)]));
         let more = BTreeMap::from([
             ("name", Value::from(&node.name)),
             ("groups", node.groups.iter().collect()),
             ("candidates", candidates.iter().copied().collect()),
             ("networks", networks.iter().map(|network| Value::from_pairs(fields(network))).collect()),
-            ("controller", controller.unwrap_or(Value::UNDEFINED)),
+            ("controller", controller(&node.name, &values).unwrap_or(Value::UNDEFINED)),
         ]);
         let attributes = Attributes { values: Arc::new(values), family: String::new(), more };
         // The node may have been installed since, so a stale pending profile must not reach a DHCP server.
@@ -129,10 +129,10 @@ fn variables(
         let in_lease = without_profile.as_ref().unwrap_or(&shown);
         let served = if candidates.contains(&member) { &networks[..] } else { &[] };
         for network in served {
-            let (Some(hwaddr), Some(address)) = (&network.hwaddr, network.ipv4_address) else { continue };
+            let (Some(hwaddr), Some(address)) = (network.hwaddrs.first(), network.ipv4.address) else { continue };
             // The interfaces of a bond have one address, and share the lease of the first.
-            let bond = served.iter().filter(|other| other.ipv4_address == Some(address));
-            let hwaddrs: Vec<_> = bond.filter_map(|other| other.hwaddr.clone()).collect();
+            let bond = served.iter().filter(|other| other.ipv4.address == Some(address));
+            let hwaddrs: Vec<_> = bond.flat_map(|other| other.hwaddrs.clone()).collect();
             if hwaddrs[0] != *hwaddr {
                 continue;
             }
@@ -143,8 +143,9 @@ fn variables(
                 continue;
             }
             taken.extend(keys.into_iter().map(|key| (key, &node.name)));
-            let more = [("node", in_lease.clone()), ("hwaddrs", hwaddrs.into_iter().collect())];
-            leases.push(Value::from_pairs(fields(network).into_iter().chain(more)));
+            let mut lease = fields(network);
+            lease.extend([("node", in_lease.clone()), ("hwaddrs", hwaddrs.into_iter().collect())]);
+            leases.push(Value::from_pairs(lease));
         }
         nodes.push(shown);
     }
@@ -159,17 +160,44 @@ fn variables(
     ])
 }
 
+/// Returns the interfaces of a node that have an address.
+fn networks_of(node: &str, values: &BTreeMap<String, String>, notes: &mut Vec<String>) -> Vec<Interface> {
+    let mut problems = Vec::new();
+    let mut found = interfaces::interfaces(node, values.iter().map(|(name, value)| (&**name, &**value)), &mut problems);
+    notes.extend(problems.iter().map(|problem| format!("{node}: skipped {problem}")));
+    found.retain(Interface::has_address);
+    found
+}
+
+/// Returns the IP address of a node's BMC, and a name for it.
+fn controller(node: &str, values: &BTreeMap<String, String>) -> Option<Value> {
+    let typed = values.get(schema::CONTROLLER).filter(|address| !is_unusable(address))?;
+    let address = schema::address::read(schema::address::without_url(typed))?;
+    let hostname = interfaces::name_with_suffix(node, interfaces::BMC);
+    Some(Value::from_pairs([("address", address.to_string()), ("hostname", hostname)]))
+}
+
 /// Returns the values that a network has.
-fn fields(network: &Network) -> Vec<(&'static str, Value)> {
-    let addresses = [
-        ("ipv4_address", network.ipv4_address),
-        ("ipv4_gateway", network.ipv4_gateway),
-        ("ipv6_address", network.ipv6_address),
+fn fields(network: &Interface) -> BTreeMap<&'static str, Value> {
+    let text = |address: Option<IpAddr>| address.map(|address| Value::from(address.to_string()));
+    let optional = [
+        ("ipv4_address", text(network.ipv4.address)),
+        ("ipv4_prefix", network.ipv4.prefix.map(Value::from)),
+        ("ipv4_gateway", text(network.ipv4.gateway)),
+        ("ipv6_address", text(network.ipv6.address)),
+        ("ipv6_prefix", network.ipv6.prefix.map(Value::from)),
+        ("ipv6_gateway", text(network.ipv6.gateway)),
+        ("hwaddr", network.hwaddrs.first().map(Value::from)),
+        ("mtu", network.mtu.map(Value::from)),
+        ("vlan_id", network.vlan.map(Value::from)),
+        ("team_mode", network.bond_mode.as_ref().map(Value::from)),
     ];
-    let addresses = addresses.into_iter().filter_map(|(name, address)| Some((name, address?.to_string().into())));
-    let hwaddr = network.hwaddr.iter().map(|hwaddr| ("hwaddr", hwaddr.into()));
-    addresses
-        .chain(hwaddr)
-        .chain([("name", network.name.as_str().into()), ("hostnames", network.hostnames.iter().collect())])
-        .collect()
+    let mut fields = BTreeMap::from([
+        ("name", Value::from(&network.name)),
+        ("hostnames", network.names.iter().collect()),
+        ("hwaddrs", network.hwaddrs.iter().collect()),
+        ("interface_names", network.devices.iter().collect()),
+    ]);
+    fields.extend(optional.into_iter().filter_map(|(name, value)| Some((name, value?))));
+    fields
 }

@@ -1,94 +1,74 @@
-//! Derives a node's Ethernet interfaces from its attributes `net.*` and `net.NAME.*`.
+//! Converts the interfaces of a node to what the boot service needs for DHCP.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::BootInterface;
 use collective_db::{Entity, PRESENT, Values};
-use collective_nodes::attributes::{Shown, all_of};
-use collective_nodes::schema::{self, CONTROLLER, address};
+use collective_nodes::attributes::{Source, all_of};
+use collective_nodes::interfaces::{self, Interface, Method, name_with_suffix};
+use collective_nodes::schema::{CONTROLLER, address};
 use collective_types::name::NodeName;
 use data_encoding::HEXLOWER;
 
-/// The attributes of the BMC's interface begin with this.
-const BMC: &str = "net.bmc.";
+/// Returns the interfaces of a node by its effective attributes. A BMC without an address of its own has that of `bmc`.
+pub(crate) fn model_of(source: &impl Source, node: &NodeName) -> Vec<Interface> {
+    let attributes = all_of(source, node);
+    let texts = attributes.iter().map(|(name, shown)| (*name, shown.text()));
+    let mut found = interfaces::interfaces(node.as_str(), texts, &mut Vec::new());
+    if let Some(bmc) = found.iter_mut().find(|interface| interface.is_bmc() && interface.ipv4.address.is_none()) {
+        let typed = address::without_url(attributes.get(CONTROLLER).map_or("", |shown| shown.text()));
+        bmc.ipv4.address = address::read(typed).filter(IpAddr::is_ipv4);
+        bmc.ipv4.prefix = interfaces::prefix_length(typed);
+        bmc.names = vec![name_with_suffix(node.as_str(), interfaces::BMC)];
+    }
+    found
+}
 
-/// Returns the interfaces of a node that have a MAC address or an IPv4 address. Invalid values are ignored.
+/// Returns the interfaces of a node that have a MAC address or an IPv4 address.
 pub(crate) fn interfaces_of(values: &Values, node: &NodeName) -> Vec<BootInterface> {
-    let attributes = all_of(values, node);
-    let names = attributes.keys().filter(|name| name.starts_with("net."));
-    let prefixes: BTreeSet<&str> = names.filter_map(|name| Some(&name[..=name.rfind('.')?])).collect();
-    let mut interfaces = Vec::new();
-    let mut bmc = None;
-    for prefix in prefixes {
-        let value = |last: &str| text_of(&attributes, &format!("{prefix}{last}"));
-        let typed_address = match (value("ipv4_method"), value("ipv4_address")) {
-            ("none" | "firmwarenone", _) => continue,
-            ("dhcp" | "firmwaredhcp", _) => "",
-            (_, "") if prefix == BMC => address::without_url(text_of(&attributes, CONTROLLER)),
-            (_, typed) => typed,
-        };
-        let written = [PRESENT.to_owned(), format!("{prefix}hwaddr"), format!("{prefix}ipv4_address")];
-        let times = written.iter().filter_map(|name| values.author(&Entity::Node(node.clone()), name));
-        let hostname = value("hostname").split([',', ' ']).find(|name| NodeName::new(name).is_ok());
-        let interface = BootInterface {
-            hwaddrs: value("hwaddr").split(',').filter_map(hwaddr).collect(),
-            address: host_address(typed_address),
-            netmask: netmask(typed_address),
-            gateway: host_address(value("ipv4_gateway")),
-            mtu: value("mtu").parse().ok(),
-            hostname: hostname.map(str::to_owned).or_else(|| (prefix == BMC).then(|| format!("{node}-bmc"))),
-            bootable: schema::boolean(value("bootable")).unwrap_or(prefix != BMC),
-            since_ms: times.map(|(_, time)| time.0).max().unwrap_or_default(),
-        };
-        if interface.address.is_none() && interface.hwaddrs.is_empty() {
+    let model = model_of(values, node);
+    let mut found = Vec::new();
+    for interface in &model {
+        // `net.hwaddr` alone also asks for proxy DHCP, in the networks where the node has no address.
+        let is_represented = interface.port_of.is_some() && !interface.name.is_empty();
+        if is_represented || interface.ipv4.method == Method::Disabled {
             continue;
         }
-        if prefix == BMC {
-            bmc = Some(interface);
-        } else {
-            interfaces.push(interface);
-        }
+        let own_name = interface.is_bmc().then(|| name_with_suffix(node.as_str(), interfaces::BMC));
+        found.push(BootInterface {
+            hwaddrs: interface.ethernet_addresses().filter_map(|hwaddr| bytes_of(hwaddr)).collect(),
+            address: ipv4(interface.ipv4.static_address()),
+            netmask: interface.ipv4.prefix.map(netmask),
+            gateway: ipv4(interface.ipv4.gateway),
+            mtu: interface.mtu,
+            hostname: interface.hostnames.first().cloned().or(own_name),
+            bootable: interface.is_bootable() && !interface.is_infiniband(),
+            since_ms: last_written(values, node, &model, interface),
+            names: interface.names.clone(),
+            vlan: interface.vlan,
+        });
     }
-    // An imported table may have `net.ipv4_address` beside `net.eth0.hwaddr`, which describe one interface.
-    if let [first, second] = &mut interfaces[..]
-        && !text_of(&attributes, "net.ipv4_address").is_empty()
-        && first.hwaddrs.is_empty()
-        && second.address.is_none()
-        && second.bootable
-    {
-        first.hwaddrs = std::mem::take(&mut second.hwaddrs);
-        first.since_ms = first.since_ms.max(second.since_ms);
-        interfaces.pop();
-    }
-    interfaces.extend(bmc);
-    interfaces
+    found.retain(|interface| interface.address.is_some() || !interface.hwaddrs.is_empty());
+    found
 }
 
-fn text_of<'a>(attributes: &'a BTreeMap<&str, Shown<'_>>, name: &str) -> &'a str {
-    attributes.get(name).and_then(|shown| shown.value.as_deref().ok()).unwrap_or_default()
+/// Returns when the addresses of an interface or of its ports were last set.
+fn last_written(values: &Values, node: &NodeName, all: &[Interface], interface: &Interface) -> u64 {
+    let ports = all.iter().filter(|port| port.port_of.as_ref() == Some(&interface.name));
+    let mut attributes = vec![PRESENT.to_owned(), interface.attribute("ipv4_address")];
+    attributes.extend(ports.chain([interface]).map(|port| port.attribute("hwaddr")));
+    let entity = Entity::Node(node.clone());
+    attributes.iter().filter_map(|name| values.author(&entity, name)).map(|(_, time)| time.0).max().unwrap_or_default()
 }
 
-/// Parses the MAC address of a single Ethernet interface.
-fn hwaddr(text: &str) -> Option<[u8; 6]> {
-    let digits = address::hardware_address(text)?.replace(':', "");
-    let bytes: [u8; 6] = HEXLOWER.decode(digits.as_bytes()).ok()?.try_into().ok()?;
-    let is_multicast = bytes[0] & 1 == 1;
-    (!is_multicast && bytes != [0; 6]).then_some(bytes)
+fn bytes_of(hwaddr: &str) -> Option<[u8; 6]> {
+    HEXLOWER.decode(hwaddr.replace(':', "").as_bytes()).ok()?.try_into().ok()
 }
 
-fn host_address(text: &str) -> Option<Ipv4Addr> {
-    match address::read(text)? {
-        IpAddr::V4(ip) if !(ip.is_unspecified() || ip.is_broadcast() || ip.is_multicast()) => Some(ip),
-        _ => None,
-    }
+const fn ipv4(address: Option<IpAddr>) -> Option<Ipv4Addr> {
+    if let Some(IpAddr::V4(address)) = address { Some(address) } else { None }
 }
 
-/// Returns the netmask of `10.0.0.1/24` or `10.0.0.1/255.255.255.0`.
-fn netmask(text: &str) -> Option<Ipv4Addr> {
-    let (_, suffix) = text.split_once('/')?;
-    match suffix.parse::<u32>() {
-        Ok(bits) => Some(Ipv4Addr::from_bits(!u32::MAX.checked_shr(bits).unwrap_or(0))),
-        Err(_) => suffix.parse().ok(),
-    }
+fn netmask(prefix: u8) -> Ipv4Addr {
+    Ipv4Addr::from_bits(!u32::MAX.checked_shr(prefix.into()).unwrap_or(0))
 }
