@@ -4,9 +4,6 @@ use std::path::Path;
 
 use rustix::process::{Resource, getrlimit};
 
-/// The stack of a thread. Resource limits count all of it, although little is resident.
-const STACK_BYTES: u64 = 2 << 20;
-
 /// Returns the bytes that are left under the tightest limit: of the machine, a cgroup, or the process.
 pub(super) fn measure() -> usize {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
@@ -21,12 +18,10 @@ fn headroom(read: &dyn Fn(&Path) -> String, data_max: Option<u64>, address_space
     let mut left = vec![field(&meminfo, "MemAvailable:").map(|kib| (kib + swap) << 10)];
 
     let status = read(Path::new("/proc/self/status"));
-    let own = |name| field(&status, name).unwrap_or(0);
-    // The heap keeps its address range when pages in it are released, and can use them again.
-    let data = (own("VmData:") << 10).min(((own("RssAnon:") + own("VmSwap:")) << 10) + own("Threads:") * STACK_BYTES);
-    let other_mappings = own("VmSize:").saturating_sub(own("VmData:")) << 10;
-    left.push(data_max.map(|max| max.saturating_sub(data)));
-    left.push(address_space_max.map(|max| max.saturating_sub(data + other_mappings)));
+    // Freed heap counts as used: it belongs to the arena of one thread, and is of no use to a large allocation.
+    for (max, used) in [(data_max, "VmData:"), (address_space_max, "VmSize:")] {
+        left.push(max.map(|max| max.saturating_sub(field(&status, used).unwrap_or(0) << 10)));
+    }
 
     // The page cache counts against a cgroup too, but the kernel reclaims it.
     for line in read(Path::new("/proc/self/cgroup")).lines() {
@@ -75,8 +70,8 @@ mod tests {
         assert_eq!(mib("0::/\n", None, None), Some(1_001));
         assert_eq!(mib("0::/a/b\n", None, None), Some(200));
         assert_eq!(mib("4:memory:/container\n0::/\n", None, None), Some(100));
-        assert_eq!(mib("", Some(600 << 20), None), Some(490));
-        assert_eq!(mib("", None, Some(600 << 20)), Some(390));
+        assert_eq!(mib("", Some(600 << 20), None), Some(200));
+        assert_eq!(mib("", None, Some(600 << 20)), Some(100));
         assert_eq!(headroom(&|_| String::new(), None, None), None);
     }
 }
