@@ -30,8 +30,8 @@ impl<'a> Condition<'a> {
         let name = name.strip_suffix(':').unwrap_or(name);
         let (name, is_equal) = name.strip_suffix('!').map_or((name, true), |name| (name, false));
         let attribute = attributes::check_name(schema::resolve(name)).map_err(|error| refuse_attribute(&error))?;
-        if schema::is_sealed(attribute.as_str()) {
-            return Err(invalid("a condition cannot test a secret"));
+        if schema::is_sealed(attribute.as_str()) && !value.is_empty() {
+            return Err(invalid("a condition cannot test a secret, except whether it is set"));
         }
         if attribute.as_str() == attributes::NODES {
             return Err(invalid("a condition cannot test the nodes of a group; test the groups of a node instead"));
@@ -53,8 +53,11 @@ impl Planner {
             for Condition { attribute, is_equal, value } in &conditions {
                 let actual = values.get(attribute.as_str()).map_or("", Shown::text);
                 if (actual == *value) != *is_equal {
-                    let shown: String = actual.chars().take(SHOWN_CHARS_MAX).collect();
-                    let state = if actual.is_empty() { "not set".to_owned() } else { format!("{shown:?}") };
+                    let state = match actual {
+                        "" => "not set".to_owned(),
+                        _ if schema::is_sealed(attribute.as_str()) => "set".to_owned(),
+                        _ => format!("{:?}", actual.chars().take(SHOWN_CHARS_MAX).collect::<String>()),
+                    };
                     let message = format!("condition failed: {attribute} of {owner} is {state}");
                     return Err(Refusal::new(ErrorCode::ConditionFailed, message, "nothing was changed"));
                 }
