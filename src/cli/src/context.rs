@@ -27,6 +27,8 @@ use super::text::shown;
 
 /// The timeout of requests that need no work.
 pub(super) const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The client notices a hung daemon within this time.
+const ADVANCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The note for a response that was read without quorum.
 pub(super) const OWN_COPY: &str = "showing this member's local copy";
@@ -304,6 +306,15 @@ impl<'a, 'io> Context<'a, 'io> {
         let answer = self.call(call, limit);
         self.timeout = usual;
         answer.ok()
+    }
+
+    /// Sends a call that prepares a request. Returns `None` if it is refused, because the request will then report the cause.
+    /// Only a daemon that does not react ends the command, which would otherwise wait for it once more.
+    pub(super) fn call_in_advance<C: Call>(&mut self, call: C) -> Result<Option<C::Output>, Failure> {
+        match self.call(call, ADVANCE_TIMEOUT) {
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Unreachable => Err(refusal.into()),
+            answer => Ok(answer.ok()),
+        }
     }
 
     /// Sends a request as [`Self::request`] does. Until the response arrives, `poll` is called at the interval `every`

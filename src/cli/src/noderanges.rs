@@ -46,8 +46,7 @@ pub(crate) fn print_nodes(cx: &mut Context<'_, '_>, found: Nodes, delimiter: Opt
 pub(crate) fn note_expansion(cx: &mut Context<'_, '_>, name: &str, verb: &str) -> Result<(), Failure> {
     let Ok(node) = NodeName::new(name) else { return Ok(()) };
     let request = call::Expand { expression: name.to_owned(), stale: true };
-    // The command itself reports errors in the name.
-    let Ok(found) = cx.call(request, ANSWER_TIMEOUT) else { return Ok(()) };
+    let Some(found) = cx.call_in_advance(request)? else { return Ok(()) };
     if found.nodes.is_empty() || found.nodes == [node] {
         return Ok(());
     }

@@ -1,12 +1,12 @@
 //! The confirmation prompt before an action changes several nodes.
 
-use collective_api::{ErrorCode, NODES_UNASKED_MAX};
+use collective_api::{ErrorCode, NODES_UNASKED_MAX, call};
 use collective_types::count::count;
 
 use super::preview::Preview;
 use super::{Order, RunOptions, known_actions};
 use crate::context::{Context, Failure, refuse};
-use crate::noderanges::{expand, nodes_of, note_expansion};
+use crate::noderanges::{expand, note_expansion};
 use crate::prompts::{confirm_node_limit, is_interactive};
 
 /// Asks if the order needs it. Returns what the user saw and said yes to, if that was shown.
@@ -74,7 +74,8 @@ fn ask_at_terminal(
 
 /// Refuses an order that changes more than [`NODES_UNASKED_MAX`] machines, unless a yes comes.
 fn refuse_very_many(cx: &mut Context<'_, '_>, order: &Order) -> Result<(), Failure> {
-    let nodes = nodes_of(cx, &order.nodes).map_or(0, |nodes| nodes.len());
+    let found = cx.call_in_advance(call::Expand { expression: order.nodes.clone(), stale: false })?;
+    let nodes = found.map_or(0, |found| found.nodes.len());
     if nodes <= NODES_UNASKED_MAX || order.changes(&known_actions(cx)) == Some(false) {
         return Ok(());
     }
