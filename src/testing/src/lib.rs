@@ -2,8 +2,10 @@
 
 mod namespaces;
 mod pinned;
+mod root_file_system;
 mod skipped;
 
 pub use namespaces::runs_apart;
 pub use pinned::assert_pinned;
+pub use root_file_system::write_root_file_system;
 pub use skipped::{skip, take_skipped};

@@ -1,0 +1,127 @@
+//! Turns a root file system into the files of a bootable OS profile: its kernel, a first stage and a squashfs image.
+//!
+//! The source is a directory, a tar file, an OCI layout or archive, or a registry. Nothing in it is ever executed, and it needs
+//! nothing of Collective. This crate must not know about members, nodes or the database.
+
+mod decompress;
+mod first_stage;
+mod inspect;
+mod root;
+mod source;
+mod squashfs;
+#[cfg(test)]
+mod tests;
+mod unpack;
+mod work_dir;
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use self::inspect::System;
+use self::work_dir::WorkDir;
+
+/// What to import, and how.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// A path, or a reference such as `docker://HOST/NAME:TAG` or `oci:DIR:TAG`.
+    pub source: &'a str,
+    /// Whether a registry may use plain HTTP or an unknown certificate.
+    pub is_insecure: bool,
+    /// A static BusyBox for the image's architecture, in place of this machine's or the image's own.
+    pub busybox: Option<&'a Path>,
+    /// Where to unpack.
+    pub temporary_dir: &'a Path,
+    /// Receives the present step, and how far it is in percent.
+    pub progress: &'a dyn Fn(&str, u64),
+}
+
+/// The files of an image. They are deleted when this is dropped, or when the process ends.
+#[derive(Debug)]
+pub struct Image {
+    /// The release of its kernel.
+    pub release: String,
+    /// The kernel.
+    pub kernel: PathBuf,
+    /// The initial RAM disk that downloads and starts the rest.
+    pub first_stage: PathBuf,
+    /// The root file system.
+    pub rootfs: PathBuf,
+    /// The template of its iPXE script.
+    pub boot_script: String,
+    /// What the user should know about it.
+    pub notes: Vec<String>,
+    _work_dir: WorkDir,
+}
+
+/// Why an image cannot be imported. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The source is damaged, or lacks something.
+    #[error("{0}")]
+    BadImage(String),
+    /// This machine lacks a program, or the user a permission.
+    #[error("{0}")]
+    Missing(String),
+    /// A program or the disk has failed.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl Error {
+    /// Describes a failure to read or write a file.
+    fn at(path: &Path) -> impl Fn(io::Error) -> Self {
+        move |error| Self::Failed(format!("{}: {error}", path.display()))
+    }
+
+    /// Describes a failure to start a program.
+    fn starting(program: &str, package: &str, error: &io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::NotFound => Self::Missing(format!("{program} not found; install the package {package}")),
+            _ => Self::Failed(format!("cannot run {program}: {error}")),
+        }
+    }
+}
+
+/// Builds the files of an image.
+///
+/// # Errors
+/// What is wrong with the source or with this machine.
+pub fn build(options: Options<'_>) -> Result<Image, Error> {
+    let work_dir = WorkDir::create(options.temporary_dir).map_err(Error::at(options.temporary_dir))?;
+    build_in(work_dir, options).map_err(|error| match error {
+        Error::BadImage(why) | Error::Failed(why)
+            if why.contains("No space left") || why.contains("quota exceeded") =>
+        {
+            Error::Failed(format!(
+                "the disk of {} is full; set TMPDIR to a larger one",
+                options.temporary_dir.display()
+            ))
+        }
+        error => error,
+    })
+}
+
+fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
+    let root = source::root_of(options, work_dir.path())?;
+    let system = System::inspect(&root)?;
+    let busybox = inspect::find_busybox(&root, options.busybox, system.machine)?;
+    let [kernel, first_stage, rootfs] = ["linux", "initrd", "rootfs"].map(|name| work_dir.path().join(name));
+    // iPXE cannot start the compressed kernel that some distributions ship for ARM.
+    let mut output = File::create(&kernel).map_err(Error::at(&kernel))?;
+    decompress::read(&system.kernel, |input| io::copy(input, &mut output).map_err(Error::at(&kernel)))?;
+    first_stage::write(&root, &system, &busybox, &first_stage, options.progress)?;
+    squashfs::write(root.path(), system.has_zstd, &rootfs, options.progress)?;
+    // Files in memory have no SELinux labels, and an enforcing policy would keep the OS from starting.
+    let arguments = if system.has_selinux { " enforcing=0" } else { "" };
+    let boot_script = include_str!("stage/boot.ipxe").replace(" @ARGUMENTS@", arguments);
+    Ok(Image {
+        release: system.release,
+        kernel,
+        first_stage,
+        rootfs,
+        boot_script,
+        notes: system.notes,
+        _work_dir: work_dir,
+    })
+}

@@ -1,0 +1,68 @@
+//! A root file system in a directory. Paths are resolved as if it were `/`, so no symbolic link leads out of it.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+/// The limit of Linux.
+const LINKS_MAX: usize = 40;
+
+#[derive(Debug)]
+pub(crate) struct Root(PathBuf);
+
+impl Root {
+    pub(crate) const fn new(dir: PathBuf) -> Self {
+        Self(dir)
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.0
+    }
+
+    /// Returns where a path of the image is on this machine, whether it exists or not; none for a loop of links.
+    pub(crate) fn resolve(&self, path: impl AsRef<Path>) -> Option<PathBuf> {
+        let mut resolved = self.0.clone();
+        let mut rest = reversed_names(path.as_ref());
+        let mut links = 0;
+        while let Some(name) = rest.pop() {
+            if name == ".." {
+                if resolved != self.0 {
+                    resolved.pop();
+                }
+                continue;
+            }
+            resolved.push(name);
+            let Ok(target) = fs::read_link(&resolved) else { continue };
+            links += 1;
+            if links > LINKS_MAX {
+                return None;
+            }
+            resolved.pop();
+            if target.is_absolute() {
+                resolved.clone_from(&self.0);
+            }
+            rest.extend(reversed_names(&target));
+        }
+        Some(resolved)
+    }
+
+    /// Returns the first of these paths that is a regular file.
+    pub(crate) fn find(&self, paths: impl IntoIterator<Item = impl AsRef<Path>>) -> Option<PathBuf> {
+        paths.into_iter().filter_map(|path| self.resolve(path)).find(|path| path.is_file())
+    }
+
+    /// Returns a program in the usual directories.
+    pub(crate) fn program(&self, name: &str) -> Option<PathBuf> {
+        self.find(["usr/sbin", "usr/bin", "sbin", "bin"].map(|dir| format!("{dir}/{name}")))
+    }
+
+    /// Returns the text of a file; an empty one if it cannot be read.
+    pub(crate) fn text(&self, path: &str) -> String {
+        self.find([path]).and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default()
+    }
+}
+
+fn reversed_names(path: &Path) -> Vec<OsString> {
+    let names = path.components().rev().filter(|part| matches!(part, Component::Normal(_) | Component::ParentDir));
+    names.map(|part| part.as_os_str().to_owned()).collect()
+}

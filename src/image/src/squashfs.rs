@@ -1,0 +1,55 @@
+//! Packs a root directory with mksquashfs.
+
+use std::io::{self, BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::Error;
+
+/// What no node should inherit: the contents of mount points, the identity of the build, and the marks of a container.
+const EXCLUDED: [&str; 9] = [
+    "dev/*",
+    "proc/*",
+    "sys/*",
+    "run/*",
+    "tmp/*",
+    "etc/ssh/ssh_host_*",
+    "var/lib/dbus/machine-id",
+    "var/lib/systemd/random-seed",
+    ".dockerenv",
+];
+
+pub(crate) fn write(root: &Path, has_zstd: bool, path: &Path, progress: &dyn Fn(&str, u64)) -> Result<(), Error> {
+    let compression: &[&str] =
+        if has_zstd { &["-comp", "zstd", "-Xcompression-level", "3"] } else { &["-comp", "gzip"] };
+    let (reader, writer) = io::pipe().map_err(Error::at(path))?;
+    let mut command = Command::new("mksquashfs");
+    // The dot keeps a name that begins with a dash from being an option.
+    command.arg(Path::new(".").join(root)).arg(path).args(compression);
+    command.args(["-noappend", "-exit-on-error", "-quiet", "-progress", "-mem", "128M", "-mkfs-time", "0"]);
+    command.args(["-wildcards", "-e"]).args(EXCLUDED).env_remove("SOURCE_DATE_EPOCH");
+    command.stdin(Stdio::null()).stdout(writer.try_clone().map_err(Error::at(path))?).stderr(writer);
+    let mut child = command.spawn().map_err(|error| Error::starting("mksquashfs", "squashfs-tools", &error))?;
+    // The command holds the pipe open.
+    drop(command);
+    let mut complaints = Vec::new();
+    // Its progress bar ends in a percentage, with or without a line break.
+    for piece in BufReader::new(reader).split(b'%') {
+        for line in String::from_utf8_lossy(&piece.map_err(Error::at(path))?).split(['\r', '\n']).map(str::trim) {
+            if line.starts_with('[') {
+                line.rsplit(' ')
+                    .next()
+                    .and_then(|percent| percent.parse().ok())
+                    .into_iter()
+                    .for_each(|it| progress("compressing", it));
+            } else if !line.is_empty() && complaints.len() < 3 {
+                complaints.push(line.to_owned());
+            }
+        }
+    }
+    if child.wait().map_err(Error::at(path))?.success() {
+        Ok(())
+    } else {
+        Err(Error::Failed(format!("mksquashfs failed: {}", complaints.join("; "))))
+    }
+}

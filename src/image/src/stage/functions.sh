@@ -1,0 +1,47 @@
+# shellcheck shell=sh
+# What the first stage and the report of the running OS share. They set `busybox`, `servers` and `self`.
+# shellcheck disable=SC2154
+
+# Moves the first server to the end of the list.
+next_server() {
+    servers="$servers ${servers%% *}"
+    servers=${servers#* }
+}
+
+# Sends one request to the first server. Sets `status` to that of the response, or to 000.
+# It runs under `timeout`, because the option -T crashes the wget of some builds.
+request() { # SECONDS PATH WGET-OPTION...
+    seconds=$1 url=${servers%% *}$2
+    shift 2
+    if error=$($busybox timeout "$seconds" "$busybox" wget -q -Y off "$@" "$url" 2>&1); then
+        status=200
+    else
+        status=$(echo "$error" | $busybox sed -n 's|.*HTTP/1.1 \([0-9]*\).*|\1|p')
+        status=${status:-000}
+    fi
+}
+
+# Sends a request to each server in turn, until one gives a final answer. Succeeds if that is 200.
+request_any() { # SECONDS PATH WGET-OPTION...
+    for _ in $servers; do
+        request "$@"
+        case $status in
+            200) return 0 ;;
+            400 | 403 | 500 | 502) return 1 ;;
+        esac
+        next_server
+    done
+    return 1
+}
+
+# A diskless boot without quorum has only its MAC address in its path, and no ticket.
+has_ticket() { [ ${#self} -gt 20 ]; }
+
+# Reports the state, if a member takes it now.
+report() { has_ticket && request_any 20 "$self/state" -O /dev/null --post-data "$1"; }
+
+# Reports a failure with the end of a log.
+report_failure() { # REASON LOG-FILE
+    report "failed $1
+$($busybox tail -n 30 "$2" | $busybox tail -c 3500)"
+}

@@ -1,0 +1,235 @@
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::process::Command;
+
+use data_encoding::HEXLOWER;
+use ring::digest::{SHA256, digest};
+use tar::{Builder, EntryType, Header};
+use tempfile::{TempDir, tempdir};
+
+use super::root::Root;
+use super::unpack::{Kind, unpack};
+use super::*;
+
+/// Returns a tar file of entries such as `etc/motd=text`, `etc/`, `link->target` and `link=>target`.
+fn tar_of(entries: &[&str]) -> Vec<u8> {
+    let mut builder = Builder::new(Vec::new());
+    entries.iter().for_each(|entry| append(&mut builder, entry));
+    builder.into_inner().unwrap()
+}
+
+fn append(builder: &mut Builder<Vec<u8>>, entry: &str) {
+    let (kind, path, link, text) = match (entry.split_once("->"), entry.split_once("=>"), entry.split_once('=')) {
+        (Some((path, link)), ..) => (EntryType::Symlink, path, link, ""),
+        (_, Some((path, link)), _) => (EntryType::Link, path, link, ""),
+        (.., Some((path, text))) => (EntryType::Regular, path, "", text),
+        _ => (EntryType::Directory, entry, "", ""),
+    };
+    // The setters refuse the paths that some tests need.
+    let mut header = Header::new_ustar();
+    header.as_old_mut().name[..path.len()].copy_from_slice(path.as_bytes());
+    header.as_old_mut().linkname[..link.len()].copy_from_slice(link.as_bytes());
+    header.set_entry_type(kind);
+    header.set_mode(0o4755);
+    header.set_uid(7);
+    header.set_gid(8);
+    header.set_size(text.len() as u64);
+    header.set_cksum();
+    builder.append(&header, text.as_bytes()).unwrap();
+}
+
+fn apply(dir: &TempDir, kind: Kind, tar: &[u8]) -> Result<(), Error> {
+    fs::create_dir_all(dir.path().join("root")).unwrap();
+    fs::write(dir.path().join("tar"), tar).unwrap();
+    unpack(&dir.path().join("tar"), kind, &Root::new(dir.path().join("root")), &|_| {})
+}
+
+fn output_of(script: &str, argument: &Path) -> String {
+    let output = Command::new("sh").args(["-ec", script, "sh"]).arg(argument).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+fn files_in(dir: &Path) -> String {
+    output_of("cd $1; find . -type f | cut -c 3- | sort | xargs", dir).trim().to_owned()
+}
+
+fn can_build() -> bool {
+    let can = rustix::process::geteuid().is_root() && Command::new("mksquashfs").arg("-version").output().is_ok();
+    if !can {
+        test_support::skip("an import needs root and the package squashfs-tools");
+    }
+    can
+}
+
+/// Returns a directory with a root file system in `root`, and an empty `tmp`.
+fn workplace() -> TempDir {
+    let dir = tempdir().unwrap();
+    test_support::write_root_file_system(&dir.path().join("root"));
+    fs::copy(dir.path().join("root/usr/bin/busybox"), dir.path().join("busybox")).unwrap();
+    fs::create_dir(dir.path().join("tmp")).unwrap();
+    dir
+}
+
+fn import(dir: &TempDir, source: &str) -> Result<Image, Error> {
+    build(Options {
+        source: &source.replace('@', &format!("{}/", dir.path().display())),
+        is_insecure: false,
+        busybox: Some(&dir.path().join("busybox")),
+        temporary_dir: &dir.path().join("tmp"),
+        progress: &|_, percent| assert!(percent <= 100),
+    })
+}
+
+fn error_of(dir: &TempDir, source: &str) -> String {
+    let error = import(dir, source).unwrap_err().to_string();
+    assert_eq!(fs::read_dir(dir.path().join("tmp")).unwrap().count(), 0, "a failed import leaves nothing");
+    error
+}
+
+#[test]
+fn a_whiteout_deletes_only_the_files_of_lower_layers() {
+    let dir = tempdir().unwrap();
+    apply(&dir, Kind::Layer, &tar_of(&["a/old=", "a/sub/old=", "b/gone=", "b/kept=", "c/d/gone=", "e/f="])).unwrap();
+    let upper = ["a/sub/new=", "a/.wh..wh..opq=", "a/later=", "b/.wh.gone=", ".wh.c=", "e=now a file", "g=", ".wh.g="];
+    apply(&dir, Kind::Layer, &tar_of(&upper)).unwrap();
+    assert_eq!(files_in(&dir.path().join("root")), "a/later a/sub/new b/kept e g");
+}
+
+#[test]
+fn no_entry_reaches_a_file_outside_of_the_root() {
+    let dir = tempdir().unwrap();
+    let outside = dir.path().join("outside");
+    fs::create_dir(&outside).unwrap();
+    fs::write(outside.join("file"), "untouched").unwrap();
+    let absolute = format!("link->{}", outside.display());
+    let to_file = format!("link->{}/file", outside.display());
+    for entries in [
+        &["../outside/file=x"][..],
+        &[&absolute, "link/file=x"],
+        &["link->../outside", "link/file=x"],
+        &[&to_file, "link=x"],
+        &["hard=>../outside/file", "hard=x"],
+        &[&absolute, "link/.wh.file="],
+        &[&absolute, "link/.wh..wh..opq="],
+        &[".wh...="],
+        &["link->link", "link/file=x"],
+    ] {
+        // Each is either refused or kept inside.
+        let _ = apply(&dir, Kind::Layer, &tar_of(entries));
+        assert_eq!(fs::read_to_string(outside.join("file")).unwrap(), "untouched", "{entries:?}");
+        assert_eq!(fs::metadata(outside.join("file")).unwrap().nlink(), 1, "{entries:?}");
+        fs::remove_dir_all(dir.path().join("root")).unwrap();
+    }
+}
+
+#[test]
+fn owners_modes_and_capabilities_are_preserved() {
+    if !can_build() {
+        return;
+    }
+    // The bits of CAP_DAC_OVERRIDE and CAP_FOWNER make a line feed.
+    let capabilities = [[1, 0, 0, 2], [b'\n', 0, 0, 0], [0; 4], [0; 4], [0; 4]].concat();
+    let mut builder = Builder::new(Vec::new());
+    builder.append_pax_extensions([("SCHILY.xattr.security.capability", &capabilities[..])]).unwrap();
+    append(&mut builder, "tool=text");
+    append(&mut builder, "other=text");
+    let dir = tempdir().unwrap();
+    apply(&dir, Kind::Whole, &builder.into_inner().unwrap()).unwrap();
+
+    let metadata = fs::metadata(dir.path().join("root/tool")).unwrap();
+    assert_eq!((metadata.uid(), metadata.gid(), metadata.mode() & 0o7777), (7, 8, 0o4755));
+    let mut value = [0; 20];
+    rustix::fs::getxattr(dir.path().join("root/tool"), "security.capability", &mut value).unwrap();
+    assert_eq!(value[..], capabilities);
+    assert!(rustix::fs::getxattr(dir.path().join("root/other"), "security.capability", &mut value).is_err());
+}
+
+#[test]
+fn an_image_has_the_newest_kernel_and_the_network_drivers_with_their_firmware() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    output_of("cd $1; mkdir etc/ssh; touch etc/ssh/ssh_host_rsa_key etc/ssh/sshd_config", &dir.path().join("root"));
+    let image = import(&dir, "@root").unwrap();
+    assert_eq!((&*image.release, &*fs::read_to_string(&image.kernel).unwrap()), ("6.10", "new kernel"));
+    let first_stage = output_of("gzip -dc $1", &image.first_stage);
+    for name in ["ethernet/nic.ko\0", "lib/helper.ko\0", "lib/firmware/nic/blob.bin.xz\0"] {
+        assert!(first_stage.contains(name), "{name}");
+    }
+    assert!(!first_stage.contains("card.ko") && !first_stage.contains("card.bin"));
+    let listing = output_of("unsquashfs -l $1", &image.rootfs);
+    assert!(listing.contains("sshd_config") && !listing.contains("ssh_host"), "{listing}");
+    drop(image);
+    assert_eq!(fs::read_dir(dir.path().join("tmp")).unwrap().count(), 0);
+}
+
+#[test]
+fn an_incomplete_image_is_refused_with_the_missing_package() {
+    for (path, package) in [
+        ("usr/sbin/sshd", "openssh-server"),
+        ("usr/sbin/init", "systemd-sysv"),
+        ("usr/lib/modules", "linux-image"),
+        ("usr/lib/modules/6.10/modules.dep", "kmod"),
+    ] {
+        let dir = workplace();
+        output_of("rm -r $1", &dir.path().join("root").join(path));
+        assert!(error_of(&dir, "@root").contains(package), "{path}");
+    }
+    // A link must not make a program of this machine count as the image's.
+    let dir = workplace();
+    fs::remove_file(dir.path().join("root/usr/sbin/sshd")).unwrap();
+    symlink("/bin/sh", dir.path().join("root/usr/sbin/sshd")).unwrap();
+    assert!(error_of(&dir, "@root").contains("sshd"));
+}
+
+#[test]
+fn a_tar_file_gives_the_same_image_in_any_compression_and_none_if_it_is_truncated() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    output_of(
+        "cd $1; tar -C root -b 1 -cf a.tar .; gzip <a.tar >b; head -c 5120 a.tar >cut; head -c -1024 a.tar >endless
+         head -c -9 b >cut.gz; echo text >text; : >empty",
+        dir.path(),
+    );
+    let [plain, compressed] = ["@a.tar", "@b"].map(|source| fs::read(&import(&dir, source).unwrap().rootfs).unwrap());
+    assert!(plain == compressed);
+    for source in ["@cut", "@endless", "@cut.gz", "@text", "@empty"] {
+        assert!(error_of(&dir, source).contains("truncated"), "{source}");
+    }
+}
+
+#[test]
+fn an_oci_layout_is_verified_and_its_tag_selects_the_image() {
+    if !can_build() {
+        return;
+    }
+    let dir = workplace();
+    let blobs = dir.path().join("layout/blobs/sha256");
+    fs::create_dir_all(&blobs).unwrap();
+    let store = |bytes: &[u8]| {
+        let hash = HEXLOWER.encode(digest(&SHA256, bytes).as_ref());
+        fs::write(blobs.join(&hash), bytes).unwrap();
+        serde_json::json!({ "digest": format!("sha256:{hash}") })
+    };
+    output_of("cd $1; tar -C root -czf base .", dir.path());
+    let base = store(&fs::read(dir.path().join("base")).unwrap());
+    let upper = store(&tar_of(&["usr/sbin/.wh.sshd="]));
+    let manifests = [("good", vec![&base]), ("bare", vec![&base, &upper])].map(|(tag, layers)| {
+        let mut manifest = store(serde_json::json!({ "layers": layers }).to_string().as_bytes());
+        manifest["annotations"] = serde_json::json!({ "org.opencontainers.image.ref.name": tag });
+        manifest
+    });
+    fs::write(dir.path().join("layout/index.json"), serde_json::json!({ "manifests": manifests }).to_string()).unwrap();
+    output_of("cd $1; touch layout/oci-layout; tar -C layout -cf archive .", dir.path());
+
+    import(&dir, "oci:@layout:good").unwrap();
+    import(&dir, "oci-archive:@archive:good").unwrap();
+    assert!(error_of(&dir, "oci:@layout:bare").contains("sshd"));
+    assert!(error_of(&dir, "@layout").contains("its tags: good, bare"));
+    fs::write(blobs.join(&base["digest"].as_str().unwrap()[7..]), tar_of(&[])).unwrap();
+    assert!(error_of(&dir, "oci:@layout:good").contains("another SHA-256 hash"));
+}

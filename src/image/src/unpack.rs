@@ -1,0 +1,195 @@
+//! Unpacks a tar file or an OCI layer into a root, with owners, modes, capabilities and whiteouts.
+
+use std::cell::RefCell;
+use std::collections::HashSet;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use rustix::fs::{XattrFlags, lsetxattr};
+use tar::{Archive, Entry, EntryType};
+
+use crate::root::Root;
+use crate::{Error, decompress};
+
+/// The prefix of a name that deletes a file of a lower layer, and the name that deletes all those in its directory.
+const WHITEOUT: &[u8] = b".wh.";
+const OPAQUE: &str = ".wh..wh..opq";
+const BLOCK_BYTES: usize = 512;
+const HEADERS_BYTES_MAX: usize = 1 << 20;
+
+/// What a tar file is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Only its end marker shows that it is complete.
+    Whole,
+    /// It changes the layers below it.
+    Layer,
+}
+
+/// Unpacks a tar file, which may be compressed.
+pub(crate) fn unpack(path: &Path, kind: Kind, root: &Root, progress: &dyn Fn(u64)) -> Result<(), Error> {
+    let damaged = |error: io::Error| {
+        Error::BadImage(format!("{} is corrupt, truncated or not a tar file: {}", path.display(), cause(&error)))
+    };
+    decompress::read_with_progress(path, |input, percent| {
+        let headers = RefCell::default();
+        let mut archive = Archive::new(Recorder { input, record: &headers });
+        archive.set_preserve_permissions(true);
+        archive.set_preserve_ownerships(rustix::process::geteuid().is_root());
+        let mut layer = Layer { root, kind, written: HashSet::new() };
+        headers.replace(Some(Vec::new()));
+        for entry in archive.entries().map_err(damaged)? {
+            let attributes = extended_attributes(&headers.take().unwrap_or_default());
+            layer.apply(&mut entry.map_err(damaged)?, &attributes).map_err(damaged)?;
+            headers.replace(Some(Vec::new()));
+            progress(percent());
+        }
+        // The reader has taken the first of the two empty blocks at the end.
+        if kind == Kind::Whole && archive.into_inner().read_exact(&mut [0; BLOCK_BYTES]).is_err() {
+            return Err(damaged(io::Error::other("its end is missing")));
+        }
+        Ok(())
+    })
+}
+
+/// Returns the innermost reason. The outer ones may quote the bytes of a damaged header.
+fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+    match error.source() {
+        Some(inner) => cause(inner),
+        None => error.to_string().split(':').next().unwrap_or_default().chars().filter(|it| !it.is_control()).collect(),
+    }
+}
+
+struct Layer<'a> {
+    root: &'a Root,
+    kind: Kind,
+    /// What this layer has written, and so cannot delete.
+    written: HashSet<PathBuf>,
+}
+
+impl Layer<'_> {
+    fn apply(&mut self, entry: &mut Entry<'_, impl Read>, attributes: &[(String, Vec<u8>)]) -> io::Result<()> {
+        let Some(path) = self.locate(&entry.path()?)? else { return Ok(()) };
+        let (dir, name) = (path.parent().unwrap_or(&path), path.file_name().unwrap_or_default());
+        if self.kind == Kind::Layer && name == OPAQUE {
+            return self.remove_lower_entries(dir);
+        }
+        if let (Kind::Layer, Some(hidden)) = (self.kind, name.as_bytes().strip_prefix(WHITEOUT)) {
+            let is_name = !matches!(hidden, b"" | b"." | b"..");
+            return if is_name { self.remove_lower(&dir.join(OsStr::from_bytes(hidden))) } else { Err(leaves_root()) };
+        }
+        let kind = entry.header().entry_type();
+        // The node has a /dev of its own.
+        if matches!(kind, EntryType::Block | EntryType::Char | EntryType::Fifo | EntryType::XGlobalHeader) {
+            return Ok(());
+        }
+        fs::create_dir_all(dir)?;
+        if !(kind.is_dir() && fs::symlink_metadata(&path).is_ok_and(|old| old.is_dir())) {
+            remove(&path)?;
+        }
+        if kind.is_hard_link() {
+            let target = entry.link_name()?.ok_or(ErrorKind::InvalidData)?;
+            fs::hard_link(self.locate(&target)?.ok_or_else(leaves_root)?, &path)?;
+        } else {
+            entry.unpack(&path)?;
+            // A change of the owner would drop the capabilities, so they come last.
+            attributes.iter().try_for_each(|(name, value)| set_attribute(&path, name, value))?;
+        }
+        if self.kind == Kind::Layer {
+            let new: Vec<_> =
+                path.ancestors().take_while(|it| !self.written.contains(*it)).map(Path::to_owned).collect();
+            self.written.extend(new);
+        }
+        Ok(())
+    }
+
+    /// Returns where an entry goes, without following a link in its last part; none for the root itself.
+    fn locate(&self, name: &Path) -> io::Result<Option<PathBuf>> {
+        if name.components().any(|part| part == Component::ParentDir) {
+            return Err(leaves_root());
+        }
+        let Some((dir, last)) = name.parent().zip(name.file_name()) else { return Ok(None) };
+        Ok(Some(self.root.resolve(dir).ok_or_else(|| io::Error::other("its links form a loop"))?.join(last)))
+    }
+
+    fn remove_lower(&self, path: &Path) -> io::Result<()> {
+        if !self.written.contains(path) {
+            return remove(path);
+        }
+        if fs::symlink_metadata(path)?.is_dir() { self.remove_lower_entries(path) } else { Ok(()) }
+    }
+
+    fn remove_lower_entries(&self, dir: &Path) -> io::Result<()> {
+        fs::create_dir_all(dir)?;
+        fs::read_dir(dir)?.try_for_each(|entry| self.remove_lower(&entry?.path()))
+    }
+}
+
+fn leaves_root() -> io::Error {
+    io::Error::other("a path in it leads out of the root")
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::symlink_metadata(path) {
+        Ok(found) if found.is_dir() => fs::remove_dir_all(path),
+        Ok(_) => fs::remove_file(path),
+        Err(_) => Ok(()),
+    }
+}
+
+/// Copies what is read while there is a record. The tar crate takes a line feed in a binary attribute for the end of that
+/// attribute, so these are parsed from the raw headers.
+struct Recorder<'a> {
+    input: &'a mut dyn Read,
+    record: &'a RefCell<Option<Vec<u8>>>,
+}
+
+impl Read for Recorder<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.input.read(buffer)?;
+        if let Some(record) = self.record.borrow_mut().as_mut() {
+            if record.len() > HEADERS_BYTES_MAX {
+                return Err(io::Error::other("the headers of a file exceed 1 MiB"));
+            }
+            record.extend_from_slice(&buffer[..length]);
+        }
+        Ok(length)
+    }
+}
+
+/// Returns the attributes in the headers of a file. Each is a record `LENGTH SCHILY.xattr.NAME=VALUE` with a line feed.
+fn extended_attributes(headers: &[u8]) -> Vec<(String, Vec<u8>)> {
+    const KEY: &[u8] = b" SCHILY.xattr.";
+
+    let attribute_at = |key: usize| {
+        let start = headers[..key].iter().rposition(|byte| !byte.is_ascii_digit())? + 1;
+        let length: usize = std::str::from_utf8(&headers[start..key]).ok()?.parse().ok()?;
+        let record = headers.get(key + KEY.len()..start.checked_add(length)? - 1)?;
+        let (name, value) = record.split_at(record.iter().position(|byte| *byte == b'=')?);
+        Some((String::from_utf8(name.to_vec()).ok()?, value[1..].to_vec()))
+    };
+    (0..headers.len()).filter(|at| headers[*at..].starts_with(KEY)).filter_map(attribute_at).collect()
+}
+
+/// Only capabilities are essential. Labels and the like may mean nothing to this machine's file system.
+fn set_attribute(path: &Path, name: &str, value: &[u8]) -> io::Result<()> {
+    match lsetxattr(path, name, value, XattrFlags::empty()) {
+        Err(error) if name == "security.capability" => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Gives all directories one time, so that the same source always makes the same image.
+pub(crate) fn reset_directory_times(dir: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            reset_directory_times(&entry.path())?;
+        }
+    }
+    File::open(dir)?.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(1))
+}

@@ -1,0 +1,39 @@
+//! A temporary directory that is removed however the process ends. It may hold gigabytes.
+
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+/// Removes its argument once its input is closed. A program that the import had started may still write there for a moment.
+const CLEANER: &str = r#"trap '' HUP INT TERM; read -r _; for _ in 1 2 3; do rm -rf -- "$1" && break; sleep 1; done"#;
+
+#[derive(Debug)]
+pub(crate) struct WorkDir {
+    path: PathBuf,
+    cleaner: Child,
+}
+
+impl WorkDir {
+    pub(crate) fn create(parent: &Path) -> io::Result<Self> {
+        // Other users must not reach the set-user-ID programs of the image.
+        let private = std::fs::Permissions::from_mode(0o700);
+        let dir = tempfile::Builder::new().prefix("collective-image-").permissions(private).tempdir_in(parent)?;
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", CLEANER, "collective-image-cleaner"]).arg(dir.path()).process_group(0);
+        let cleaner = command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        Ok(Self { path: dir.keep(), cleaner })
+    }
+
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl Drop for WorkDir {
+    fn drop(&mut self) {
+        // This closes the cleaner's input first.
+        let _ = self.cleaner.wait();
+    }
+}
