@@ -1,163 +1,46 @@
-//! The types of OS deployment: profiles, deployment states, and what the boot service exchanges with its daemon.
+//! What the boot service exchanges with its daemon.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::Ipv4Addr;
 
 use collective_types::name::{MemberName, NodeName};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::OsProfile;
 use crate::responses::schema;
 
 /// The system user of the boot service. It may send the service's requests without being an administrator.
 pub const BOOT_USER: &str = "collective-boot";
-/// The template that every profile has: the iPXE script.
-pub const BOOT_SCRIPT: &str = "boot.ipxe";
 /// The attribute with the private key of the SSH certificate authority that a node trusts.
 pub const SSH_AUTHORITY: &str = "secret.sshauthority";
-/// The length of a deployment's ID. A ticket begins with that ID.
+/// The attribute with the authority before the last rotation, with which members still log in.
+pub const OLD_SSH_AUTHORITY: &str = "secret.oldsshauthority";
+/// The attribute with the key that encrypts the private files of overlays.
+pub const OVERLAY_KEY: &str = "secret.overlaykey";
+/// The action that sends a node its overlay, its secrets and its host certificate over SSH.
+pub const SYNC_ACTION: &str = "os-sync";
+/// The families of the secrets that a node may receive in its overlay.
+pub const NODE_SECRETS: [&str; 2] = ["crypted.", "custom.nodesecret."];
+/// The length of a deployment's ID. A ticket begins with that ID, or with the boot ID of a diskless node.
 pub const DEPLOYMENT_ID_CHARS: usize = 16;
 
-schema!(ProfilesSchema, "collective.profiles/1");
-schema!(DeploymentsSchema, "collective.deployments/1");
+schema!(ProfileSettingsSchema, "collective.profile-settings/1");
 schema!(BootVersionSchema, "collective.boot-version/1");
 schema!(BootNodesSchema, "collective.boot-nodes/1");
 schema!(BootSettingsSchema, "collective.boot-settings/1");
 
-/// What booting a profile does to a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum ProfileKind {
-    /// It writes the disk, so it boots only while a deployment is armed.
-    Install,
-    /// It runs from memory, and boots every time.
-    Diskless,
-}
-
-impl ProfileKind {
-    /// Returns the kind's name, as in its JSON form.
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Install => "install",
-            Self::Diskless => "diskless",
-        }
-    }
-}
-
-/// A large file of a profile. The database holds only its hash.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ProfileFile {
-    /// Its SHA-256 hash, in lowercase hexadecimal.
-    pub sha256: String,
-    /// Its size.
-    pub bytes: u64,
-}
-
-/// Returns whether a text is a SHA-256 hash in lowercase hexadecimal, which is safe as a file name.
-pub fn is_sha256(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
-}
-
-/// An OS profile.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct OsProfile {
-    /// Its name.
-    pub name: String,
-    /// Whether it installs.
-    pub kind: ProfileKind,
-    /// Its large files, by name.
-    #[serde(default)]
-    pub files: BTreeMap<String, ProfileFile>,
-    /// The text of its templates, by name. Lists of profiles omit them.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub templates: BTreeMap<String, String>,
-}
-
-/// The OS profiles, and the members that serve them.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Profiles {
-    /// `collective.profiles/1`.
-    pub schema: ProfilesSchema,
-    /// Whether this member has no quorum, so that the list may be out of date.
-    pub stale: bool,
-    /// The profiles, without their templates.
-    pub profiles: Vec<OsProfile>,
-    /// The HTTP addresses of each member that has run the boot service.
-    pub servers: BTreeMap<MemberName, Vec<SocketAddr>>,
-}
-
-/// How far a deployment is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum DeploymentState {
-    /// The installer has reported success, or the profile is diskless.
-    Done,
-    /// The node has received the installer.
-    Installing,
-    /// The next network boot starts the installer.
-    Waiting,
-    /// The installer has reported a failure, or was started too often.
-    Failed,
-    /// It was cancelled, or something that it depended on has changed.
-    Cancelled,
-}
-
-impl DeploymentState {
-    /// All states.
-    pub const ALL: [Self; 5] = [Self::Done, Self::Installing, Self::Waiting, Self::Failed, Self::Cancelled];
-
-    /// Returns the state's name, as in its JSON form.
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::Installing => "installing",
-            Self::Waiting => "waiting",
-            Self::Failed => "failed",
-            Self::Cancelled => "cancelled",
-        }
-    }
-
-    /// Returns whether the node may still receive the installer.
-    pub const fn is_armed(self) -> bool {
-        matches!(self, Self::Installing | Self::Waiting)
-    }
-}
-
-/// The last deployment of a node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Deployment {
-    /// The node.
-    pub node: NodeName,
-    /// The profile.
-    pub profile: String,
-    /// How far it is.
-    pub state: DeploymentState,
-    /// Since when it has been in that state, in milliseconds since 1970.
-    pub since_ms: u64,
-    /// The member that served the installer last, while the node is installing.
-    pub member: Option<MemberName>,
-    /// The installer's last note, or why the deployment ended.
-    pub detail: String,
-}
-
-/// The last deployments of nodes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Deployments {
-    /// `collective.deployments/1`.
-    pub schema: DeploymentsSchema,
-    /// Whether this member has no quorum, so that the states may be out of date.
-    pub stale: bool,
-    /// One entry for each node that was ever deployed.
-    pub nodes: Vec<Deployment>,
-}
-
-/// What an installer reports.
+/// What an installer or a booting OS reports.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum InstallerReport {
-    /// The OS is on the disk.
+    /// The OS is on the disk, or a diskless one is running.
     Done,
-    /// The installation has failed for this reason.
+    /// The OS is running.
+    Running,
+    /// The boot service has served this template to an installer that is not known to report.
+    Fetched(String),
+    /// It has failed. The first line is the reason, and further lines are the end of its log.
     Failed(String),
     /// A note on its progress.
     Progress(String),
@@ -170,6 +53,8 @@ impl InstallerReport {
     pub const fn word(&self) -> &'static str {
         match self {
             Self::Done => "done",
+            Self::Running => "running",
+            Self::Fetched(_) => "fetched",
             Self::Failed(_) => "failed",
             Self::Progress(_) => "progress",
             Self::HostKey(_) => "host-key",
@@ -257,6 +142,12 @@ pub struct BootNode {
     pub profile: Option<String>,
     /// The ID of its last deployment.
     pub deployment: Option<String>,
+    /// The beginning of the tickets of its diskless boots. A rename does not change it.
+    #[serde(default)]
+    pub boot_id: String,
+    /// When its present state times out, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_ms: Option<u64>,
 }
 
 /// The nodes whose names have the same hash.
@@ -294,8 +185,36 @@ pub struct BootSettings {
     pub candidates: Vec<MemberName>,
     /// The node's groups.
     pub groups: Vec<String>,
-    /// Its attributes without secrets. For a valid ticket they include `crypted.*`.
+    /// Its attributes without secrets. For the ticket of an installer that is no image, they include `crypted.*`.
     pub attributes: BTreeMap<String, String>,
     /// The public key of its SSH certificate authority.
     pub ssh_authority: Option<String>,
+}
+
+/// A profile with its templates, and the values to render them with.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ProfileSettings {
+    /// `collective.profile-settings/1`.
+    pub schema: ProfileSettingsSchema,
+    /// The profile, if one was requested.
+    pub profile: Option<OsProfile>,
+    /// The public key of the SSH certificate authority of the group `everything`.
+    pub ssh_authority: Option<String>,
+    /// The requested nodes.
+    pub nodes: Vec<NodeSettings>,
+}
+
+/// What is stored about the OS of one node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct NodeSettings {
+    /// The node.
+    pub node: NodeName,
+    /// The values for its templates, without a profile.
+    pub settings: BootSettings,
+    /// The names of its secrets that the private templates of an overlay may use.
+    pub secrets: Vec<String>,
+    /// The last SSH host key that a trusted boot has reported. Secrets are sent only to this key.
+    pub trusted_host_key: Option<String>,
+    /// The end of the log of its last boot or installation, if that has failed.
+    pub log: String,
 }

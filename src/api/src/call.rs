@@ -145,6 +145,9 @@ calls! {
     Console(crate::ConsoleText) <= [];
     ConsoleLog(crate::ConsoleLog) <= [ConsoleLog { node: NodeName, since: String, last: usize }];
     Profiles(crate::Profiles) <= [Profiles];
+    ProfileSettings(crate::ProfileSettings) <= [
+        ProfileSettings { profile: Option<String>, version: Option<String>, nodes: Option<String> },
+    ];
     Deployments(crate::Deployments) <= [Deployments { nodes: Option<String> }];
     BootVersion(crate::BootVersion) <= [BootVersion];
     BootNodes(crate::BootNodes) <= [BootNodes { member: MemberName, known: Vec<u64> }];
@@ -192,10 +195,14 @@ calls! {
         Reserve { nodes: String, for_ms: u64, reason: String },
         Release { nodes: String, anyway: bool },
         AddProfile { profile: crate::OsProfile },
+        StageProfile { profile: crate::OsProfile },
         RemoveProfile { profile: String },
         Deploy { nodes: String, profile: String, anyway: bool, dry_run: bool },
         CancelDeployment { nodes: String },
         StartInstallation { node: NodeName, client: crate::BootClient, ticket: TokenText },
+        StartBoot { node: NodeName, client: crate::BootClient, ticket: TokenText, version: Option<String> },
+        ExpireDeployment { node: NodeName },
+        TrustHostKeys { nodes: String },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
         RegisterBootServer { addresses: Vec<std::net::SocketAddr> },
         ForgetSightings,

@@ -122,7 +122,10 @@ pub struct JobDeployment {
     /// The URL below which a boot service has the image `NODE.iso`, to boot from virtual media instead of PXE.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub media_url: Option<String>,
-    /// How long to wait for each installer's report, in milliseconds. If omitted, a node is done once it is rebooted.
+    /// Whether the nodes keep booting from the network. The collective sets this for a diskless profile.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub persistent: bool,
+    /// How long to wait for each node's report, in milliseconds. If omitted, a node is done once it is rebooted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub install_timeout_ms: Option<u64>,
 }

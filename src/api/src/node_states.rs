@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::consoles::CONSOLE_ACTION;
+use super::deployments::{BOOT_MONITOR, STATE_UNTRUSTED};
 use super::refusal::{ErrorCode, Refusal};
 use super::responses::MachinesSchema;
 
@@ -160,7 +161,7 @@ pub struct NodesInState {
 pub fn severity_of_state(state: &str) -> Option<&'static str> {
     match state {
         "critical" | "failed" => Some("critical"),
-        "warning" | STATE_NO_PING | STATE_UNKNOWN => Some("warning"),
+        "warning" | STATE_NO_PING | STATE_UNKNOWN | STATE_UNTRUSTED => Some("warning"),
         _ => None,
     }
 }
@@ -181,6 +182,7 @@ impl NodesInState {
             ("health", "warning") => {
                 format!("{machines} {} a health warning", if self.nodes == 1 { "has" } else { "have" })
             }
+            (BOOT_MONITOR, STATE_UNTRUSTED) => format!("{machines} got no secrets after an unattended boot"),
             (_, STATE_NO_PING) => format!("{machines} {does} not respond to ping"),
             (_, STATE_UNKNOWN) => match self.paused.map(NonZeroUsize::get) {
                 None => format!("{monitor} polling failed for {machines}"),
@@ -200,6 +202,9 @@ impl NodesInState {
 
     /// Returns the command that lists the machines with their details.
     pub fn command(&self) -> String {
+        if self.monitor == BOOT_MONITOR {
+            return "collective deploy".to_owned();
+        }
         format!("collective node list -l --state {}={}", self.monitor, self.state)
     }
 

@@ -43,6 +43,11 @@ impl Refusal {
     pub fn new(code: ErrorCode, message: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { code, exit: code.exit(), message: message.into(), hint: hint.into(), needs_flag: false }
     }
+
+    /// Returns whether the daemon runs a release that does not know the request.
+    pub fn is_unknown_request(&self) -> bool {
+        self.code == ErrorCode::Usage && self.message.contains("unknown variant")
+    }
 }
 
 /// The kinds of refusal; each has one exit code.

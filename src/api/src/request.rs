@@ -710,7 +710,24 @@ pub enum Request {
         /// The profile, with `name`, `kind`, `files` and `templates`.
         profile: OsProfile,
     },
-    /// Removes an OS profile. Needs quorum.
+    /// Announces the next version of an OS profile, so that the boot services accept and replicate its files. Needs quorum.
+    StageProfile {
+        /// The profile, as for `add-profile`.
+        profile: OsProfile,
+    },
+    /// Returns an OS profile with its templates, and what is stored about the OS of nodes. Needs quorum.
+    ProfileSettings {
+        /// The name of the profile; none if omitted.
+        #[serde(default)]
+        profile: Option<String>,
+        /// Its version; the current one if omitted.
+        #[serde(default)]
+        version: Option<String>,
+        /// The nodes; none if omitted.
+        #[serde(default)]
+        nodes: Option<String>,
+    },
+    /// Removes an OS profile with all its versions. Needs quorum.
     RemoveProfile {
         /// Its name.
         profile: String,
@@ -733,7 +750,12 @@ pub enum Request {
         /// The nodes.
         nodes: String,
     },
-    /// Lists the last deployment of each node. Answered without quorum, marked as stale.
+    /// Trusts the SSH host keys in `pubkeys.ssh` of nodes, so that secrets may be sent to them. Needs quorum.
+    TrustHostKeys {
+        /// The nodes.
+        nodes: String,
+    },
+    /// Lists the last deployment or boot of each node. Answered without quorum, marked as stale.
     Deployments {
         /// The nodes; all if omitted.
         #[serde(default)]
@@ -753,7 +775,7 @@ pub enum Request {
     BootSettings {
         /// The node.
         node: NodeName,
-        /// The ticket of its running installation.
+        /// The ticket of its running installation or boot.
         #[serde(default)]
         ticket: Option<TokenText>,
     },
@@ -766,13 +788,30 @@ pub enum Request {
         /// A random text with which the installer will authenticate.
         ticket: TokenText,
     },
-    /// For the boot service: stores a report of a node's installer. Needs quorum.
+    /// For the boot service: records that a node boots its diskless profile. Needs quorum.
+    StartBoot {
+        /// The node.
+        node: NodeName,
+        /// The `address` and `hwaddr` of the machine that boots.
+        client: BootClient,
+        /// A random text with which the OS will authenticate.
+        ticket: TokenText,
+        /// The version of the profile that it has received; the current one if omitted.
+        #[serde(default)]
+        version: Option<String>,
+    },
+    /// For the boot service: records the end of a node's deployment or boot if it has missed its deadline. Needs quorum.
+    ExpireDeployment {
+        /// The node.
+        node: NodeName,
+    },
+    /// For the boot service: stores a report of a node's installer or OS. Needs quorum.
     ReportInstallation {
         /// The node.
         node: NodeName,
-        /// The ticket of the installation.
+        /// The ticket of the installation or boot.
         ticket: TokenText,
-        /// `done`, or an object with the key `failed`, `progress` or `host-key`.
+        /// `done`, `running`, or an object with the key `failed`, `progress`, `fetched` or `host-key`.
         report: InstallerReport,
     },
     /// For the boot service: publishes its HTTP addresses to the other members. Needs quorum.

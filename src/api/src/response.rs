@@ -86,6 +86,8 @@ pub enum Response {
     Renames(crate::Renames),
     /// The response to [`Request::Profiles`].
     Profiles(crate::Profiles),
+    /// The response to [`Request::ProfileSettings`].
+    ProfileSettings(crate::ProfileSettings),
     /// The response to [`Request::Deployments`].
     Deployments(crate::Deployments),
     /// The response to [`Request::BootVersion`].

@@ -294,15 +294,20 @@ table! {
     Renames                            => "renames",              Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     Profiles                           => "profiles",             Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     AddProfile { .. }                  => "add-profile",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    StageProfile { .. }                => "stage-profile",        Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
+    ProfileSettings { .. }             => "profile-settings",     Quorum,       Snapshot,  Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
     RemoveProfile { .. }               => "remove-profile",       Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     Deploy { .. }                      => "deploy",               Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Flag,    Brief;
     CancelDeployment { .. }            => "cancel-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    TrustHostKeys { .. }               => "trust-host-keys",      Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     Deployments { .. }                 => "deployments",          Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     BootVersion                        => "boot-version",         Nothing,      View,      Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     BootNodes { .. }                   => "boot-nodes",           Nothing,      Snapshot,  Anyone, Whole,  Any,    Reads,   Open,     Never,   Brief;
     BootSettings { ticket: None, .. }  => "boot-settings",        Nothing,      View,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
     BootSettings { .. }                => "boot-settings",        Quorum,       WAIT,      Admin,  Site,   Any,    Reads,   Open,     Never,   Brief;
     StartInstallation { .. }           => "start-installation",   Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    StartBoot { .. }                   => "start-boot",           Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    ExpireDeployment { .. }            => "expire-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     ReportInstallation { .. }          => "report-installation",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     RegisterBootServer { .. }          => "register-boot-server", Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     // Discovery.
@@ -403,13 +408,14 @@ macro_rules! fields {
             RemoveNodes { nodes, dry_run, .. } | Move { nodes, dry_run, .. } | Deploy { nodes, dry_run, .. } => {
                 Fields { dry_run: Some(dry_run), named: Named::Range(nodes.as_str()), ..none }
             }
-            Reserve { nodes, .. } | Release { nodes, .. } | CancelDeployment { nodes } => {
+            Reserve { nodes, .. } | Release { nodes, .. } | CancelDeployment { nodes } | TrustHostKeys { nodes } => {
                 Fields { named: Named::Range(nodes.as_str()), ..none }
             }
             RenameNode { node, to } => Fields { named: Named::Rename(node, to), ..none },
-            StartInstallation { node, .. } | ReportInstallation { node, .. } => {
-                Fields { named: Named::Node(node), ..none }
-            }
+            StartInstallation { node, .. }
+            | StartBoot { node, .. }
+            | ExpireDeployment { node }
+            | ReportInstallation { node, .. } => Fields { named: Named::Node(node), ..none },
             Adopt { machines, dry_run, .. } => {
                 Fields { dry_run: Some(dry_run), named: Named::Machines(machines.as_slice()), ..none }
             }
@@ -479,6 +485,8 @@ macro_rules! fields {
             | Renames
             | Profiles
             | AddProfile { .. }
+            | StageProfile { .. }
+            | ProfileSettings { .. }
             | RemoveProfile { .. }
             | Deployments { .. }
             | BootVersion

@@ -33,6 +33,7 @@ fn responses_read_back_as_what_they_are() {
         Response::Forecast(Forecast::default()),
         Response::Ran(Ran::default()),
         Response::Profiles(Profiles::default()),
+        Response::ProfileSettings(ProfileSettings::default()),
         Response::Deployments(Deployments::default()),
         Response::BootNodes(BootNodes::default()),
         Response::BootSettings(BootSettings::default()),
@@ -89,6 +90,11 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"profiles"}
 {"request":"renames"}
 {"request":"add-profile","profile":{"name":"debian12","kind":"install"}}
+{"request":"stage-profile","profile":{"name":"debian12","kind":"install"}}
+{"request":"profile-settings","nodes":"n1"}
+{"request":"trust-host-keys","nodes":"n1"}
+{"request":"start-boot","node":"n1","client":{"address":"10.0.0.101"},"ticket":"x"}
+{"request":"expire-deployment","node":"n1"}
 {"request":"remove-profile","profile":"debian12"}
 {"request":"deploy","nodes":"rack1","profile":"debian12"}
 {"request":"cancel-deployment","nodes":"rack1"}

@@ -13,7 +13,8 @@ use crate::liveness::unless_silent;
 use crate::transport::BOOT_RELAY_ROUTE;
 
 const CHUNK_BYTES: usize = 256 << 10;
-const RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// It holds the largest overlay.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
 impl Client {
     /// Gets a path from a boot service, or puts content of that many bytes there. Returns the body of the response.

@@ -17,8 +17,10 @@
 //! | `!bmc-password` | a removed node | JSON: its rotated BMC password, encrypted; see `credentials.rs` in the core |
 //! | [`ADOPTED`](collective_nodes::identity::ADOPTED) | node | marks that it has adopted a discovered machine |
 //! | [`SERVICES_STOPPED`] | node | a term of the fencing token |
-//! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`] | node | JSON |
+//! | [`DEPLOYMENT`], [`DEPLOYMENT_PROGRESS`], [`LAST_BOOT`] | node | JSON |
+//! | [`BOOT_STARTED`], [`TRUSTED_HOST_KEY`] | node | milliseconds since 1970; a public SSH key |
 //! | `!job`, `!job/...` | a name that begins with [`JOB_PREFIX`](super::JOB_PREFIX) | JSON; see `jobs/record.rs` in the core |
+//! | [`PROFILE_VERSION_PREFIX`] | settings | JSON |
 //! | [`PROFILE_PREFIX`], [`BOOT_SERVER_PREFIX`] | settings | JSON; addresses, separated by spaces |
 //! | [`REQUESTER`] | beside the values of a change | see [`Requester`](super::Requester) |
 //! | [`ACTION_PREFIX`], [`HOOK_PREFIX`] | settings | the text of the file |
@@ -64,6 +66,12 @@ pub const SERVICE_FAILURES: &str = "!service-failures";
 pub const DEPLOYMENT: &str = "!deployment";
 /// The starts and notes of that deployment's installer.
 pub const DEPLOYMENT_PROGRESS: &str = "!deployment-progress";
+/// The last boot of a diskless profile, or the first boot of an image that was written to a disk.
+pub const LAST_BOOT: &str = "!last-boot";
+/// When the collective last started a boot of the node. The host key that the boot reports uses it up.
+pub const BOOT_STARTED: &str = "!boot-started";
+/// The last SSH host key that a trusted boot has reported.
+pub const TRUSTED_HOST_KEY: &str = "!trusted-host-key";
 /// Who requested a change.
 pub const REQUESTER: &str = "!requester";
 
@@ -73,6 +81,8 @@ pub const ACTION_PREFIX: &str = "action.";
 pub const HOOK_PREFIX: &str = "!hook/";
 /// The prefix of OS profiles. The name of the profile follows.
 pub const PROFILE_PREFIX: &str = "!profile/";
+/// The prefix of the other versions of OS profiles. The name of the profile, a slash and the version or `staged` follow.
+pub const PROFILE_VERSION_PREFIX: &str = "!profile-version/";
 /// The prefix of the addresses of boot services. The ID of the member follows.
 pub const BOOT_SERVER_PREFIX: &str = "!boot/";
 /// The prefix of granted rights.

@@ -188,7 +188,8 @@ impl Entry<'_> {
 
     fn ip_settings(&self, version: &str, problems: &mut Vec<String>) -> IpSettings {
         let what = "a usable host address of this IP version";
-        let parse = |text: &str| address::read(text).filter(|ip| ip.is_ipv4() == (version == "ipv4") && is_unicast(*ip));
+        let parse =
+            |text: &str| address::read(text).filter(|ip| ip.is_ipv4() == (version == "ipv4") && is_unicast(*ip));
         let address = format!("{version}_address");
         IpSettings {
             method: match self.text(&format!("{version}_method")) {

@@ -16,3 +16,4 @@ mod parsing;
 pub mod schema;
 pub mod search_key;
 pub mod secrets;
+pub mod ssh;

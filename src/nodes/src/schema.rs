@@ -239,6 +239,7 @@ pub fn is_unknown_to_confluent(name: &str) -> bool {
         name,
         "collective.failback"
             | "collective.managerpolicy"
+            | "deployment.timeout"
             | "hardwaremanagement.deviceid"
             | "hardwaremanagement.type"
             | "pubkeys.ssh_hardwaremanager"
@@ -247,6 +248,8 @@ pub fn is_unknown_to_confluent(name: &str) -> bool {
             | bmc_password::NEXT
             | bmc_password::PENDING
             | bmc_password::REQUESTED
+            | "secret.oldsshauthority"
+            | "secret.overlaykey"
             | "secret.sshauthority"
             | SERVICE_TIMEOUT
     ) || named_family(name).is_some()
