@@ -360,6 +360,15 @@ impl Context {
         out.push(Effect::Happened { event, until: about.until });
     }
 
+    /// Logs that a node is in a new state. `token` is the fencing token if its manager has found that.
+    pub(crate) fn log_state_change(&mut self, node: NodeName, token: Option<String>, change: StateChange) {
+        let before = change.before.as_ref().map(|before| format!(" (was {before})")).unwrap_or_default();
+        let message = format!("{node}: {} {}{before}", change.monitor, change.words());
+        let about =
+            About { member: self.name.clone(), node: Some(node), token, change: Some(change), ..About::nothing() };
+        self.log(EventKind::MachineChanged, about, message);
+    }
+
     /// Returns the name of a member, even of a removed one.
     pub(crate) fn name_of(&self, id: MemberId) -> MemberName {
         self.roster

@@ -7,7 +7,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use collective_api::{Done, Refusal, Request, Response, Wait};
+use collective_api::{Done, Refusal, Request, Response, StateChange, Wait};
 use collective_db::Batch;
 use collective_types::memory::Allowance;
 use collective_types::name::{MemberName, NodeName, SiteName};
@@ -110,6 +110,8 @@ pub(crate) struct PreparedWrite {
     pub(crate) awaited_sites: BTreeSet<SiteName>,
     /// What to report even if it is confirmed, because it is not in effect at a site.
     pub(crate) shortfall: Option<Refusal>,
+    /// The new states of nodes, to announce once it is confirmed.
+    pub(crate) events: Vec<(NodeName, StateChange)>,
 }
 
 /// What a write changes, for its audit record.

@@ -8,15 +8,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use collective_api::{
-    ActionResult, ErrorCode, EventKind, LOGIN_PAUSED, STATE_NO_PING, STATE_UNKNOWN, StateChange, Wait,
-};
+use collective_api::{ActionResult, ErrorCode, LOGIN_PAUSED, STATE_NO_PING, STATE_UNKNOWN, StateChange, Wait};
 use collective_db::Entity;
 use collective_nodes::attributes::Source;
 use collective_types::name::NodeName;
 use collective_types::time::Instant;
 
-use crate::context::{About, Context};
+use crate::context::Context;
 use crate::data::Data;
 use crate::data::node_states::StateRecord;
 use crate::data::writes::OnConfirmed;
@@ -191,11 +189,7 @@ impl States {
             return;
         }
         for News { node, record, change } in news {
-            let before = change.before.as_ref().map(|before| format!(" (was {before})")).unwrap_or_default();
-            let message = format!("{node}: {} {}{before}", change.monitor, change.words());
-            let (member, token) = (cx.name.clone(), Some(record.token));
-            let about = About { member, node: Some(node), token, change: Some(change), ..About::nothing() };
-            cx.log(EventKind::MachineChanged, about, message);
+            cx.log_state_change(node, Some(record.token), change);
         }
     }
 

@@ -1,18 +1,22 @@
 //! Reads the stored state of OS deployment, and decides from it what a node may boot.
 //!
-//! A node has two records. [`DeploymentRecord`] is written when a deployment is armed and when it ends, and
-//! [`ProgressRecord`] while it runs. So a late write about a start or a note can never arm a deployment again.
+//! [`DeploymentRecord`] is written when a deployment is armed and when it ends, and [`ProgressRecord`] while its installer
+//! runs. So a late write about a start or a note can never arm a deployment again. A [`BootRecord`] follows the OS itself, and
+//! arms nothing.
 
 mod interfaces;
+pub(crate) mod profiles;
+mod status;
 
 use std::collections::BTreeSet;
 
-use collective_api::{Deployment, DeploymentState, OsProfile, ProfileKind};
-use collective_db::internal_keys::{BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, PROFILE_PREFIX};
+use collective_api::{DeploymentState, Phase};
+use collective_db::internal_keys::{BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY};
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
-use collective_nodes::attributes::{Changed, GROUPS, Lineage, NODERANGE, Source, values_of};
+use collective_nodes::attributes::{Changed, GROUPS, Lineage, NODERANGE, Source, effective, values_of};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::safeguards::{END_WINS, RECOVERY_DISARMS};
+use collective_types::time::WallTime;
 use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
@@ -26,6 +30,7 @@ pub(crate) const PENDING_PROFILE: &str = "deployment.pendingprofile";
 pub(crate) const PROFILE: &str = "deployment.profile";
 pub(crate) const LOCK: &str = "deployment.lock";
 pub(crate) const STATE: &str = "deployment.state";
+pub(crate) const API_ARMED: &str = "deployment.apiarmed";
 
 /// The last deployment of a node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -39,13 +44,25 @@ pub(crate) struct DeploymentRecord {
     pub(crate) generation: u64,
     /// Who deployed: `user@member`.
     pub(crate) by: String,
-    /// Never `Installing`, which follows from the progress.
+    /// Never `Installing`, which follows from the progress. A diskless deployment arms nothing, so it begins as `Done`.
     pub(crate) state: DeploymentState,
     pub(crate) since_ms: u64,
     pub(crate) detail: String,
     /// The start times of the reservations that the node had when it was armed; none from releases before 0.5.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reservations: Option<Vec<u64>>,
+    /// The version of an installer.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) version: Option<String>,
+    /// Only for a diskless deployment: the node's own `deployment.profile` before, which a cancellation brings back.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) former_profile: Option<String>,
+    /// The phase in which it has ended without a report. The installer may still send one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) presumed: Option<Phase>,
+    /// The end of the log of a failed installer.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) log: String,
 }
 
 impl DeploymentRecord {
@@ -69,6 +86,11 @@ pub(crate) struct ProgressRecord {
     pub(crate) member: Option<MemberName>,
     pub(crate) since_ms: u64,
     pub(crate) note: String,
+    /// Whether the installer has fetched a template, and whether it has sent a report itself.
+    #[serde(default)]
+    pub(crate) has_fetched: bool,
+    #[serde(default)]
+    pub(crate) has_reported: bool,
 }
 
 impl ProgressRecord {
@@ -77,30 +99,40 @@ impl ProgressRecord {
     }
 }
 
+/// The last boot of a diskless profile, or the first boot of an image that was written to a disk.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct BootRecord {
+    /// The time of the deployment record that it follows. Any other deployment record is newer than this boot.
+    pub(crate) follows_ms: Option<u64>,
+    pub(crate) profile: String,
+    pub(crate) version: String,
+    pub(crate) is_diskless: bool,
+    /// The hash of its ticket.
+    pub(crate) ticket: String,
+    pub(crate) member: Option<MemberName>,
+    pub(crate) phase: Phase,
+    pub(crate) since_ms: u64,
+    pub(crate) detail: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) log: String,
+    /// How many boots of this version have begun since one was running.
+    pub(crate) attempts: u8,
+    /// The hash of the host key that it has reported.
+    pub(crate) host_key: Option<String>,
+    /// Whether that key is denied the secrets of an image.
+    pub(crate) is_untrusted: bool,
+}
+
 /// The stored profiles and deployments at one moment.
 #[derive(Clone, Copy)]
 pub(crate) struct BootData<'a> {
     pub(crate) values: &'a Values,
     /// The generation of the current roster.
     pub(crate) generation: u64,
+    pub(crate) now: WallTime,
 }
 
-impl<'a> BootData<'a> {
-    /// Returns the stored form of a profile.
-    pub(crate) fn profile_text(self, name: &str) -> Option<&'a str> {
-        self.values.get(&Entity::Settings, &format!("{PROFILE_PREFIX}{name}"))
-    }
-
-    pub(crate) fn profile(self, name: &str) -> Option<OsProfile> {
-        serde_json::from_str(self.profile_text(name)?).ok()
-    }
-
-    pub(crate) fn profiles(self) -> Vec<OsProfile> {
-        let settings = self.values.entity(&Entity::Settings).into_iter().flatten();
-        let profiles = settings.filter(|(name, _)| name.starts_with(PROFILE_PREFIX));
-        profiles.filter_map(|(_, text)| serde_json::from_str(text).ok()).collect()
-    }
-
+impl BootData<'_> {
     /// Returns the record of a node. Of concurrent records, one that is not armed wins.
     pub(crate) fn record(self, node: &NodeName) -> Option<DeploymentRecord> {
         self.values.node_attribute(node, DEPLOYMENT)?;
@@ -117,9 +149,37 @@ impl<'a> BootData<'a> {
         }
     }
 
+    /// Returns the time that a boot of the node records in [`BootRecord::follows_ms`].
+    pub(crate) fn deployed_ms(self, node: &NodeName) -> Option<u64> {
+        self.record(node).filter(|record| !record.profile.is_empty()).map(|record| record.since_ms)
+    }
+
+    /// Returns the last boot of a node, unless a deployment is newer.
+    pub(crate) fn last_boot(self, node: &NodeName) -> Option<BootRecord> {
+        let boot: BootRecord = serde_json::from_str(self.values.node_attribute(node, LAST_BOOT)?).ok()?;
+        (boot.follows_ms == self.deployed_ms(node)).then_some(boot)
+    }
+
+    /// Returns the boot that a ticket belongs to.
+    pub(crate) fn boot_of_ticket(self, node: &NodeName, ticket: &str) -> Option<BootRecord> {
+        self.last_boot(node).filter(|boot| boot.ticket == short_hash(ticket.as_bytes()))
+    }
+
+    /// Returns the installation that a ticket belongs to, if its end is not known yet.
+    pub(crate) fn installation_of_ticket(self, node: &NodeName, ticket: &str) -> Option<DeploymentRecord> {
+        let record = self.record(node)?;
+        let is_open = if record.presumed.is_some() {
+            record.generation == self.generation && !has_lock(self.values, node, "locked")
+        } else {
+            record.state.is_armed() && self.why_void(node, &record).is_none()
+        };
+        (is_open && self.progress(node, &record).has_ticket(ticket)).then_some(record)
+    }
+
     /// Returns the deployment for which a node may receive an installer.
     pub(crate) fn armed(self, node: &NodeName) -> Option<DeploymentRecord> {
-        self.record(node).filter(|record| record.state.is_armed() && self.why_void(node, record).is_none())
+        let record = self.record(node).filter(|record| record.state.is_armed())?;
+        self.deployment(node)?.is_armed().then_some(record)
     }
 
     /// Returns why a record that is stored as armed does not count.
@@ -136,37 +196,6 @@ impl<'a> BootData<'a> {
             Some(record) => Some(record.profile),
             None => Some(value_of(self.values, node, PROFILE)).filter(|name| is_diskless(name)),
         }
-    }
-
-    pub(crate) fn is_diskless(self, name: &str) -> bool {
-        self.profile(name).is_some_and(|profile| profile.kind == ProfileKind::Diskless)
-    }
-
-    /// Returns the state of a node's last deployment, for users.
-    pub(crate) fn deployment(self, node: &NodeName) -> Option<Deployment> {
-        let record = self.record(node).filter(|record| !record.profile.is_empty())?;
-        let mut deployment = Deployment {
-            node: node.clone(),
-            profile: record.profile.clone(),
-            state: record.state,
-            since_ms: record.since_ms,
-            member: None,
-            detail: record.detail.clone(),
-        };
-        if !record.state.is_armed() {
-            return Some(deployment);
-        }
-        let progress = self.progress(node, &record);
-        if let Some(reason) = self.why_void(node, &record) {
-            deployment.state = DeploymentState::Cancelled;
-            deployment.detail = reason.to_owned();
-        } else if !progress.tickets.is_empty() {
-            deployment.state = DeploymentState::Installing;
-            deployment.since_ms = progress.since_ms;
-            deployment.member = progress.member;
-            deployment.detail = progress.note;
-        }
-        Some(deployment)
     }
 }
 
@@ -215,7 +244,7 @@ pub(crate) fn disarm_withdrawn(data: BootData<'_>, puts: &mut Vec<Put>) {
 /// Removes the puts of an undo or restore that would contradict the deployment of a node, which neither brings back. Returns
 /// the nodes that would have looked armed.
 pub(crate) fn keep_deployments(data: BootData<'_>, puts: &mut Vec<Put>) -> Vec<NodeName> {
-    let is_armed = |word: &str| DeploymentState::ALL.iter().any(|state| state.is_armed() && state.word() == word);
+    let is_armed = |word: &str| [Phase::Waiting, Phase::Installing, Phase::Booting].map(Phase::word).contains(&word);
     let (mut seemingly_armed, mut withdrawn) = (BTreeSet::new(), BTreeSet::new());
     for put in puts.iter() {
         match (&put.entity, &*put.attribute, put.value.as_deref()) {
@@ -235,7 +264,8 @@ pub(crate) fn keep_deployments(data: BootData<'_>, puts: &mut Vec<Put>) -> Vec<N
 
 /// Returns whether puts come from a deployment request, whose right covers the attributes that it sets.
 pub(crate) fn is_deployment_write(puts: &[Put]) -> bool {
-    let is_record = |put: &Put| put.value.is_some() && [DEPLOYMENT, DEPLOYMENT_PROGRESS].contains(&&*put.attribute);
+    let records = [DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY];
+    let is_record = |put: &Put| put.value.is_some() && records.contains(&&*put.attribute);
     if let [Put { entity: Entity::Settings, attribute, .. }] = puts {
         return attribute.starts_with(BOOT_SERVER_PREFIX);
     }
@@ -246,6 +276,12 @@ pub(crate) fn is_deployment_write(puts: &[Put]) -> bool {
 /// Returns whether the `deployment.lock` of a node, own or inherited, contains a word.
 pub(crate) fn has_lock(source: &impl Source, node: &NodeName, word: &str) -> bool {
     value_of(source, node, LOCK).split(',').any(|found| found.trim() == word)
+}
+
+/// Returns whether a node gets its secrets after boots that the collective has not started. An expression does not count, because
+/// users could change its inputs.
+pub(crate) fn trusts_every_boot(source: &impl Source, node: &NodeName) -> bool {
+    effective(source, node, API_ARMED).is_some_and(|found| found.value == "continuous")
 }
 
 /// Returns the value that applies to a node; blank if it has none.
@@ -265,6 +301,10 @@ pub(crate) fn candidates_of(
 
 pub(crate) fn put(node: &NodeName, attribute: &str, value: Option<&str>) -> Put {
     Put { entity: Entity::Node(node.clone()), attribute: attribute.into(), value: value.map(str::to_owned) }
+}
+
+pub(crate) fn put_json(node: &NodeName, attribute: &str, record: &impl Serialize) -> Put {
+    put(node, attribute, serde_json::to_string(record).ok().as_deref())
 }
 
 /// Returns the first 128 bits of the SHA-256 hash, in hexadecimal.

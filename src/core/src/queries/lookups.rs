@@ -119,6 +119,7 @@ impl CoreView<'_> {
             | Request::Deployments { .. }
             | Request::Jobs { .. }
             | Request::Profiles
+            | Request::ProfileSettings { .. }
             | Request::Tokens
             | Request::CheckToken(_)
             | Request::Renames
@@ -138,7 +139,8 @@ impl CoreView<'_> {
         ReadSnapshot {
             time: now.wall,
             past: self.past(request),
-            keyring: matches!(request, Request::Reveal { .. }).then(|| self.data.keyring(self.cx.me)),
+            keyring: matches!(request, Request::Reveal { .. } | Request::ProfileSettings { .. })
+                .then(|| self.data.keyring(self.cx.me)),
             values: self.data.documents.values().clone(),
             standing: self.leases.standing,
             sites: self.site_access(None),

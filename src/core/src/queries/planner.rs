@@ -316,7 +316,7 @@ impl Planner {
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
     fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
         let changed = Some(self.would_change(&plan));
-        let PlannedWrite { puts, stored_as, redefined, unchanged, message, mut notes, wait, output, .. } = plan;
+        let PlannedWrite { puts, stored_as, redefined, unchanged, message, mut notes, wait, output, events, .. } = plan;
         let request = self.requester.as_ref().and_then(|by| by.request);
         let change = if puts.is_empty() { None } else { request.map(|request| command_label(self.actor, request)) };
         let undo = change.as_ref().and_then(|change| undo_of(&puts, change, &mut notes));
@@ -332,7 +332,8 @@ impl Planner {
         puts.extend(unchanged);
         let batches = self.values.cut(puts, options).map_err(|error| refuse_write(&error))?;
         let response = Done { message, notes, change, changed, ..Done::default() };
-        Ok(PreparedWrite { batches, wait, response, output, audited, awaited_sites: BTreeSet::new(), shortfall: None })
+        let awaited_sites = BTreeSet::new();
+        Ok(PreparedWrite { batches, wait, response, output, audited, awaited_sites, shortfall: None, events })
     }
 
     /// Returns the nodes and groups that puts change.

@@ -12,9 +12,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Done, ErrorCode, Lock, Needs, ReadBarrier, Refusal, Request, Response, ServedBy, Wait};
+use collective_api::{
+    Done, ErrorCode, Lock, Needs, ReadBarrier, Refusal, Request, Response, ServedBy, StateChange, Wait,
+};
 use collective_db::{ChangeId, LogicalTime, ShardId, WriteOptions};
-use collective_types::name::SiteName;
+use collective_types::name::{NodeName, SiteName};
 use collective_types::safeguards::{PLAN_OUTSIDE_LOOP, SITE_LOCK, WRITE_LOCK};
 use collective_types::time::Instant;
 
@@ -47,6 +49,8 @@ struct Command {
     /// The sites whose nodes it changes, and since when it relies on their locks.
     sites: BTreeSet<SiteName>,
     shared_since: Instant,
+    /// What to announce once its write is confirmed.
+    events: Vec<(NodeName, StateChange)>,
     stage: Stage,
 }
 
@@ -169,10 +173,10 @@ impl Core {
             Ok(None) => Stage::Barrier(subject, self.data.barrier.begin(), arrived),
             Err(refusal) => return self.cx.reply(id, refusal),
         };
-        let (sites, shared_since) = Default::default();
+        let (sites, shared_since, events) = Default::default();
         self.pipeline.0.insert(
             id,
-            Command { id, needs, works_at_site, arrived, until, entropy, lock, sites, shared_since, stage },
+            Command { id, needs, works_at_site, arrived, until, entropy, lock, sites, shared_since, events, stage },
         );
     }
 
@@ -431,6 +435,7 @@ impl Core {
                 Plan::Write(mut prepared) => {
                     let output = prepared.output.take();
                     let shortfall = prepared.shortfall.take();
+                    command.events = std::mem::take(&mut prepared.events);
                     let done = core.write(id, prepared, read, (scope, locks), until)?;
                     let reply = Then::Reply(output.map_or(Response::Done(done), |output| *output));
                     return Ok(Some(Stage::Writing(shortfall.map_or(reply, Then::Report))));
@@ -503,6 +508,9 @@ impl Core {
                 } else {
                     try_again("timed out waiting for a majority of the voters")
                 });
+            }
+            for (node, change) in std::mem::take(&mut command.events) {
+                core.cx.log_state_change(node, None, change);
             }
             match then {
                 Then::Reply(response) => core.cx.reply(id, response),

@@ -1,24 +1,30 @@
 //! Answers queries about OS profiles and deployments, and those with which the boot service follows the nodes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::Ipv4Addr;
 
 use collective_api::{
-    BootBucket, BootNode, BootNodes, BootSettings, BootVersion, Deployments, OsProfile, ProfileKind, Profiles, Refusal,
-    SSH_AUTHORITY, Standing, TokenText,
+    BootBucket, BootNode, BootNodes, BootSettings, BootVersion, DEPLOYMENT_ID_CHARS, Deployments, ErrorCode,
+    NODE_SECRETS, NodeSettings, OsProfile, ProfileKind, ProfileSettings, ProfileVersion, Profiles, Refusal,
+    SSH_AUTHORITY, Standing, TokenText, VersionRole, is_same_system,
 };
-use collective_db::Entity;
-use collective_db::internal_keys::{BOOT_SERVER_PREFIX, DEPLOYMENT};
+use collective_db::internal_keys::{
+    BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY,
+};
+use collective_db::{Entity, Values};
 use collective_nodes::attributes::{EVERYTHING, Source, all_of, groups_of};
 use collective_nodes::schema;
-use collective_types::name::{MemberName, NodeName};
-use data_encoding::{BASE64, HEXLOWER};
+use collective_nodes::secrets::Keyring;
+use collective_nodes::ssh::public_key;
+use collective_types::name::{GroupName, MemberName, NodeName};
+use data_encoding::HEXLOWER;
 use zeroize::Zeroizing;
 
+use super::nodes_of;
 use super::snapshot::ReadSnapshot;
 use crate::election::Expressions;
-use crate::queries::boot::{BootData, candidates_of, interfaces_of, value_of};
+use crate::queries::boot::{BootData, candidates_of, interfaces_of, short_hash, value_of};
 use crate::queries::plans::deployments::invalid_ticket;
 use crate::view::CoreView;
 
@@ -41,47 +47,111 @@ impl CoreView<'_> {
     pub(crate) fn boot_settings(&self, node: &NodeName, ticket: Option<&TokenText>) -> Result<BootSettings, Refusal> {
         let data = self.boot_data();
         let candidates = self.candidates_with_me(node)?;
-        if let Some(ticket) = ticket
-            && !data.armed(node).is_some_and(|record| data.progress(node, &record).has_ticket(&ticket.0))
-        {
-            return Err(invalid_ticket(node));
-        }
-        let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated;
-        let mut settings = BootSettings { stale, candidates, ..BootSettings::default() };
-        let Some(mut profile) = data.boots(node, |name| data.is_diskless(name)).and_then(|name| data.profile(&name))
-        else {
-            return Ok(settings);
+        let profile = match ticket {
+            Some(ticket) => profile_of_ticket(data, node, &ticket.0)?,
+            None => data.boots(node, |name| data.is_diskless(name)).and_then(|name| data.profile(&name)),
         };
-        if profile.kind == ProfileKind::Install && ticket.is_none() {
+        let stale = self.leases.standing_for(self.cx, data.values.node_id(node)) != Standing::Seated;
+        let nothing = BootSettings { stale, candidates, ..BootSettings::default() };
+        let Some(mut profile) = profile else { return Ok(nothing) };
+        let is_installer = profile.kind == ProfileKind::Install;
+        if is_installer && ticket.is_none() {
             profile.templates.clear();
-            return Ok(BootSettings { profile: Some(profile), ..settings });
+            return Ok(BootSettings { profile: Some(profile), ..nothing });
         }
-        let keyring = self.data.keyring(self.cx.me);
-        for (name, shown) in all_of(data.values, node) {
-            let Ok(value) = shown.value else { continue };
-            if name == SSH_AUTHORITY {
-                settings.ssh_authority = keyring.read(name, &value).and_then(|key| public_key(&Zeroizing::new(key)));
-            } else if !schema::is_sealed(name) {
-                settings.attributes.insert(name.to_owned(), value.into_owned());
-            } else if ticket.is_some() && name.starts_with("crypted.") {
-                settings.attributes.extend(keyring.read(name, &value).map(|hash| (name.to_owned(), hash)));
-            }
-        }
-        let groups = groups_of(data.values, node).into_iter().map(|group| group.to_string());
-        settings.groups = groups.filter(|group| group != EVERYTHING).collect();
-        Ok(BootSettings { profile: Some(profile), ..settings })
+        // An image gets its password hashes over SSH, and the ticket of a diskless boot proves nothing.
+        let with_hashes = is_installer && !profile.is_image();
+        let values = template_values(data.values, node, &self.data.keyring(self.cx.me), with_hashes);
+        Ok(BootSettings { stale, candidates: nothing.candidates, profile: Some(profile), ..values })
     }
+}
+
+/// Returns the version of the profile that a ticket was issued for, or else the current one.
+fn profile_of_ticket(data: BootData<'_>, node: &NodeName, ticket: &str) -> Result<Option<OsProfile>, Refusal> {
+    if let Some(boot) = data.boot_of_ticket(node, ticket) {
+        return Ok(data.profile_version(&boot.profile, &boot.version).or_else(|| data.profile(&boot.profile)));
+    }
+    let record = data.installation_of_ticket(node, ticket).ok_or_else(|| invalid_ticket(node))?;
+    Ok(data.profile(&record.profile))
+}
+
+/// Returns the attributes, groups and SSH authority of a node, as templates see them.
+fn template_values(values: &Values, node: &NodeName, keyring: &Keyring, with_hashes: bool) -> BootSettings {
+    let mut settings = BootSettings::default();
+    for (name, shown) in all_of(values, node) {
+        let Ok(value) = shown.value else { continue };
+        if name == SSH_AUTHORITY {
+            settings.ssh_authority = authority_of(keyring, &value);
+        } else if !schema::is_sealed(name) {
+            settings.attributes.insert(name.to_owned(), value.into_owned());
+        } else if with_hashes && name.starts_with("crypted.") {
+            settings.attributes.extend(keyring.read(name, &value).map(|hash| (name.to_owned(), hash)));
+        }
+    }
+    let groups = groups_of(values, node).into_iter().map(|group| group.to_string());
+    settings.groups = groups.filter(|group| group != EVERYTHING).collect();
+    settings
+}
+
+/// Returns the public key of a stored authority.
+fn authority_of(keyring: &Keyring, stored: &str) -> Option<String> {
+    public_key(&Zeroizing::new(keyring.read(SSH_AUTHORITY, stored)?))
 }
 
 impl ReadSnapshot {
     pub(super) fn boot_data(&self) -> BootData<'_> {
-        BootData { values: &self.values, generation: self.election.roster.version.generation }
+        BootData { values: &self.values, generation: self.election.roster.version.generation, now: self.time }
+    }
+
+    pub(super) fn profile_settings(
+        &self,
+        profile: Option<&str>,
+        version: Option<&str>,
+        nodes: Option<&str>,
+    ) -> Result<ProfileSettings, Refusal> {
+        let data = self.boot_data();
+        let mut found = ProfileSettings {
+            profile: profile.map(|name| data.profile_named(name)).transpose()?,
+            ..Default::default()
+        };
+        if let Some((name, version)) = profile.zip(version) {
+            let message = format!("version {version} of profile {name} not found");
+            let missing = Refusal::new(ErrorCode::NotFound, message, format!("collective os show {name}"));
+            found.profile = Some(data.profile_version(name, version).ok_or(missing)?);
+        }
+        let keyring = self.keyring.as_ref().expect("the snapshot for this request has the keys");
+        let everything = Entity::Group(GroupName::new(EVERYTHING).expect("a valid name"));
+        found.ssh_authority =
+            self.values.get(&everything, SSH_AUTHORITY).and_then(|stored| authority_of(keyring, stored));
+        let mut expressions = Expressions::default();
+        for node in nodes.map(|range| nodes_of(&self.values, range)).transpose()?.unwrap_or_default() {
+            let candidates = candidates_of(&self.election, &self.values, &node, &mut expressions);
+            let log = data.last_boot(&node).map(|boot| boot.log).or_else(|| Some(data.record(&node)?.log));
+            let mut secrets = all_of(&self.values, &node);
+            secrets.retain(|name, shown| {
+                NODE_SECRETS.iter().any(|family| name.starts_with(family)) && !shown.text().is_empty()
+            });
+            let secrets = secrets.into_keys().map(str::to_owned).collect();
+            found.nodes.push(NodeSettings {
+                secrets,
+                settings: BootSettings { candidates, ..template_values(&self.values, &node, keyring, false) },
+                trusted_host_key: self.values.node_attribute(&node, TRUSTED_HOST_KEY).map(str::to_owned),
+                log: log.unwrap_or_default(),
+                node,
+            });
+        }
+        Ok(found)
     }
 
     pub(super) fn profiles(&self) -> Profiles {
         let mut found = Profiles { stale: self.standing != Standing::Seated, ..Profiles::default() };
-        for profile in self.boot_data().profiles() {
-            found.profiles.push(OsProfile { templates: Default::default(), ..profile });
+        for (role, mut profile) in self.boot_data().versions() {
+            let version = profile.version();
+            profile.templates.clear();
+            if role == VersionRole::Current {
+                found.profiles.push(profile.clone());
+            }
+            found.versions.push(ProfileVersion { version, role, profile });
         }
         for member in self.election.roster.members() {
             if let Some(text) = self.values.get(&Entity::Settings, &format!("{BOOT_SERVER_PREFIX}{}", member.id)) {
@@ -94,7 +164,16 @@ impl ReadSnapshot {
     pub(super) fn deployments(&self, nodes: Option<&str>) -> Result<Deployments, Refusal> {
         let selected = self.nodes_or_all(nodes)?;
         let stale = self.is_stale_for(if nodes.is_some() { &selected } else { &[] });
-        let nodes = selected.iter().filter_map(|node| self.boot_data().deployment(node)).collect();
+        let data = self.boot_data();
+        let mut nodes: Vec<_> = selected.iter().filter_map(|node| data.deployment(node)).collect();
+        let mut current_versions = BTreeMap::new();
+        for found in &mut nodes {
+            let Some(version) = &found.version else { continue };
+            let current = current_versions
+                .entry(found.profile.clone())
+                .or_insert_with(|| data.profile(&found.profile).map(|profile| profile.version()));
+            found.outdated = current.as_ref().is_some_and(|current| !is_same_system(version, current));
+        }
         Ok(Deployments { schema: Default::default(), stale, nodes })
     }
 
@@ -154,6 +233,8 @@ impl ReadSnapshot {
             ntp: addresses("ntp.servers"),
             profile: self.boot_data().boots(node, |name| diskless.contains(name)),
             deployment: self.boot_data().record(node).map(|record| record.id),
+            boot_id: short_hash(self.values.node_id(node).as_str().as_bytes())[..DEPLOYMENT_ID_CHARS].to_owned(),
+            deadline_ms: self.boot_data().stored_deployment(node).and_then(|found| found.deadline_ms),
         }
     }
 }
@@ -161,28 +242,8 @@ impl ReadSnapshot {
 /// Hashes the values of a node or group, except the internal ones that change with every failover or poll.
 fn hash_values<'a>(owner: &str, values: impl Iterator<Item = (&'a str, &'a str)>, hasher: &mut DefaultHasher) {
     owner.hash(hasher);
-    for (name, value) in values.filter(|(name, _)| !schema::is_internal(name) || *name == DEPLOYMENT) {
+    let records = [DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, BOOT_STARTED];
+    for (name, value) in values.filter(|(name, _)| !schema::is_internal(name) || records.contains(name)) {
         (name, value).hash(hasher);
     }
-}
-
-/// Extracts the public key from a private key in OpenSSH's format (PROTOCOL.key), as a line for `authorized_keys`.
-fn public_key(private: &str) -> Option<String> {
-    let armored = Zeroizing::new(private.lines().filter(|line| !line.starts_with('-')).collect::<String>());
-    let bytes = Zeroizing::new(BASE64.decode(armored.as_bytes()).ok()?);
-    let mut rest = bytes.strip_prefix(b"openssh-key-v1\0")?;
-    // The cipher, the key derivation function and its options come first, then the number of keys.
-    for _ in 0..3 {
-        rest = split_string(rest)?.1;
-    }
-    let (key, _) = split_string(rest.get(4..)?)?;
-    let kind = std::str::from_utf8(split_string(key)?.0).ok()?;
-    let is_word = kind.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
-    is_word.then(|| format!("{kind} {}", BASE64.encode(key)))
-}
-
-/// Splits off a string of the SSH wire format (RFC 4251, section 5).
-fn split_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = bytes.split_first_chunk()?;
-    rest.split_at_checked(u32::from_be_bytes(*length) as usize)
 }

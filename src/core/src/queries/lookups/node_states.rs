@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroUsize;
 
 use collective_api::{
-    ArmedNodes, KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal, Reservation,
-    ReservedNodes, SERVICE_STATE, STATE_AWAITED, severity_of_state,
+    ArmedNodes, BOOT_MONITOR, KnownState, LOGIN_PAUSED, MachineStatus, MachineSummary, Machines, NodesInState, Refusal,
+    Reservation, ReservedNodes, SERVICE_STATE, STATE_AWAITED, STATE_UNTRUSTED, severity_of_state,
 };
-use collective_db::internal_keys::{DEPLOYMENT, RESERVATION_PREFIX, STATE_PREFIX};
+use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT, RESERVATION_PREFIX, STATE_PREFIX};
 use collective_db::{Entity, ReservationRecord};
 use collective_nodes::attributes::{Scan, Scanned, Source};
 use collective_nodes::noderange;
@@ -111,7 +111,7 @@ impl<'a> StateReader<'a> {
 
     /// Returns whether the scan must select an attribute.
     pub(super) fn needs(attribute: &str) -> bool {
-        attribute == DEPLOYMENT
+        [DEPLOYMENT, LAST_BOOT].contains(&attribute)
             || [MONITOR, SERVICE, STATE_PREFIX, RESERVATION_PREFIX].iter().any(|prefix| attribute.starts_with(prefix))
     }
 
@@ -141,6 +141,13 @@ impl<'a> StateReader<'a> {
         if values.iter().any(|(attribute, _)| attribute.starts_with(RESERVATION_PREFIX)) {
             let records = ReservationRecord::in_force(&self.snapshot.values, node, self.snapshot.time);
             known.reserved.extend(records.map(reservation_of));
+        }
+        if values.iter().any(|(attribute, _)| *attribute == LAST_BOOT)
+            && let Some(boot) = self.snapshot.boot_data().last_boot(node).filter(|boot| boot.is_untrusted)
+        {
+            let (state, since_ms) = (STATE_UNTRUSTED.to_owned(), boot.since_ms);
+            let record = StateRecord { token: String::new(), since_ms, state, detail: String::new() };
+            known.states.push((BOOT_MONITOR.into(), Some(record)));
         }
         known.is_armed = values.iter().any(|(attribute, _)| *attribute == DEPLOYMENT)
             && self.snapshot.boot_data().armed(node).is_some();

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use collective_api::{Condition, MachineSummary, Overview, Rack, RackedNode, Standing, severity_of_state};
-use collective_db::internal_keys::DEPLOYMENT;
+use collective_db::internal_keys::{DEPLOYMENT, LAST_BOOT};
 use collective_nodes::attributes::{EVERYTHING, Scan, Scanned};
 use collective_nodes::schema::{CANDIDATES, MANAGER};
 use collective_types::manager_record::ManagerRecord;
@@ -52,7 +52,7 @@ impl ReadSnapshot {
                 lost_manager: if lacks_manager { last_manager(values) } else { None },
             });
             summary.add(node, known, is_managed);
-            if value(values, DEPLOYMENT).is_some() {
+            if value(values, DEPLOYMENT).or_else(|| value(values, LAST_BOOT)).is_some() {
                 deployments.extend(self.boot_data().deployment(node));
             }
         }

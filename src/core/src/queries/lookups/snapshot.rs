@@ -130,57 +130,61 @@ impl ReadSnapshot {
     }
 
     fn try_answer(&self, request: &Request) -> Result<Found, Refusal> {
-        let response = match request {
-            Request::Attributes { target, names, blame, .. } | Request::Reveal { target, names, blame, .. } => {
-                if let Target::Nodes(nodes) = target {
-                    names
-                        .iter()
-                        .try_for_each(|name| attributes::check_of_node(name))
-                        .map_err(|error| refuse_attribute(&error))?;
-                    let nodes = self.nodes_or_all(Some(nodes))?;
-                    return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
+        let response =
+            match request {
+                Request::Attributes { target, names, blame, .. } | Request::Reveal { target, names, blame, .. } => {
+                    if let Target::Nodes(nodes) = target {
+                        names
+                            .iter()
+                            .try_for_each(|name| attributes::check_of_node(name))
+                            .map_err(|error| refuse_attribute(&error))?;
+                        let nodes = self.nodes_or_all(Some(nodes))?;
+                        return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
+                    }
+                    let owners = owners(&self.values, target)?;
+                    Response::Attributes(self.attributes(&owners, &Chosen::new(names, *blame)?))
                 }
-                let owners = owners(&self.values, target)?;
-                Response::Attributes(self.attributes(&owners, &Chosen::new(names, *blame)?))
-            }
-            Request::Conflicts { groups: true, .. } => {
-                Response::Conflicts(self.conflicts(self.values.groups().cloned().map(Entity::Group)))
-            }
-            Request::Conflicts { nodes, .. } => {
-                return Ok(Found::Each(Question::Conflicts, self.nodes_or_all(nodes.as_deref())?));
-            }
-            Request::Managers { nodes, why } => {
-                return Ok(Found::Each(Question::Managers { why: *why }, self.nodes_or_all(nodes.as_deref())?));
-            }
-            Request::FindNodes { text, names, partial, .. } => {
-                let chosen = Chosen::new(names, false)?;
-                let nodes = self.find_nodes(text, &chosen, *partial);
-                return Ok(Found::Each(Question::Attributes(chosen), nodes));
-            }
-            Request::Overview => Response::Overview(self.overview()),
-            Request::PlanBalance { nodes } => Response::Balance(self.balance(nodes.as_deref())?),
-            Request::Machines { nodes, each } => Response::Machines(self.machines(nodes.as_deref(), *each)?),
-            Request::Rights { person, right, nodes } => {
-                let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
-                Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
-            }
-            Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
-            Request::CheckToken(token) => Response::Tokens(rights::tokens::check(&self.values, token, self.time)?),
-            Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
-            Request::ListNodes { nodes, .. } => Response::Nodes(named(self.nodes_or_all(nodes.as_deref())?)),
-            Request::Expand { expression, .. } => {
-                let nodes = nodes_of(&self.values, expression)?;
-                Response::Nodes(Nodes { named_at: self.values.named_at(&nodes).map(|time| time.0), ..named(nodes) })
-            }
-            Request::ListGroups { .. } => Response::Groups(self.groups()),
-            Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
-            Request::Renames => Response::Renames(renames::all(&self.values)),
-            Request::Jobs { job, nodes, .. } => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
-            Request::Profiles => Response::Profiles(self.profiles()),
-            Request::Deployments { nodes } => Response::Deployments(self.deployments(nodes.as_deref())?),
-            Request::BootNodes { member, known } => Response::BootNodes(self.boot_nodes(member, known)),
-            _ => return Err(unserved()),
-        };
+                Request::Conflicts { groups: true, .. } => {
+                    Response::Conflicts(self.conflicts(self.values.groups().cloned().map(Entity::Group)))
+                }
+                Request::Conflicts { nodes, .. } => {
+                    return Ok(Found::Each(Question::Conflicts, self.nodes_or_all(nodes.as_deref())?));
+                }
+                Request::Managers { nodes, why } => {
+                    return Ok(Found::Each(Question::Managers { why: *why }, self.nodes_or_all(nodes.as_deref())?));
+                }
+                Request::FindNodes { text, names, partial, .. } => {
+                    let chosen = Chosen::new(names, false)?;
+                    let nodes = self.find_nodes(text, &chosen, *partial);
+                    return Ok(Found::Each(Question::Attributes(chosen), nodes));
+                }
+                Request::Overview => Response::Overview(self.overview()),
+                Request::PlanBalance { nodes } => Response::Balance(self.balance(nodes.as_deref())?),
+                Request::Machines { nodes, each } => Response::Machines(self.machines(nodes.as_deref(), *each)?),
+                Request::Rights { person, right, nodes } => {
+                    let found = rights::report(&self.values, person.as_ref(), right.as_ref(), nodes.as_deref())?;
+                    Response::Rights(Rights { stale: self.standing != Standing::Seated, ..found })
+                }
+                Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
+                Request::CheckToken(token) => Response::Tokens(rights::tokens::check(&self.values, token, self.time)?),
+                Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
+                Request::ListNodes { nodes, .. } => Response::Nodes(named(self.nodes_or_all(nodes.as_deref())?)),
+                Request::Expand { expression, .. } => {
+                    let nodes = nodes_of(&self.values, expression)?;
+                    Response::Nodes(Nodes { named_at: self.values.named_at(&nodes).map(|time| time.0), ..named(nodes) })
+                }
+                Request::ListGroups { .. } => Response::Groups(self.groups()),
+                Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
+                Request::Renames => Response::Renames(renames::all(&self.values)),
+                Request::Jobs { job, nodes, .. } => Response::Jobs(self.jobs(job.as_deref(), *nodes)?),
+                Request::Profiles => Response::Profiles(self.profiles()),
+                Request::ProfileSettings { profile, version, nodes } => Response::ProfileSettings(
+                    self.profile_settings(profile.as_deref(), version.as_deref(), nodes.as_deref())?,
+                ),
+                Request::Deployments { nodes } => Response::Deployments(self.deployments(nodes.as_deref())?),
+                Request::BootNodes { member, known } => Response::BootNodes(self.boot_nodes(member, known)),
+                _ => return Err(unserved()),
+            };
         Ok(Found::Whole(response))
     }
 

@@ -4,9 +4,9 @@
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{ErrorCode, Refusal, Right, SSH_AUTHORITY};
+use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY};
 use collective_db::{Entity, PRESENT, Put};
-use collective_nodes::attributes::{Changed, Source};
+use collective_nodes::attributes::{Changed, EVERYTHING, Source};
 use collective_nodes::schema::CONTROLLER;
 use collective_nodes::schema::bmc_password::{CHANGED, CURRENT, NEXT, PENDING};
 use collective_types::name::NodeName;
@@ -117,6 +117,11 @@ impl Planner {
         if plan.stored_as.is_some() {
             return Ok(());
         }
+        // Stored overlays need their key, and nodes may trust only the authority before the last rotation.
+        plan.puts.retain(|put| {
+            let is_stored = || self.values.get(&put.entity, &put.attribute).is_some_and(|stored| !stored.is_empty());
+            !([OVERLAY_KEY, OLD_SSH_AUTHORITY].contains(&&*put.attribute) && is_everything(&put.entity) && is_stored())
+        });
         self.keep_passwords(plan, replay);
         self.revive_passwords(plan, replay)?;
         self.revive_authorities(plan, replay);
@@ -246,6 +251,10 @@ fn written_passwords(puts: &[Put]) -> BTreeMap<&NodeName, Option<&Put>> {
 
 fn is_rotated_of(put: &Put, nodes: &BTreeSet<NodeName>) -> bool {
     matches!(&put.entity, Entity::Node(node) if ROTATED.contains(&&*put.attribute) && nodes.contains(node))
+}
+
+fn is_everything(entity: &Entity) -> bool {
+    matches!(entity, Entity::Group(group) if group.as_str() == EVERYTHING)
 }
 
 fn is_definition(put: &Put) -> bool {

@@ -1,35 +1,39 @@
-//! Plans the writes of OS deployment: profiles are added and removed, and deployments are armed, started and ended.
+//! Plans the writes of OS deployment: deployments are armed and cancelled, and installers start and report.
 //!
 //! ```text
 //!   deploy ──> waiting ── start ──> installing ── report ──> done or failed
-//!                 └──────────┬──────────┴─────── third start ──> failed
+//!                 └──────────┬──────────┴─────── third start, deadline ──> failed or unconfirmed
 //!                            └── cancel, lock ──> cancelled
 //! ```
 //! A node receives an installer only after its start is confirmed. The start is planned after the read barrier, so
 //! it sees every `done`, lock and cancellation that was acknowledged before.
 
+mod boots;
+mod profiles;
+mod reports;
+
 use std::net::SocketAddr;
 
 use collective_api::{
-    BOOT_SCRIPT, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, OsProfile, ProfileKind,
-    Refusal, Request, is_sha256,
+    BOOT_MONITOR, BootClient, DEPLOYMENT_ID_CHARS, DeploymentState, ErrorCode, InstallerReport, Phase, ProfileKind,
+    Refusal, Request, StateChange,
 };
-use collective_db::internal_keys::{BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, PROFILE_PREFIX};
+use collective_db::internal_keys::{
+    BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, TRUSTED_HOST_KEY,
+};
 use collective_db::{Put, ReservationRecord, Values};
 use collective_nodes::attributes::Source;
-use collective_nodes::schema;
 use collective_types::count::count;
 use collective_types::identity::MemberId;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::safeguards::RESERVATION_STOPS_INSTALLER;
-use collective_types::time::WallTime;
-use serde::Serialize;
 
+use self::reports::{FailureReport, host_key, one_line};
 use crate::election::Expressions;
 use crate::ownership::candidates::ElectionSnapshot;
 use crate::queries::boot::{
-    BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, ProgressRecord, STATE, candidates_of, has_lock,
-    interfaces_of, put, short_hash, value_of,
+    BootData, DeploymentRecord, LOCK, PENDING_PROFILE, PROFILE, STATE, candidates_of, has_lock, interfaces_of, put,
+    put_json, short_hash,
 };
 use crate::queries::lookups::{some_of, unserved};
 use crate::queries::planner::Planner;
@@ -38,21 +42,15 @@ use crate::view::CoreView;
 
 /// How often a node receives the installer of one deployment. The next start ends the deployment as failed.
 const STARTS_MAX: usize = 2;
-/// The maximum size of a stored profile, with its templates.
-const PROFILE_BYTES_MAX: usize = 60 << 10;
-/// The maximum length of the name of a profile or of one of its files.
-const NAME_BYTES_MAX: usize = 63;
-/// How many characters of an installer's note are stored.
-const NOTE_CHARS_MAX: usize = 200;
-/// The maximum size of an SSH host key.
-const HOST_KEY_BYTES_MAX: usize = 2_048;
 /// The maximum number of addresses of one boot service.
 const ADDRESSES_MAX: usize = 256;
 const HOST_KEY: &str = "pubkeys.ssh";
+const STATE_DETAIL: &str = "deployment.state_detail";
 
 impl CoreView<'_> {
     pub(crate) fn boot_data(&self) -> BootData<'_> {
-        BootData { values: self.data.documents.values(), generation: self.cx.roster.version.generation }
+        let generation = self.cx.roster.version.generation;
+        BootData { values: self.data.documents.values(), generation, now: self.cx.now.wall }
     }
 
     /// Returns the candidates of a node, or a refusal if this member is not one of them.
@@ -66,9 +64,10 @@ impl Planner {
     /// Computes what a deployment request would write.
     pub(super) fn plan_deployment(&self, request: &Request) -> Result<PlannedWrite, Refusal> {
         let (election, entropy) = self.extras.as_ref().ok_or_else(unserved)?;
-        let deployer = Deployer { data: self.boot_data(), now: self.now, by: self.signature(), entropy: &entropy[..] };
+        let deployer = Deployer { data: self.boot_data(), me: &self.name, by: self.signature(), entropy: &entropy[..] };
         match request {
             Request::AddProfile { profile } => deployer.add_profile(profile),
+            Request::StageProfile { profile } => deployer.stage_profile(profile),
             Request::RemoveProfile { profile } => deployer.remove_profile(profile),
             Request::Deploy { nodes, profile, anyway, dry_run } => {
                 deployer.arm(&self.some_nodes(nodes)?, profile, *anyway, *dry_run)
@@ -79,18 +78,28 @@ impl Planner {
                 self.withdraw_from_jobs(&nodes, &mut plan);
                 Ok(plan)
             }
+            Request::TrustHostKeys { nodes } => deployer.trust_host_keys(&self.some_nodes(nodes)?),
             Request::StartInstallation { node, client, ticket } => {
                 candidates_with(&self.name, election, &self.values, node)?;
-                deployer.start(node, *client, &ticket.0, self.name.clone())
+                deployer.start_installer(node, *client, &ticket.0)
             }
-            Request::ReportInstallation { node, ticket, report } => deployer.report(node, &ticket.0, report),
+            Request::StartBoot { node, client, ticket, version } => {
+                candidates_with(&self.name, election, &self.values, node)?;
+                deployer.start_boot(node, *client, &ticket.0, version.as_deref())
+            }
+            Request::ReportInstallation { node, ticket, report } => match deployer.data.boot_of_ticket(node, &ticket.0)
+            {
+                Some(boot) => deployer.report_boot(node, boot, report),
+                None => deployer.report_installation(node, &ticket.0, report),
+            },
+            Request::ExpireDeployment { node } => Ok(deployer.expire(node)),
             Request::RegisterBootServer { addresses } => register_server(self.me, addresses),
             _ => Err(unserved()),
         }
     }
 
     pub(crate) const fn boot_data(&self) -> BootData<'_> {
-        BootData { values: &self.values, generation: self.roster.version.generation }
+        BootData { values: &self.values, generation: self.roster.version.generation, now: self.now }
     }
 }
 
@@ -115,82 +124,55 @@ fn candidates_with(
 /// The inputs of a plan.
 struct Deployer<'a> {
     data: BootData<'a>,
-    now: WallTime,
+    me: &'a MemberName,
     by: String,
     entropy: &'a [u8],
 }
 
 impl Deployer<'_> {
-    fn add_profile(&self, profile: &OsProfile) -> Result<PlannedWrite, Refusal> {
-        let text = stored_form(profile).map_err(|why| Refusal::new(ErrorCode::BadData, why, "collective help os"))?;
-        let name = &profile.name;
-        let message = match self.data.profile(name) {
-            None => format!("profile {name} added"),
-            Some(old) if old == *profile => format!("profile {name} is unchanged"),
-            Some(old) => {
-                self.refuse_in_use(name, old.kind != profile.kind)?;
-                format!("profile {name} replaced")
-            }
-        };
-        Ok(plan(vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), Some(text))], message))
-    }
-
-    fn remove_profile(&self, name: &str) -> Result<PlannedWrite, Refusal> {
-        let profile = self.profile_named(name)?;
-        self.refuse_in_use(name, profile.kind == ProfileKind::Diskless)?;
-        Ok(plan(vec![Put::setting(format!("{PROFILE_PREFIX}{name}"), None)], format!("profile {name} removed")))
-    }
-
-    /// Refuses to change a profile that is being installed, or with `even_deployed` one that a node has at all.
-    fn refuse_in_use(&self, name: &str, even_deployed: bool) -> Result<(), Refusal> {
-        let values = self.data.values;
-        let armed = select(values.nodes(), |node| self.data.armed(node).is_some_and(|record| record.profile == name));
-        if !armed.is_empty() {
-            let message = format!("profile {name} is being deployed to {}", some_of(&armed));
-            let hint = "wait for it, or cancel it: collective deploy NODES --cancel";
-            return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
-        }
-        let deployed = select(values.nodes(), |node| even_deployed && value_of(values, node, PROFILE) == name);
-        if !deployed.is_empty() {
-            let message = format!("profile {name} is in use by {}", some_of(&deployed));
-            let hint = format!("deploy another profile, or: collective attrib NODES {PROFILE}=");
-            return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
-        }
-        Ok(())
-    }
-
-    fn profile_named(&self, name: &str) -> Result<OsProfile, Refusal> {
-        self.data.profile(name).ok_or_else(|| {
-            let profiles = self.data.profiles();
-            let nearest = schema::nearest(name, profiles.iter().map(|profile| profile.name.as_str()));
-            let hint = nearest.map_or_else(|| "collective os list".to_owned(), |it| format!("did you mean {it}?"));
-            Refusal::new(ErrorCode::NotFound, format!("profile {name} not found"), hint)
-        })
-    }
-
     fn arm(&self, nodes: &[NodeName], name: &str, anyway: bool, dry_run: bool) -> Result<PlannedWrite, Refusal> {
-        let kind = self.profile_named(name)?.kind;
+        let profile = self.data.profile_named(name)?;
         self.refuse_undeployable(nodes, anyway)?;
-        let digest = self.digest_of(name);
+        let (digest, version) = (self.data.digest_of(name), profile.version());
         let mut puts = Vec::new();
         for node in nodes {
-            let record =
+            let mut record =
                 DeploymentRecord { profile: name.to_owned(), digest: digest.clone(), ..self.blank_record(node) };
-            if kind == ProfileKind::Diskless {
-                puts.extend(self.end(node, record, DeploymentState::Done, ""));
-                puts.push(put(node, PROFILE, Some(name)));
+            if profile.kind == ProfileKind::Diskless {
+                record.state = DeploymentState::Done;
+                record.former_profile = Some(self.profile_before_waiting(node));
+                puts.extend([put(node, PROFILE, Some(name)), put(node, PENDING_PROFILE, None)]);
             } else {
                 let known = ReservationRecord::all_of(self.data.values, node);
-                let reservations = Some(known.iter().map(|reservation| reservation.since_ms).collect());
-                let record = DeploymentRecord { state: DeploymentState::Waiting, reservations, ..record };
-                puts.push(put_json(node, DEPLOYMENT, &record));
+                record.state = DeploymentState::Waiting;
+                record.reservations = Some(known.iter().map(|reservation| reservation.since_ms).collect());
+                record.version = Some(version.clone());
                 puts.push(put(node, PENDING_PROFILE, Some(name)));
-                puts.push(put(node, STATE, Some(DeploymentState::Waiting.word())));
             }
+            // A boot record would take a deployment with the same time for its own.
+            record.since_ms += u64::from(self.data.deployed_ms(node) == Some(record.since_ms));
+            puts.push(put_json(node, DEPLOYMENT, &record));
+            puts.extend(self.clear(node, BOOT_STARTED));
+            puts.extend(self.state_attributes(node, Phase::Waiting, ""));
         }
-        let verb = if kind == ProfileKind::Diskless { "run" } else { "install" };
+        let verb = if profile.kind == ProfileKind::Diskless { "run" } else { "install" };
         let will = if dry_run { "would" } else { "will" };
-        Ok(plan(puts, format!("{} {will} {verb} {name} at the next network boot", count(nodes.len(), "node"))))
+        let message = format!("{} {will} {verb} {name} at the next network boot", count(nodes.len(), "node"));
+        Ok(PlannedWrite { notes: profiles::note_on_reports(&profile).into_iter().collect(), ..plan(puts, message) })
+    }
+
+    /// Returns the node's own profile, without a diskless one that it has not booted yet.
+    fn profile_before_waiting(&self, node: &NodeName) -> String {
+        let own = || self.data.values.node_attribute(node, PROFILE).unwrap_or_default().to_owned();
+        self.unbooted_diskless(node).and_then(|record| record.former_profile).unwrap_or_else(own)
+    }
+
+    /// Returns the node's diskless deployment, if the node has not booted it and would still do so.
+    fn unbooted_diskless(&self, node: &NodeName) -> Option<DeploymentRecord> {
+        let record = self.data.record(node).filter(|record| record.former_profile.is_some())?;
+        let is_in_effect = record.state != DeploymentState::Cancelled
+            && self.data.values.node_attribute(node, PROFILE) == Some(record.profile.as_str());
+        (is_in_effect && self.data.last_boot(node).is_none()).then_some(record)
     }
 
     fn refuse_undeployable(&self, nodes: &[NodeName], anyway: bool) -> Result<(), Refusal> {
@@ -217,117 +199,210 @@ impl Deployer<'_> {
     }
 
     fn reservations_of_others(&self, node: &NodeName, by: &str) -> impl Iterator<Item = ReservationRecord> {
-        ReservationRecord::in_force(self.data.values, node, self.now).filter(move |found| !found.is_of(by))
+        ReservationRecord::in_force(self.data.values, node, self.data.now).filter(move |found| !found.is_of(by))
     }
 
     fn cancel(&self, nodes: &[NodeName]) -> PlannedWrite {
         let mut puts = Vec::new();
         let mut cancelled = 0;
+        let mut still_diskless = Vec::new();
+        let detail = format!("by {}", self.by);
         for node in nodes {
-            let blank = self.blank_record(node);
-            match self.data.record(node) {
-                Some(record) if record.state.is_armed() => {
-                    cancelled += 1;
-                    puts.extend(self.end(node, record, DeploymentState::Cancelled, &format!("by {}", self.by)));
-                }
+            let old = self.data.record(node);
+            if let Some(record) = old.clone().filter(|record| record.state.is_armed()) {
+                cancelled += 1;
+                puts.extend(self.end(node, record, Phase::Cancelled, &detail));
+            } else if let Some(record) = self.unbooted_diskless(node) {
+                cancelled += 1;
+                puts.push(put(node, PROFILE, record.former_profile.as_deref().filter(|name| !name.is_empty())));
+                puts.extend(self.end(node, record, Phase::Cancelled, &detail));
+            } else {
                 // An unconfirmed `deploy` may still arrive from a partitioned member, and only a write overrules it.
-                old => {
-                    let record = DeploymentRecord { id: blank.id.clone(), ..old.unwrap_or(blank) };
-                    puts.push(put_json(node, DEPLOYMENT, &record));
-                    puts.push(put(node, PENDING_PROFILE, None));
-                }
+                let blank = self.blank_record(node);
+                let record = DeploymentRecord { id: blank.id.clone(), ..old.unwrap_or(blank) };
+                puts.extend([put_json(node, DEPLOYMENT, &record), put(node, PENDING_PROFILE, None)]);
+                still_diskless.extend(self.data.boots(node, |name| self.data.is_diskless(name)).map(|_| node.clone()));
             }
         }
-        PlannedWrite {
-            is_precaution: cancelled == 0,
-            ..plan(puts, format!("{} cancelled", count(cancelled, "deployment")))
+        let mut plan = plan(puts, format!("{} cancelled", count(cancelled, "deployment")));
+        plan.is_precaution = cancelled == 0;
+        if !still_diskless.is_empty() {
+            let nodes = some_of(&still_diskless);
+            plan.notes.push(format!(
+                "{nodes} still boots a diskless profile; to end that: collective attrib NODES {PROFILE}="
+            ));
         }
+        plan
     }
 
-    fn start(
-        &self,
-        node: &NodeName,
-        client: BootClient,
-        ticket: &str,
-        me: MemberName,
-    ) -> Result<PlannedWrite, Refusal> {
+    fn start_installer(&self, node: &NodeName, client: BootClient, ticket: &str) -> Result<PlannedWrite, Refusal> {
         let refuse =
             |why: &str| Refusal::new(ErrorCode::NotFound, format!("cannot start the installer on {node}: {why}"), "");
         let record = self.data.armed(node).ok_or_else(|| refuse("no deployment is armed"))?;
-        if !interfaces_of(self.data.values, node).iter().any(|interface| interface.is_client(client)) {
-            return Err(refuse("the request did not come from one of the node's network interfaces"));
-        }
+        self.check_client(node, client).map_err(refuse)?;
         let is_reserved = self.reservations_of_others(node, &record.by).any(|found| !record.overrides(&found));
         if RESERVATION_STOPS_INSTALLER.forbids(is_reserved) {
             return Err(refuse("it was reserved after the deployment was armed"));
         }
         let mut progress = self.data.progress(node, &record);
-        if self.digest_of(&record.profile) != record.digest {
+        if self.data.digest_of(&record.profile) != record.digest {
             return Ok(self.fail(node, record, "the profile was changed"));
         }
+        // This is probably the reboot after the installation, and a second one would erase it.
+        if progress.has_fetched && self.data.is_silent_installer(node) {
+            let reason = "the installer does not report its result, and the node has booted again";
+            return Ok(self.presume(node, record, Phase::Unconfirmed, reason));
+        }
         if progress.tickets.len() >= STARTS_MAX {
-            return Ok(self.fail(
-                node,
-                record,
-                &format!("the installer started {STARTS_MAX} times and did not finish"),
-            ));
+            let reason = format!("the installer started {STARTS_MAX} times and did not finish");
+            return Ok(self.fail(node, record, &reason));
         }
         progress.tickets.push(short_hash(ticket.as_bytes()));
-        let progress = ProgressRecord { member: Some(me), since_ms: self.now.0, note: String::new(), ..progress };
-        let puts = vec![
-            put_json(node, DEPLOYMENT_PROGRESS, &progress),
-            put(node, STATE, Some(DeploymentState::Installing.word())),
-            // The new OS will have another host key.
-            put(node, HOST_KEY, None),
-        ];
-        Ok(plan(puts, format!("{node} started the installer of {} from {}", record.profile, client.address)))
+        progress.member = Some(self.me.clone());
+        progress.since_ms = self.data.now.0;
+        progress.note.clear();
+        // The new OS will have another host key.
+        let mut puts = vec![put_json(node, DEPLOYMENT_PROGRESS, &progress), put(node, HOST_KEY, None)];
+        puts.extend(self.state_attributes(node, Phase::Installing, ""));
+        let message = format!("{node} started the installer of {} from {}", record.profile, client.address);
+        Ok(self.announce(plan(puts, message), node, Phase::Installing.word(), ""))
     }
 
-    fn report(&self, node: &NodeName, ticket: &str, report: &InstallerReport) -> Result<PlannedWrite, Refusal> {
+    fn check_client(&self, node: &NodeName, client: BootClient) -> Result<(), &'static str> {
+        let is_own = interfaces_of(self.data.values, node).iter().any(|interface| interface.is_client(client));
+        if is_own { Ok(()) } else { Err("the request did not come from one of the node's network interfaces") }
+    }
+
+    fn report_installation(
+        &self,
+        node: &NodeName,
+        ticket: &str,
+        report: &InstallerReport,
+    ) -> Result<PlannedWrite, Refusal> {
         let record = self.data.record(node).ok_or_else(|| invalid_ticket(node))?;
-        let progress = self.data.progress(node, &record);
-        let is_repeated = matches!(
-            (record.state, report),
-            (DeploymentState::Done, InstallerReport::Done) | (DeploymentState::Failed, InstallerReport::Failed(_))
-        );
-        if !progress.has_ticket(ticket) || !(is_repeated || self.data.armed(node).is_some()) {
+        let mut progress = self.data.progress(node, &record);
+        // A repeated report is written again, because the first one may not have reached a majority.
+        let is_repeated = record.presumed.is_none()
+            && progress.has_ticket(ticket)
+            && self.data.last_boot(node).is_none()
+            && matches!(
+                (record.state, report),
+                (DeploymentState::Done, InstallerReport::Done) | (DeploymentState::Failed, InstallerReport::Failed(_))
+            );
+        if !is_repeated && self.data.installation_of_ticket(node, ticket).is_none() {
             return Err(invalid_ticket(node));
         }
-        Ok(match report {
-            // A repeated report is written again, because the first one may not have reached a majority.
-            InstallerReport::Done => self.finish(node, record),
-            InstallerReport::Failed(reason) => self.fail(node, record, &one_line(reason)),
-            InstallerReport::Progress(note) => {
-                let progress = ProgressRecord { note: one_line(note), ..progress };
-                plan(vec![put_json(node, DEPLOYMENT_PROGRESS, &progress)], format!("{node}: {}", progress.note))
+        let mut puts = Vec::new();
+        match report {
+            InstallerReport::Done => return Ok(self.finish(node, record, ticket)),
+            InstallerReport::Failed(text) => {
+                let FailureReport { reason, log } = FailureReport::parse(text);
+                return Ok(self.fail(node, DeploymentRecord { log, ..record }, &reason));
             }
+            InstallerReport::Fetched(_) if progress.has_reported => {}
+            InstallerReport::Fetched(name) => progress.note = one_line(&format!("fetched {name}")),
+            InstallerReport::Running => progress.note = report.word().to_owned(),
+            InstallerReport::Progress(note) => progress.note = one_line(note),
             InstallerReport::HostKey(text) => {
-                let refusal = || Refusal::new(ErrorCode::BadData, "this is not a public SSH key", "");
-                let key = host_key(text).ok_or_else(refusal)?;
-                let puts = vec![put_json(node, DEPLOYMENT_PROGRESS, &progress), put(node, HOST_KEY, Some(&key))];
-                plan(puts, format!("{node} reported its SSH host key"))
+                let key = host_key(text)?;
+                puts.push(put(node, HOST_KEY, Some(&key)));
+                // An image reports its key from the first boot, where only one is accepted.
+                if self.data.profile(&record.profile).is_some_and(|profile| !profile.is_image()) {
+                    puts.push(put(node, TRUSTED_HOST_KEY, Some(&key)));
+                }
             }
-        })
+        }
+        let is_fetch = matches!(report, InstallerReport::Fetched(_));
+        progress.has_fetched |= is_fetch;
+        progress.has_reported |= !is_fetch;
+        puts.push(put_json(node, DEPLOYMENT_PROGRESS, &progress));
+        let what =
+            if matches!(report, InstallerReport::HostKey(_)) { "reported its SSH host key" } else { &progress.note };
+        Ok(plan(puts, format!("{node}: {what}")))
     }
 
-    fn finish(&self, node: &NodeName, record: DeploymentRecord) -> PlannedWrite {
+    fn finish(&self, node: &NodeName, record: DeploymentRecord, ticket: &str) -> PlannedWrite {
         let message = format!("{node} has installed {}", record.profile);
         let mut puts = vec![put(node, PROFILE, Some(&record.profile))];
         if has_lock(self.data.values, node, "autolock") {
             puts.push(put(node, LOCK, Some("locked")));
         }
-        puts.extend(self.end(node, record, DeploymentState::Done, ""));
-        plan(puts, message)
+        let mut phase = Phase::Done;
+        if self.data.profile(&record.profile).is_some_and(|profile| profile.is_image()) {
+            phase = Phase::Booting;
+            puts.extend(self.boot_from_disk(node, &record, ticket));
+        }
+        puts.extend(self.end_record(node, record, DeploymentState::Done, ""));
+        puts.extend(self.state_attributes(node, phase, ""));
+        self.announce(plan(puts, message), node, phase.word(), "")
     }
 
     fn fail(&self, node: &NodeName, record: DeploymentRecord, reason: &str) -> PlannedWrite {
         let message = format!("{node} failed to install {}: {reason}", record.profile);
-        plan(self.end(node, record, DeploymentState::Failed, reason).into(), message)
+        self.announce(plan(self.end(node, record, Phase::Failed, reason), message), node, Phase::Failed.word(), reason)
     }
 
-    fn end(&self, node: &NodeName, record: DeploymentRecord, state: DeploymentState, detail: &str) -> [Put; 3] {
-        let record = DeploymentRecord { state, since_ms: self.now.0, detail: detail.to_owned(), ..record };
-        [put_json(node, DEPLOYMENT, &record), put(node, PENDING_PROFILE, None), put(node, STATE, Some(state.word()))]
+    /// Ends a deployment without a report, which the node may still send.
+    fn presume(&self, node: &NodeName, record: DeploymentRecord, phase: Phase, reason: &str) -> PlannedWrite {
+        let record =
+            DeploymentRecord { state: phase.state(), since_ms: self.data.now.0, detail: reason.to_owned(), ..record };
+        let record = DeploymentRecord { presumed: Some(phase), ..record };
+        let mut puts = vec![put_json(node, DEPLOYMENT, &record), put(node, PENDING_PROFILE, None)];
+        puts.extend(self.state_attributes(node, phase, reason));
+        self.announce(plan(puts, format!("{node}: {reason}")), node, phase.word(), reason)
+    }
+
+    /// Stores the end of a state that has missed its deadline, so that it is announced once and no clock can undo it.
+    fn expire(&self, node: &NodeName) -> PlannedWrite {
+        let is_overdue =
+            self.data.stored_deployment(node).and_then(|it| it.deadline_ms).is_some_and(|ms| ms <= self.data.now.0);
+        let ended = if is_overdue { self.data.deployment(node) } else { None };
+        match (ended, self.data.last_boot(node), self.data.record(node)) {
+            (Some(ended), Some(boot), _) => self.move_boot(node, boot, ended.phase(), &ended.detail),
+            (Some(ended), None, Some(record)) => self.presume(node, record, ended.phase(), &ended.detail),
+            _ => plan(Vec::new(), format!("{node} has missed no deadline")),
+        }
+    }
+
+    fn end(&self, node: &NodeName, record: DeploymentRecord, phase: Phase, detail: &str) -> Vec<Put> {
+        let mut puts = self.state_attributes(node, phase, detail);
+        puts.extend(self.end_record(node, record, phase.state(), detail));
+        puts
+    }
+
+    fn end_record(&self, node: &NodeName, record: DeploymentRecord, state: DeploymentState, detail: &str) -> [Put; 2] {
+        let record =
+            DeploymentRecord { state, since_ms: self.data.now.0, detail: detail.to_owned(), presumed: None, ..record };
+        [put_json(node, DEPLOYMENT, &record), put(node, PENDING_PROFILE, None)]
+    }
+
+    /// Returns the puts of the attributes that show a phase.
+    fn state_attributes(&self, node: &NodeName, phase: Phase, detail: &str) -> Vec<Put> {
+        let word = if phase == Phase::Booting { phase.word() } else { phase.state().word() };
+        let mut puts = vec![put(node, STATE, Some(word))];
+        if phase.state() == DeploymentState::Failed {
+            // Braces would make the text an expression.
+            puts.push(put(node, STATE_DETAIL, Some(&detail.replace('{', "(").replace('}', ")"))));
+        } else {
+            puts.extend(self.clear(node, STATE_DETAIL));
+        }
+        puts
+    }
+
+    /// Returns the put that removes a value, if the node has it.
+    fn clear(&self, node: &NodeName, attribute: &str) -> Option<Put> {
+        self.data.values.node_attribute(node, attribute).map(|_| put(node, attribute, None))
+    }
+
+    /// Adds the event for a node's new state to a plan.
+    fn announce(&self, mut plan: PlannedWrite, node: &NodeName, state: &str, detail: &str) -> PlannedWrite {
+        let before = self.data.stored_deployment(node).map(|found| found.phase().word().to_owned());
+        // A boot that follows another one is news, but a repeated report is not.
+        if before.as_deref() != Some(state) || state == Phase::Booting.word() {
+            let (monitor, state, detail) = (BOOT_MONITOR.to_owned(), state.to_owned(), detail.to_owned());
+            plan.events.push((node.clone(), StateChange { monitor, state, before, detail }));
+        }
+        plan
     }
 
     /// Returns a record with a new ID that arms nothing.
@@ -339,14 +414,14 @@ impl Deployer<'_> {
             generation: self.data.generation,
             by: self.by.clone(),
             state: DeploymentState::Cancelled,
-            since_ms: self.now.0,
+            since_ms: self.data.now.0,
             detail: String::new(),
             reservations: None,
+            version: None,
+            former_profile: None,
+            presumed: None,
+            log: String::new(),
         }
-    }
-
-    fn digest_of(&self, profile: &str) -> String {
-        short_hash(self.data.profile_text(profile).unwrap_or_default().as_bytes())
     }
 }
 
@@ -360,47 +435,8 @@ fn register_server(me: MemberId, addresses: &[SocketAddr]) -> Result<PlannedWrit
     Ok(plan(vec![Put::setting(format!("{BOOT_SERVER_PREFIX}{me}"), Some(text))], message))
 }
 
-/// Validates a profile and returns its JSON.
-fn stored_form(profile: &OsProfile) -> Result<String, String> {
-    let names = [&profile.name].into_iter().chain(profile.files.keys()).chain(profile.templates.keys());
-    for name in names {
-        if name.len() > NAME_BYTES_MAX || NodeName::new(name).is_err() {
-            return Err(format!("invalid name {name:?}: use up to {NAME_BYTES_MAX} letters, digits, dots and dashes"));
-        }
-    }
-    if !profile.templates.contains_key(BOOT_SCRIPT) {
-        return Err(format!("the profile has no {BOOT_SCRIPT}"));
-    }
-    if let Some((name, _)) = profile.files.iter().find(|(_, file)| !is_sha256(&file.sha256)) {
-        return Err(format!("the hash of {name} is not 64 lowercase hexadecimal digits"));
-    }
-    let text = serde_json::to_string(profile).map_err(|error| error.to_string())?;
-    if text.len() > PROFILE_BYTES_MAX {
-        return Err(format!("the templates exceed {} KiB; list large files under [files]", PROFILE_BYTES_MAX >> 10));
-    }
-    Ok(text)
-}
-
-/// Returns the type and the key of a line such as `ssh-ed25519 AAAA... root@n1`.
-fn host_key(line: &str) -> Option<String> {
-    let mut words = line.split_whitespace();
-    let key = format!("{} {}", words.next()?, words.next()?);
-    let is_plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" +/=-".contains(&byte));
-    let is_key = key.starts_with("ssh-") || key.starts_with("ecdsa-");
-    (is_key && is_plain && key.len() <= HOST_KEY_BYTES_MAX).then_some(key)
-}
-
-/// Makes a text from a node safe to print.
-fn one_line(text: &str) -> String {
-    text.trim()
-        .chars()
-        .take(NOTE_CHARS_MAX)
-        .map(|c| if c.is_ascii_graphic() || c.is_alphanumeric() { c } else { ' ' })
-        .collect()
-}
-
 pub(crate) fn invalid_ticket(node: &NodeName) -> Refusal {
-    let message = format!("the ticket does not belong to a running installation of {node}");
+    let message = format!("the ticket does not belong to the current installation or boot of {node}");
     Refusal::new(ErrorCode::ProofFailed, message, format!("collective deploy {node}"))
 }
 
@@ -410,8 +446,4 @@ fn select<'a>(nodes: impl IntoIterator<Item = &'a NodeName>, is_meant: impl Fn(&
 
 fn plan(puts: Vec<Put>, message: String) -> PlannedWrite {
     PlannedWrite { puts, message, ..PlannedWrite::default() }
-}
-
-fn put_json(node: &NodeName, attribute: &str, record: &impl Serialize) -> Put {
-    put(node, attribute, serde_json::to_string(record).ok().as_deref())
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Refusal, Right, SSH_AUTHORITY};
+use collective_api::{OLD_SSH_AUTHORITY, OVERLAY_KEY, Refusal, Right, SSH_AUTHORITY};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{Origin, effective};
 
@@ -12,7 +12,7 @@ use super::effect::{AffectedNode, Effect};
 
 /// Returns whether a secret belongs to the operating system of a node, so that no action sends it to an address.
 pub(super) fn is_for_installations(attribute: &str) -> bool {
-    attribute.starts_with("crypted.") || attribute == SSH_AUTHORITY
+    attribute.starts_with("crypted.") || [SSH_AUTHORITY, OLD_SSH_AUTHORITY, OVERLAY_KEY].contains(&attribute)
 }
 
 /// Checks that each such secret which a node begins to inherit is the user's already: it comes from `everything` or from a

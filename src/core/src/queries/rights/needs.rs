@@ -1,6 +1,6 @@
 //! Authorizes requests: maps each request to the right that it requires. `review.rs` also checks the resulting changes.
 
-use collective_api::{CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, Target};
+use collective_api::{BOOT_USER, CONSOLE_ACTION, LIST_ACTIONS, Person, Refusal, Request, Right, SYNC_ACTION, Target};
 use collective_db::Values;
 use collective_inventory::{Inventory, Replace};
 use collective_nodes::attributes::{Owner, Source};
@@ -72,6 +72,7 @@ impl Held<'_> {
                 self.check_request(values, question)
             }
             _ if request.is_read_only() => Ok(()),
+            _ if self.person.user == BOOT_USER && is_for_boot_service(request) => Ok(()),
             // Queries.
             Request::Actions => somewhere(Look, "use actions"),
             Request::Ping { .. } | Request::Voters { ideal: None, replace_after_ms: None } => {
@@ -127,16 +128,14 @@ impl Held<'_> {
             Request::Release { nodes, .. } => on(Switch, "release", nodes),
             // OS deployment.
             Request::Deploy { nodes, .. } | Request::CancelDeployment { nodes } => on(Right::Deploy, "deploy", nodes),
-            Request::AddProfile { .. } | Request::RemoveProfile { .. } => everywhere(Programs, "change OS profiles"),
-            Request::BootSettings { .. }
-            | Request::StartInstallation { .. }
-            | Request::ReportInstallation { .. }
-            | Request::RegisterBootServer { .. }
-            | Request::ReportSightings { .. }
-                if self.person.user == collective_api::BOOT_USER =>
-            {
-                Ok(())
+            Request::AddProfile { .. } | Request::StageProfile { .. } | Request::RemoveProfile { .. } => {
+                everywhere(Programs, "change OS profiles")
             }
+            Request::ProfileSettings { profile: None, nodes: None, .. } => somewhere(Look, "read the SSH authority"),
+            Request::ProfileSettings { .. } if self.has_everywhere(&Programs) => Ok(()),
+            Request::ProfileSettings { nodes: Some(nodes), .. } => on(Right::Deploy, "read the OS settings of", nodes),
+            Request::ProfileSettings { nodes: None, .. } => somewhere(Right::Deploy, "read OS profiles"),
+            Request::TrustHostKeys { .. } => everywhere(Secrets, "trust host keys"),
             // Discovery. A reported address decides where a BMC password is sent.
             Request::Discover | Request::Sightings => somewhere(Look, "list discovered machines"),
             Request::Scan { .. } | Request::ForgetSightings => everywhere(Edit, "scan for machines"),
@@ -226,6 +225,24 @@ impl Held<'_> {
     /// Checks a request that may set a secret. Even one that changes nothing would confirm a guessed secret.
     fn check_secrets(&self, names_secret: bool) -> Result<(), Refusal> {
         if names_secret { self.check_everywhere(&Right::Secrets, "set secrets") } else { Ok(()) }
+    }
+}
+
+/// Returns whether the boot service needs a request.
+fn is_for_boot_service(request: &Request) -> bool {
+    match request {
+        // The action itself sends secrets only to a trusted host key.
+        Request::Run { action, .. } => action == SYNC_ACTION,
+        _ => matches!(
+            request,
+            Request::BootSettings { .. }
+                | Request::StartInstallation { .. }
+                | Request::StartBoot { .. }
+                | Request::ReportInstallation { .. }
+                | Request::ExpireDeployment { .. }
+                | Request::RegisterBootServer { .. }
+                | Request::ReportSightings { .. }
+        ),
     }
 }
 

@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{DiscoveredMachine, ErrorCode, Person, Refusal, Right, SSH_AUTHORITY, WARNING_PREFIX};
-use collective_db::internal_keys::{ACTION_PREFIX, HOOK_PREFIX, PROFILE_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX};
+use collective_db::internal_keys::{
+    ACTION_PREFIX, HOOK_PREFIX, PROFILE_PREFIX, PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,
+};
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::addresses;
 use collective_nodes::attributes::derived::Resolver;
@@ -18,6 +20,7 @@ use zeroize::Zeroizing;
 
 use super::effect::{AffectedNode, Effect};
 use super::{Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, secret_routes};
+use crate::queries::boot::{API_ARMED, trusts_every_boot};
 use crate::queries::lookups::{nodes_of, some_of};
 
 /// The circumstances of a write.
@@ -59,6 +62,7 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
         held.check_scope(&effect, context.now)?;
         held.check_assignments(&effect, context.is_undo)?;
         held.check_no_gain(&effect)?;
+        held.check_unattended_trust(&effect, context.is_undo)?;
     }
     let resolver = Resolver::new(before);
     let attributes = effect.attributes();
@@ -174,7 +178,7 @@ impl Held<'_> {
                 name if name.starts_with(TOKEN_PREFIX) => continue,
                 name if name.starts_with(RIGHT_PREFIX) => Right::All,
                 name if name.starts_with(HOOK_PREFIX) || name.starts_with(ACTION_PREFIX) => Right::Programs,
-                name if name.starts_with(PROFILE_PREFIX) => Right::Programs,
+                name if name.starts_with(PROFILE_PREFIX) || name.starts_with(PROFILE_VERSION_PREFIX) => Right::Programs,
                 _ => Right::Members,
             };
             self.check_everywhere(&right, "change the settings of the collective")?;
@@ -271,6 +275,22 @@ impl Held<'_> {
         let Origin::Group(group) = origin else { return false };
         let mut names = self.giving(right).filter_map(|grant| grant.noderange).flat_map(|range| range.split(','));
         group.as_str() == EVERYTHING || names.any(|name| name.trim_start_matches('@') == group.as_str())
+    }
+
+    /// Checks that no node begins to trust every boot, which hands its secrets to the whole boot network.
+    fn check_unattended_trust(&self, effect: &Effect<'_>, is_undo: bool) -> Result<(), Refusal> {
+        for AffectedNode { old, new, .. } in &effect.nodes {
+            let Some(new) = new else { continue };
+            let Some(value) = effective(&effect.after, new, API_ARMED) else { continue };
+            let was_trusting = match old {
+                Some(old) => trusts_every_boot(effect.before, old),
+                None => is_undo || self.is_granted_group(&Right::Edit, &value.from),
+            };
+            if !was_trusting && trusts_every_boot(&effect.after, new) {
+                return self.check_everywhere(&Right::Secrets, &format!("set {API_ARMED}=continuous for {new}"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the write brings no existing node under one of the user's own rights.

@@ -1,0 +1,48 @@
+//! Cleans the texts that nodes report before they are stored.
+
+use collective_api::{ErrorCode, Refusal};
+
+/// How many characters of a note are stored.
+const NOTE_CHARS_MAX: usize = 200;
+/// How many lines of a log are stored. A report has at most 4 KiB.
+const LOG_LINES_MAX: usize = 30;
+/// The maximum size of an SSH host key.
+const HOST_KEY_BYTES_MAX: usize = 2_048;
+
+/// Why a node has failed.
+pub(super) struct FailureReport {
+    pub(super) reason: String,
+    pub(super) log: String,
+}
+
+impl FailureReport {
+    /// Takes the first line as the reason, and the last of the others as the log.
+    pub(super) fn parse(text: &str) -> Self {
+        let (reason, log) = text.split_once('\n').unwrap_or((text, ""));
+        let mut lines: Vec<_> = log.lines().rev().take(LOG_LINES_MAX).map(one_line).collect();
+        lines.reverse();
+        Self { reason: one_line(reason), log: lines.join("\n") }
+    }
+}
+
+/// Returns the type and the key of a line such as `ssh-ed25519 AAAA... root@n1`.
+pub(super) fn host_key(line: &str) -> Result<String, Refusal> {
+    let words: Vec<_> = line.split_whitespace().take(2).collect();
+    let key = words.join(" ");
+    let is_plain = key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b" +/=-".contains(&byte));
+    let is_key = words.len() == 2 && (key.starts_with("ssh-") || key.starts_with("ecdsa-"));
+    if is_key && is_plain && key.len() <= HOST_KEY_BYTES_MAX {
+        Ok(key)
+    } else {
+        Err(Refusal::new(ErrorCode::BadData, "this is not a public SSH key", ""))
+    }
+}
+
+/// Makes a text from a node safe to print.
+pub(super) fn one_line(text: &str) -> String {
+    text.trim()
+        .chars()
+        .take(NOTE_CHARS_MAX)
+        .map(|c| if c.is_ascii_graphic() || c.is_alphanumeric() { c } else { ' ' })
+        .collect()
+}
