@@ -235,6 +235,19 @@ fn an_interrupted_or_killed_client_pauses_its_job_after_the_running_node() {
 }
 
 #[test]
+fn a_node_cannot_be_removed_in_the_middle_of_a_power_cycle() {
+    let (site, machines) = one_member();
+    machines.set("hold n1 power cycle");
+    let id = detach(&site, "power n1 cycle");
+    machines.wait_for("n1 power cycle");
+    assert!(site.refuses(&words("node remove n1"), 75).contains("is rebooting n1"));
+    site.ok(&words("node remove n2"));
+    machines.clear("hold n1 power cycle");
+    assert_eq!(outcome(&site, &id), "done: done");
+    site.ok(&words("node remove n1"));
+}
+
+#[test]
 fn a_job_follows_renames_and_spares_new_and_reserved_nodes() {
     let (site, machines) = one_member();
     machines.set("hold n1 power off");

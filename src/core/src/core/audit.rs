@@ -232,7 +232,7 @@ pub(super) fn note_job(cx: &mut Context, id: &str, definition: &Definition, stat
 /// Returns the line of a request, as far as the request itself tells. Its id counts within this session.
 fn draft(cx: &Context, request: &Request, by: &Requester) -> ChangeLine {
     let member = cx.name_of(cx.me);
-    let (target, arguments) = describe::of(request, &member);
+    let (target, arguments) = describe::of(request, &member, &by.command);
     ChangeLine {
         id: by.request.unwrap_or_default().to_string(),
         at_ms: cx.now.wall.0,

@@ -321,7 +321,7 @@ impl Rollout {
     pub(crate) fn on_still_installing(&mut self, node: usize, now: Now) {
         let Progress::Running(running) = &self.nodes[node] else { return };
         if matches!(self.steps[running.step], Step::Install(limit) if has_expired(running, limit, now)) {
-            let failure = Failure::new(running.step, ErrorCode::TimedOut, "the installation did not finish in time");
+            let failure = Failure::new(running.step, ErrorCode::TimedOut, "the node did not report in time");
             return self.end(node, Progress::Failed(failure), now);
         }
         // About a thousand nodes are polled per second, however many there are.
@@ -350,6 +350,9 @@ impl Rollout {
             Outcome::Failed(_) if matches!(step, Step::Run(Role::Check(limit), _) if !has_expired(&running, *limit, now)) =>
             {
                 self.record(node, running, CHECK_INTERVAL);
+            }
+            Outcome::Failed(_) if matches!(step, Step::Run(Role::Optional, _)) => {
+                self.enter(node, running.step + 1, now)
             }
             Outcome::Failed(failure) | Outcome::Unknown(failure) => self.on_failure(node, running, failure, now),
         }

@@ -30,6 +30,8 @@ pub(crate) enum Role {
     Before,
     /// It prepares the operation, and its output is of no interest.
     Preparation,
+    /// Like a preparation, but the node goes on if it fails.
+    Optional,
     /// Its output is the result of the node.
     Operation,
     /// It is repeated for so long until it succeeds.
@@ -51,6 +53,10 @@ pub(crate) fn steps_of(spec: &JobSpec) -> Vec<Step> {
                 steps.extend([prepare(MEDIA, "detach"), Step::Attach(url.clone()), prepare("setboot", "cd"), arm]);
             }
             None => steps.extend([arm, prepare("setboot", "network")]),
+        }
+        if deployment.persistent && deployment.media_url.is_none() {
+            // Some BMCs can only set the device of the next boot.
+            steps.push(Step::Run(Role::Optional, JobAction::new("setboot", &["network", "persistent"])));
         }
     }
     if spec.boot || spec.deploy.is_some() {
@@ -100,7 +106,7 @@ impl Step {
     /// Returns whether it does no harm to run it again, because it only reads or only ensures a state.
     pub(crate) fn is_repeatable(&self) -> bool {
         match self {
-            Self::Arm(_) | Self::Install(_) | Self::Run(Role::Check(_) | Role::Preparation, _) => true,
+            Self::Arm(_) | Self::Install(_) | Self::Run(Role::Check(_) | Role::Preparation | Role::Optional, _) => true,
             Self::Attach(_) => false,
             Self::Run(_, JobAction { action, arguments }) => {
                 Right::of_action(action, arguments) == Right::Look

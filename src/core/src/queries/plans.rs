@@ -22,7 +22,7 @@ pub(crate) mod targets;
 
 use std::collections::BTreeSet;
 
-use collective_api::{ErrorCode, Refusal, Request, Response, Target, Wait};
+use collective_api::{ErrorCode, Refusal, Request, Response, StateChange, Target, Wait};
 use collective_db::internal_keys::DRAIN_PREFIX;
 use collective_db::{Entity, PRESENT, Put, Values};
 use collective_nodes::attributes::plan::Draft;
@@ -61,6 +61,8 @@ pub(crate) struct PlannedWrite {
     pub(crate) notes: Vec<String>,
     /// The response to send in place of the message.
     pub(crate) output: Option<Box<Response>>,
+    /// The new states of nodes, which are announced once the write is confirmed.
+    pub(crate) events: Vec<(NodeName, StateChange)>,
     pub(crate) wait: Wait,
     pub(crate) dry_run: bool,
     /// Whether it only overrules writes that may still arrive, and so is no change to report.
@@ -195,7 +197,11 @@ impl Planner {
             }
             Request::RevokeToken { name } => self.plan_token_revocation(name),
             Request::AddProfile { .. }
+            | Request::StageProfile { .. }
             | Request::RemoveProfile { .. }
+            | Request::TrustHostKeys { .. }
+            | Request::StartBoot { .. }
+            | Request::ExpireDeployment { .. }
             | Request::Deploy { .. }
             | Request::CancelDeployment { .. }
             | Request::StartInstallation { .. }
@@ -263,6 +269,7 @@ impl Planner {
         let meant = self.select_nodes(nodes)?;
         meant.ask_about_groups(ask.yes)?;
         meant.require_confirmation(ask.yes)?;
+        self.refuse_rebooting(&meant.nodes)?;
         let owners = meant.owners();
         self.memory.spend(footprint::of_removal(&self.values, &owners))?;
         let changes = attributes::plan_remove(&self.values, &owners).map_err(|error| refuse_attribute(&error))?;

@@ -14,8 +14,13 @@ const TEXT_CHARS_MAX: usize = 200;
 /// How many arguments are kept.
 const ARGUMENTS_MAX: usize = 30;
 
-/// Returns what a request is about, and its other arguments. `me` is the member that was asked.
-pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
+/// Returns what a request is about, and those of its arguments that the user's command does not name. `me` is the member that
+/// was asked.
+pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, Vec<String>) {
+    let beyond_command = |words: &str| {
+        let rest = words.split(' ').skip_while(|word| command.split(' ').any(|named| named == *word));
+        rest.map(str::to_owned).reduce(|text, word| format!("{text} {word}")).into_iter().collect()
+    };
     let flag = |is_set: bool, flag: &str| Vec::from_iter(is_set.then(|| flag.to_owned()));
     let (target, mut arguments) = match request {
         Request::SetAttributes { target, assignments, clear, .. } => {
@@ -49,12 +54,16 @@ pub(super) fn of(request: &Request, me: &MemberName) -> (String, Vec<String>) {
         Request::Deploy { nodes, profile, anyway, .. } => {
             (nodes.clone(), [vec![profile.clone()], flag(*anyway, "--anyway")].concat())
         }
-        Request::SubmitJob { job, .. } => (job.nodes.clone(), vec![job.operation()]),
-        Request::ControlJob { job, order } => (job.clone(), vec![order.word().to_owned()]),
+        Request::SubmitJob { job, .. } => (job.nodes.clone(), beyond_command(&job.operation())),
+        Request::ControlJob { job, order } => (job.clone(), beyond_command(order.word())),
         Request::CancelDeployment { nodes } => (nodes.clone(), flag(true, "--cancel")),
-        Request::StartInstallation { node, client, .. } => (node.to_string(), vec![format!("from {}", client.address)]),
+        Request::StartInstallation { node, client, .. } | Request::StartBoot { node, client, .. } => {
+            (node.to_string(), vec![format!("from {}", client.address)])
+        }
+        Request::ExpireDeployment { node } => (node.to_string(), Vec::new()),
+        Request::TrustHostKeys { nodes } => (nodes.clone(), flag(true, "--trust")),
         Request::ReportInstallation { node, report, .. } => (node.to_string(), vec![report.word().to_owned()]),
-        Request::AddProfile { profile } => (profile.name.clone(), Vec::new()),
+        Request::AddProfile { profile } | Request::StageProfile { profile } => (profile.name.clone(), Vec::new()),
         Request::RemoveProfile { profile } => (profile.clone(), Vec::new()),
         Request::ShareAction { action: name, .. } | Request::ShareHook { hook: name, .. } => (name.clone(), Vec::new()),
         Request::Invite { name, role, .. } => (name.to_string(), vec![format!("as {role}")]),

@@ -174,7 +174,7 @@ impl Core {
                 return self.on_outcome(driver, task, Outcome::Succeeded, ActionResult::new(name, None));
             }
             Some(found) if found.state == DeploymentState::Failed => {
-                format!("the installation failed: {}", found.detail)
+                format!("the {} failed: {}", if found.diskless { "boot" } else { "installation" }, found.detail)
             }
             _ => "the deployment was cancelled".to_owned(),
         };

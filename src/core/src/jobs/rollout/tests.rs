@@ -109,7 +109,8 @@ fn paced(action: &str, argument: &str, at_once: usize) -> JobSpec {
 }
 
 fn deployment(at_once: usize) -> JobSpec {
-    let deploy = JobDeployment { profile: "linux".to_owned(), media_url: None, install_timeout_ms: Some(60_000) };
+    let deploy =
+        JobDeployment { profile: "linux".to_owned(), install_timeout_ms: Some(60_000), ..JobDeployment::default() };
     JobSpec { run: None, deploy: Some(deploy), ..paced("", "", at_once) }
 }
 

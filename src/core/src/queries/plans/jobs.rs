@@ -10,8 +10,8 @@ use collective_types::count::count;
 use collective_types::name::{NodeName, SiteName};
 
 use crate::data::writes::refuse_write;
-use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Order, StoredJob, Target, one_line};
-use crate::jobs::steps::requests_of;
+use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Order, Progress, StoredJob, Target, one_line};
+use crate::jobs::steps::{Step, requests_of, steps_of};
 use crate::planning::{Audited, Plan, PreparedWrite, Subject};
 use crate::queries::boot::short_hash;
 use crate::queries::capacity::check_capacity;
@@ -77,7 +77,9 @@ impl Planner {
                 return Ok(Plan::LockSites(missing, Subject::Request(request.clone())));
             }
         }
-        if let Some(deployment) = &spec.deploy {
+        let mut stored_spec = stored_form(spec);
+        if let Some(deployment) = &mut stored_spec.deploy {
+            deployment.persistent = self.boot_data().is_diskless(&deployment.profile);
             // Nothing is deployed if any node would be refused.
             let (nodes, profile) = (spec.nodes.clone(), deployment.profile.clone());
             self.plan_deployment(&Request::Deploy { nodes, profile, anyway: spec.anyway, dry_run: true })?;
@@ -86,7 +88,7 @@ impl Planner {
         let target = |node| Target(self.values.node_id(node).clone(), spec.node_arguments.get(node).cloned());
         let targets: Vec<_> = nodes.iter().map(target).collect();
         let mut definition = Definition {
-            spec: stored_form(spec),
+            spec: stored_spec,
             digest,
             owner,
             limited_by: self.person().cloned(),
@@ -188,6 +190,7 @@ impl Planner {
             audited: Some(Audited { nodes, groups: Vec::new(), undo: None }),
             awaited_sites: BTreeSet::new(),
             shortfall: None,
+            events: Vec::new(),
         }))
     }
 
@@ -214,6 +217,27 @@ impl Planner {
             let entity = Entity::Node(node.clone());
             plan.puts.push(Put { entity, attribute: CANCELLED_JOBS.into(), value: Some(ids.join(" ")) });
         }
+    }
+
+    /// Refuses to remove nodes that a job is rebooting. A removal ends the action, and nobody could power the node on again.
+    pub(super) fn refuse_rebooting(&self, nodes: &[NodeName]) -> Result<(), Refusal> {
+        let generation = self.roster.version.generation;
+        let jobs = JobName::all(&self.values).filter_map(|name| StoredJob::read(&self.values, name, generation));
+        for job in jobs.filter(|job| job.status.counts.running > 0) {
+            let steps = steps_of(&job.definition.spec);
+            let targets = job.targets(&self.values).unwrap_or_default();
+            for (Target(id, _), progress) in targets.iter().zip(job.progress(&self.values)) {
+                if let Progress::Running(running) = progress
+                    && steps.get(running.step).is_some_and(Step::may_leave_off)
+                    && let Some(node) = self.values.node_name(id).filter(|node| nodes.contains(node))
+                {
+                    let message = format!("nothing was removed: job {} is rebooting {node}", job.name.id());
+                    let hint = format!("try again in a moment; to follow it: collective jobs watch {}", job.name.id());
+                    return Err(Refusal::new(ErrorCode::TryAgain, message, hint));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Checks that the owner of a job still has the rights for all its steps, on the nodes with these IDs.
