@@ -179,6 +179,8 @@ struct Access {
     login_notice: Option<String>,
     /// The line to print on standard error while waiting for the node.
     wait_notice: Option<String>,
+    /// The line to print on standard error if `power on` finds the node on.
+    on_notice: Option<String>,
     timeouts: Timeouts,
     interrupt: Arc<Interrupt>,
 }
@@ -217,6 +219,7 @@ impl Access {
             ssh_pin: text("BMC_SSH_PIN"),
             login_notice: text("BMC_LOGIN_NOTICE"),
             wait_notice: text("BMC_WAIT_NOTICE"),
+            on_notice: text("BMC_ON_NOTICE"),
             timeouts: TIMEOUTS,
             interrupt: Arc::default(),
         })
@@ -225,6 +228,13 @@ impl Access {
     /// Tells the caller that the credentials work, so that it can start other jobs that waited to know this.
     fn report_login(&self) {
         if let Some(notice) = &self.login_notice {
+            eprintln!("{notice}");
+        }
+    }
+
+    /// Tells the caller that `power on` has started no boot.
+    fn report_already_on(&self) {
+        if let Some(notice) = &self.on_notice {
             eprintln!("{notice}");
         }
     }

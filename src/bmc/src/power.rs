@@ -20,11 +20,17 @@ pub(super) struct PowerControl<'a> {
     until: Instant,
     /// Called before each wait for the node.
     on_wait: &'a dyn Fn(),
+    was_on: bool,
 }
 
 impl<'a> PowerControl<'a> {
     pub(super) fn new(controller: &'a mut dyn Controller, timeouts: Timeouts, on_wait: &'a dyn Fn()) -> Self {
-        Self { controller, timeouts, until: Instant::now() + timeouts.machine, on_wait }
+        Self { controller, timeouts, until: Instant::now() + timeouts.machine, on_wait, was_on: false }
+    }
+
+    /// Returns whether the node was on before [`Self::switch`].
+    pub(super) const fn was_on(&self) -> bool {
+        self.was_on
     }
 
     /// Returns `off` or `on`. A node in transition may have power, so it counts as on.
@@ -35,6 +41,7 @@ impl<'a> PowerControl<'a> {
     /// Carries out a command, and returns the word for its result.
     pub(super) fn switch(&mut self, power: Power) -> Result<&'static str, BmcError> {
         let state = self.controller.power_state()?;
+        self.was_on = state == PowerState::On;
         match (power, state) {
             (Power::Off, PowerState::Off) if !self.controller.reports_transitions() => self.keep_off().map(|()| "off"),
             (Power::Off | Power::ShutDown, _) => self.reach(power, state).map(|()| "off"),

@@ -89,7 +89,13 @@ impl Task {
         let mut control = PowerControl::new(&mut *controller, access.timeouts, &on_wait);
         match self {
             Self::Status => done(control.status()?),
-            Self::Switch(power) => done(control.switch(power)?),
+            Self::Switch(power) => {
+                let word = control.switch(power)?;
+                if power == Power::On && control.was_on() {
+                    access.report_already_on();
+                }
+                done(word)
+            }
             Self::Boot => done(control.boot()?),
             Self::Cycle => done(control.cycle()?),
             Self::ShowDevice => done(controller.device()?.map_or("other", name_of)),

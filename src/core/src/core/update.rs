@@ -57,6 +57,7 @@ impl Core {
                 self.ownership.keep_busy(busy);
                 self.ownership.update(&mut self.cx, &self.peers, &mut self.leases, &mut self.data);
                 self.states.update(&mut self.cx, &mut self.data, &self.ownership);
+                self.record_power_ons();
             }
             let own = self.parts().own();
             self.peers.publish(&mut self.cx, own);
@@ -90,6 +91,15 @@ impl Core {
         self.update_data();
         self.data.compact(&mut self.cx);
         self.schedule_wake();
+    }
+
+    /// Stores that the collective has started a boot of nodes.
+    fn record_power_ons(&mut self) {
+        let nodes = self.actions.take_powered_on();
+        let puts = self.parts().boot_data().puts_after_power_on(&nodes);
+        if !puts.is_empty() {
+            self.data.write_in_background(&mut self.cx, puts);
+        }
     }
 
     /// R12: a session is isolated, then rejoining, then seated.

@@ -10,6 +10,7 @@ pub(crate) mod attempts;
 mod audit;
 mod hand_over;
 mod partial_results;
+mod power_on;
 mod reserved;
 mod routing;
 mod running;
@@ -66,6 +67,8 @@ pub(crate) struct Actions {
     second_opinions: SecondOpinions,
     unsent: Unsent,
     attempts: Attempts,
+    /// The nodes that a power action has started since the last update.
+    powered_on: Vec<NodeName>,
     /// When the ends are written down at the latest.
     ends_due: Option<Instant>,
     /// Whether more actions could have started than one event allows.
@@ -290,6 +293,7 @@ impl Actions {
             return;
         }
         let is_unreached = result.error.take_if(|error| error.message == Work::BMC_UNREACHED).is_some();
+        self.note_power_on(id, &mut result);
         self.note_end(cx, id, &result);
         if is_unreached {
             self.second_opinions.begin(cx, id, result);

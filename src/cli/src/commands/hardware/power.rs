@@ -65,7 +65,7 @@ pub(super) fn warn_of_armed_nodes(cx: &mut Context<'_, '_>, noderange: &str) -> 
     }
     let request = call::Deployments { nodes: Some(noderange.to_owned()) };
     let deployments = cx.call_optional(request, WARNING_TIMEOUT).map(|found| found.nodes).unwrap_or_default();
-    let armed = fold_for_people(deployments.iter().filter(|it| it.state.is_armed()).map(|it| it.node.as_str()));
+    let armed = fold_for_people(deployments.iter().filter(|it| it.is_armed()).map(|it| it.node.as_str()));
     if armed.is_empty() {
         return Ok(());
     }

@@ -14,6 +14,7 @@ use collective_types::safeguards::ASK_EACH_TIME;
 use collective_types::time::Instant;
 
 use super::attempts::AttemptId;
+use super::power_on::starts_node;
 use super::{ActionInputs, Actions, Batch};
 use crate::calls::encoding::{self, Task};
 use crate::calls::{Arrived, Asker};
@@ -65,6 +66,8 @@ pub(super) struct Running {
     pub(super) lane: Lane,
     pub(super) weight: Weight,
     until: Instant,
+    /// Whether its action starts or restarts the node.
+    pub(super) starts_node: bool,
     /// Set if it is a step of a stored job.
     pub(super) attempt: Option<AttemptId>,
 }
@@ -175,6 +178,7 @@ impl Actions {
         let id = JobId(cx.next_number());
         let attributes = attributes_for_job(parts.data.documents.values(), &node, || parts.data.keyring(cx.me));
         let token = parts.ownership.token(&node).map(|token| token.to_string()).unwrap_or_default();
+        let starts_node = starts_node(&work);
         let job = Job { token, attributes, node: node.clone(), work };
         let attempt = by.attempt.map(|attempt| (attempt, parts.data.documents.values().node_id(&node).clone()));
         if let Some(attempt) = &attempt {
@@ -189,6 +193,7 @@ impl Actions {
                 lane: *lane,
                 weight: *weight,
                 until,
+                starts_node,
                 attempt,
             },
         );

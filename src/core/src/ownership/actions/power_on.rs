@@ -1,0 +1,35 @@
+//! Notes which nodes a power action has started, so that their boots can be trusted and given a deadline.
+
+use collective_api::ActionResult;
+use collective_types::name::NodeName;
+
+use super::Actions;
+use crate::event::{JobId, Work};
+
+/// What the built-in `power on` prints to stderr if it had nothing to do; see `power.toml`. No boot follows then.
+const ALREADY_ON: &str = "collective: already on";
+
+/// Returns whether an action starts or restarts its node.
+pub(super) fn starts_node(work: &Work) -> bool {
+    let Work::Run { action, arguments } = work else { return false };
+    action == "power" && matches!(&arguments[..], [word] if ["on", "boot", "reset", "cycle"].contains(&word.as_str()))
+}
+
+impl Actions {
+    /// Notes the node of a finished job if that has started it, and removes the notice that says otherwise.
+    pub(super) fn note_power_on(&mut self, id: JobId, result: &mut ActionResult) {
+        let Some(job) = self.jobs.get(&id).filter(|job| job.starts_node) else { return };
+        if let Some(notice) = result.output.iter().position(|line| line == ALREADY_ON) {
+            result.output.remove(notice);
+            result.stderr.retain(|line| *line != notice);
+            result.stderr.iter_mut().for_each(|line| *line -= usize::from(*line > notice));
+        } else if result.status == Some(0) {
+            self.powered_on.push(job.name.clone());
+        }
+    }
+
+    /// Returns the nodes that were started since the last call.
+    pub(crate) fn take_powered_on(&mut self) -> Vec<NodeName> {
+        std::mem::take(&mut self.powered_on)
+    }
+}
