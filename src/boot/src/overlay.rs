@@ -1,0 +1,239 @@
+//! Overlays: the files that make an image the system of one node.
+//!
+//! A node gets the built-in overlay, and over it the one that is stored with its profile. A file that not everyone may read is
+//! *private*: it is stored encrypted, its template sees the node's secrets, and it travels only over SSH.
+
+mod builtin;
+mod directory;
+mod network;
+pub mod script;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::io::{BufReader, Read};
+
+use data_encoding::BASE64;
+use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use ring::hmac;
+use serde::{Deserialize, Serialize};
+
+pub use self::builtin::{Host, hosts};
+use crate::templates::{Render, TemplateInput, Texts};
+
+/// The name under which a node fetches the script that applies its overlay.
+pub(crate) const SCRIPT: &str = "overlay.sh";
+/// The end of the name of a template.
+const TEMPLATE_SUFFIX: &str = ".j2";
+const ROOT: &str = "root:root";
+
+/// One file, directory or link.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    /// Its permissions.
+    pub mode: u32,
+    /// Its user and group, as `chown` takes them on the node.
+    pub owner: String,
+    /// What it is.
+    pub content: Content,
+}
+
+/// The kinds of entries.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Content {
+    /// A directory.
+    Directory {
+        /// Whether one that the image has already gets this mode and owner, too.
+        is_enforced: bool,
+    },
+    /// A symbolic link with its target.
+    Link(String),
+    /// A plain file.
+    File(#[serde(with = "base64")] Vec<u8>),
+    /// A template.
+    Template(#[serde(with = "base64")] Vec<u8>),
+}
+
+impl Entry {
+    fn file(text: String) -> Self {
+        Self { mode: 0o644, owner: ROOT.to_owned(), content: Content::File(text.into_bytes()) }
+    }
+
+    /// Returns whether it is a file that not everyone may read.
+    pub const fn is_private(&self) -> bool {
+        matches!(self.content, Content::File(_) | Content::Template(_)) && self.mode & 0o004 == 0
+    }
+
+    const fn bytes_mut(&mut self) -> Option<&mut Vec<u8>> {
+        if let Content::File(bytes) | Content::Template(bytes) = &mut self.content { Some(bytes) } else { None }
+    }
+}
+
+/// Entries by their absolute paths. A directory sorts before its entries.
+pub type Files = BTreeMap<String, Entry>;
+
+/// The node that an overlay is rendered for.
+#[derive(Debug)]
+pub struct Target<'a> {
+    /// Its values.
+    pub input: TemplateInput,
+    /// The addresses of all nodes and members.
+    pub hosts: &'a [Host],
+    /// The MAC address from which it boots, if that is known.
+    pub boot_hwaddr: Option<String>,
+}
+
+/// The overlay of a profile.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overlay {
+    /// Its entries. The paths of templates lack their suffix.
+    pub entries: Files,
+    /// Whether the private files are encrypted, as they are in the stored form.
+    is_sealed: bool,
+}
+
+impl Overlay {
+    /// Reads the stored form.
+    ///
+    /// # Errors
+    /// It is damaged.
+    pub fn from_reader(stored: impl Read) -> Result<Self, String> {
+        serde_json::from_reader(BufReader::new(stored)).map_err(|error| format!("cannot read the overlay: {error}"))
+    }
+
+    /// Returns the stored form, which is the same for the same files and key.
+    pub fn into_stored(mut self, key: &str) -> Vec<u8> {
+        assert!(!self.is_sealed, "an overlay is encrypted only once");
+        let cipher = Cipher::new(key);
+        for (path, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_private()) {
+            entry.bytes_mut().into_iter().for_each(|bytes| cipher.seal(path, bytes));
+        }
+        self.is_sealed = true;
+        serde_json::to_vec(&self).expect("strings and numbers can be serialized")
+    }
+
+    /// Returns whether it has private files.
+    pub fn has_private_files(&self) -> bool {
+        self.entries.values().any(Entry::is_private)
+    }
+
+    /// Decrypts the private files.
+    ///
+    /// # Errors
+    /// They were encrypted with another key.
+    pub fn unseal(&mut self, key: &str) -> Result<(), String> {
+        assert!(self.is_sealed, "only a stored overlay is encrypted");
+        let cipher = Cipher::new(key);
+        for (path, entry) in self.entries.iter_mut().filter(|(_, entry)| entry.is_private()) {
+            let opened = entry.bytes_mut().and_then(|bytes| cipher.open(path, bytes));
+            opened.ok_or_else(|| format!("cannot decrypt {path}, because the key of overlays has changed"))?;
+        }
+        self.is_sealed = false;
+        Ok(())
+    }
+
+    /// Returns the built-in files and the public ones of this overlay, with the templates rendered.
+    ///
+    /// # Errors
+    /// The first error in a template, with its name.
+    pub fn public_files(&self, target: &Target<'_>, render: Render) -> Result<Files, String> {
+        let mut files = builtin::files(target, self);
+        files.retain(|path, _| !self.entries.contains_key(path));
+        files.extend(self.rendered(false, target, render)?);
+        Ok(files)
+    }
+
+    /// Returns the private files with the templates rendered; none while they are encrypted.
+    ///
+    /// # Errors
+    /// The first error in a template, with its name.
+    pub fn private_files(&self, target: &Target<'_>, render: Render) -> Result<Files, String> {
+        if self.is_sealed { Ok(Files::new()) } else { self.rendered(true, target, render) }
+    }
+
+    /// Returns the public or the private templates, by the names of their files.
+    pub fn templates(&self, are_private: bool) -> Texts {
+        let mut templates = Texts::new();
+        for (path, entry) in &self.entries {
+            if let Content::Template(bytes) = &entry.content
+                && entry.is_private() == are_private
+                && !(are_private && self.is_sealed)
+            {
+                templates.insert(format!("{path}{TEMPLATE_SUFFIX}"), String::from_utf8_lossy(bytes).into_owned());
+            }
+        }
+        templates
+    }
+
+    fn rendered(&self, are_private: bool, target: &Target<'_>, render: Render) -> Result<Files, String> {
+        let templates = self.templates(are_private);
+        let mut texts =
+            if templates.is_empty() { Texts::new() } else { render(&templates, &target.input_for(&templates))? };
+        let mut files = Files::new();
+        for (path, entry) in self.entries.iter().filter(|(_, entry)| entry.is_private() == are_private) {
+            let mut entry = entry.clone();
+            if let Some(text) = texts.remove(&format!("{path}{TEMPLATE_SUFFIX}")) {
+                entry.content = Content::File(text.into_bytes());
+            }
+            files.insert(path.clone(), entry);
+        }
+        Ok(files)
+    }
+}
+
+impl Target<'_> {
+    /// Returns the values for these templates. The list of hosts is long, so it is added only if they may use it.
+    pub fn input_for(&self, templates: &Texts) -> TemplateInput {
+        let mut input = self.input.clone();
+        if templates.values().any(|text| text.contains("hosts")) {
+            input.variables["hosts"] = serde_json::json!(self.hosts);
+        }
+        input
+    }
+}
+
+/// Deterministic authenticated encryption: the nonce is a keyed hash of the content, so it repeats only with that.
+struct Cipher {
+    key: LessSafeKey,
+    nonces: hmac::Key,
+}
+
+impl Cipher {
+    fn new(secret: &str) -> Self {
+        let derive =
+            |purpose: &str| hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), purpose.as_bytes());
+        let key = UnboundKey::new(&CHACHA20_POLY1305, derive("content").as_ref()).expect("a hash has 32 bytes");
+        Self { key: LessSafeKey::new(key), nonces: hmac::Key::new(hmac::HMAC_SHA256, derive("nonce").as_ref()) }
+    }
+
+    fn seal(&self, path: &str, bytes: &mut Vec<u8>) {
+        let hash = hmac::sign(&self.nonces, &[path.as_bytes(), &[0], bytes].concat());
+        let nonce: [u8; NONCE_LEN] = *hash.as_ref().first_chunk().expect("a hash is longer than a nonce");
+        let sealed = self.key.seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(path), bytes);
+        sealed.expect("an overlay is far smaller than the limit of the cipher");
+        bytes.extend(nonce);
+    }
+
+    fn open(&self, path: &str, bytes: &mut Vec<u8>) -> Option<()> {
+        let nonce = bytes.split_off(bytes.len().checked_sub(NONCE_LEN)?);
+        let opened = self.key.open_in_place(Nonce::try_assume_unique_for_key(&nonce).ok()?, Aad::from(path), bytes);
+        let length = opened.ok()?.len();
+        bytes.truncate(length);
+        Some(())
+    }
+}
+
+mod base64 {
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    use super::BASE64;
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(&BASE64.encode(bytes))
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+        BASE64.decode(String::deserialize(deserializer)?.as_bytes()).map_err(serde::de::Error::custom)
+    }
+}

@@ -1,0 +1,128 @@
+//! Reads an overlay from a directory tree.
+
+use std::fs::{self, Metadata};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use nix::unistd::{Gid, Group, Uid, User};
+
+use super::{Content, Entry, Overlay, TEMPLATE_SUFFIX};
+
+/// Lists owners and modes, which Git does not store and which may name users that only the image has.
+const PERMISSIONS: &str = ".permissions";
+/// Each boot sends the whole overlay through a shell.
+const BYTES_MAX: u64 = 8 << 20;
+const ENTRIES_MAX: usize = 2_000;
+
+impl Overlay {
+    /// Reads a directory tree. What belongs to the owner of the directory itself belongs to root on the node.
+    ///
+    /// # Errors
+    /// What cannot be read or exceeds a limit, with its path.
+    pub fn from_directory(dir: &Path) -> Result<Self, String> {
+        let top = fs::metadata(dir).map_err(|error| unreadable(dir, &error))?;
+        let mut reader = Reader { overlay: Self::default(), top, bytes: 0 };
+        reader.add_entries(dir, "")?;
+        let path = dir.join(PERMISSIONS);
+        match fs::read_to_string(&path) {
+            Ok(text) => reader.overlay.apply_permissions(&text).map_err(|why| format!("{}, {why}", path.display()))?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(unreadable(&path, &error)),
+        }
+        Ok(reader.overlay)
+    }
+
+    /// Applies lines of the form `MODE USER:GROUP PATH`.
+    fn apply_permissions(&mut self, text: &str) -> Result<(), String> {
+        for (index, line) in text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate() {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
+            let wrong = |why: &str| format!("line {}: {why}", index + 1);
+            let (mode, owner, path) = parse_permission(line).ok_or_else(|| wrong("expected MODE USER:GROUP PATH"))?;
+            let entry = self.entries.get_mut(&path).ok_or_else(|| wrong(&format!("the overlay has no {path}")))?;
+            entry.mode = mode;
+            owner.clone_into(&mut entry.owner);
+            if let Content::Directory { is_enforced } = &mut entry.content {
+                *is_enforced = true;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn parse_permission(line: &str) -> Option<(u32, &str, String)> {
+    let (mode, rest) = line.split_once(char::is_whitespace)?;
+    let (owner, path) = rest.trim_start().split_once(char::is_whitespace)?;
+    let mode = u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o7777)?;
+    let path = path.trim().trim_matches('/');
+    Some((mode, owner, format!("/{}", path.strip_suffix(TEMPLATE_SUFFIX).unwrap_or(path))))
+}
+
+struct Reader {
+    overlay: Overlay,
+    /// The metadata of the overlay's own directory.
+    top: Metadata,
+    bytes: u64,
+}
+
+impl Reader {
+    /// Adds the entries of a directory, whose path on the node is `prefix`.
+    fn add_entries(&mut self, dir: &Path, prefix: &str) -> Result<(), String> {
+        for entry in fs::read_dir(dir).map_err(|error| unreadable(dir, &error))? {
+            let entry = entry.map_err(|error| unreadable(dir, &error))?;
+            let source = entry.path();
+            let name = entry
+                .file_name()
+                .into_string()
+                .map_err(|_| format!("{} has a name that is not UTF-8", source.display()))?;
+            let is_bookkeeping = prefix.is_empty() && (name == PERMISSIONS || name.starts_with(".git"));
+            if !is_bookkeeping && !name.ends_with('~') {
+                self.add(&source, format!("{prefix}/{name}"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, source: &Path, mut path: String) -> Result<(), String> {
+        let failed = |error: io::Error| unreadable(source, &error);
+        let metadata = fs::symlink_metadata(source).map_err(failed)?;
+        self.bytes += if metadata.is_file() { metadata.len() } else { 0 };
+        if self.bytes > BYTES_MAX || self.overlay.entries.len() >= ENTRIES_MAX {
+            let limit = format!("{} MiB in {ENTRIES_MAX} files", BYTES_MAX >> 20);
+            return Err(format!("the overlay exceeds {limit} at {}; put large files into the image", source.display()));
+        }
+        let content = if metadata.is_dir() {
+            Content::Directory { is_enforced: false }
+        } else if metadata.is_symlink() {
+            Content::Link(fs::read_link(source).map_err(failed)?.to_string_lossy().into_owned())
+        } else if !metadata.is_file() {
+            return Err(format!("{} is neither a file, a directory nor a link", source.display()));
+        } else if path.ends_with(TEMPLATE_SUFFIX) {
+            path.truncate(path.len() - TEMPLATE_SUFFIX.len());
+            Content::Template(fs::read_to_string(source).map_err(failed)?.trim_start_matches('\u{feff}').into())
+        } else {
+            Content::File(fs::read(source).map_err(failed)?)
+        };
+        let entry = Entry { mode: metadata.mode() & 0o7777, owner: self.owner_of(&metadata), content };
+        if self.overlay.entries.insert(path.clone(), entry).is_some() {
+            return Err(format!("the overlay has both {path} and {path}{TEMPLATE_SUFFIX}"));
+        }
+        if metadata.is_dir() { self.add_entries(source, &path) } else { Ok(()) }
+    }
+
+    /// Returns the owner by name if it has one here, because its number may differ in the image.
+    fn owner_of(&self, metadata: &Metadata) -> String {
+        let uid = if metadata.uid() == self.top.uid() { 0 } else { metadata.uid() };
+        let gid = if metadata.gid() == self.top.gid() { 0 } else { metadata.gid() };
+        let user = User::from_uid(Uid::from_raw(uid)).ok().flatten().map_or_else(|| uid.to_string(), |user| user.name);
+        let group =
+            Group::from_gid(Gid::from_raw(gid)).ok().flatten().map_or_else(|| gid.to_string(), |group| group.name);
+        format!("{user}:{group}")
+    }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!("cannot read {}: {error}", path.display())
+}

@@ -1,0 +1,111 @@
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+
+use collective_nodes::interfaces::interfaces;
+
+use super::*;
+
+fn directory_with(files: &[(&str, u32, &str)]) -> tempfile::TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, mode, text) in files {
+        let path = dir.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, text).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(*mode)).unwrap();
+    }
+    dir
+}
+
+/// Returns the network files for attributes such as `mtu=9000`, by the ends of their names.
+fn network_files(attributes: &str) -> BTreeMap<String, String> {
+    let named: Vec<_> = attributes.split_whitespace().map(|word| format!("net.{word}")).collect();
+    let found = interfaces("n1", named.iter().filter_map(|word| word.split_once('=')), &mut Vec::new());
+    let files = network::files(&found, Some("02:00:00:00:00:01"), &["10.0.0.53"]);
+    files.into_iter().map(|(path, text)| (path.split_once("collective-").unwrap().1.to_owned(), text)).collect()
+}
+
+#[track_caller]
+fn assert_lines(text: &str, expected: &str) {
+    for line in expected.split(' ') {
+        assert!(text.lines().any(|found| found == line), "{line} is not in:\n{text}");
+    }
+}
+
+#[test]
+fn private_files_are_stored_encrypted_and_open_only_with_their_key_and_path() {
+    let dir = directory_with(&[("key", 0o640, "hush"), ("listed.j2", 0o644, "hush"), ("motd", 0o644, "hello")]);
+    fs::write(dir.path().join(".permissions"), "# comment\r\n400 munge:munge /listed\r\n").unwrap();
+    let overlay = Overlay::from_directory(dir.path()).unwrap();
+    assert_eq!(overlay.entries["/listed"].owner, "munge:munge");
+    let stored = overlay.clone().into_stored("one");
+    assert_eq!(stored, overlay.clone().into_stored("one"), "the same files make the same version");
+    let text = String::from_utf8_lossy(&stored);
+    assert!(text.contains(&BASE64.encode(b"hello")) && !text.contains(&BASE64.encode(b"hush")[..4]), "{text}");
+
+    let sealed = Overlay::from_reader(&stored[..]).unwrap();
+    assert!(sealed.templates(true).is_empty());
+    assert!(sealed.clone().unseal("another").is_err());
+    let mut moved = sealed.clone();
+    moved.entries.insert("/elsewhere".to_owned(), sealed.entries["/key"].clone());
+    assert!(moved.unseal("one").is_err());
+    let mut opened = sealed;
+    opened.unseal("one").unwrap();
+    assert_eq!(opened, overlay);
+}
+
+#[test]
+fn a_wrong_directory_is_refused_with_the_cause() {
+    let large = "x".repeat(9 << 20);
+    for (files, cause) in [
+        (&[("a", 0o644, ""), ("a.j2", 0o644, "")][..], "both /a and /a.j2"),
+        (&[(".permissions", 0o644, "\n400 root:root typo")], "line 2: the overlay has no /typo"),
+        (&[("a", 0o644, ""), (".permissions", 0o644, "rw root:root a")], "line 1: expected MODE"),
+        (&[("large", 0o644, &large)], "exceeds 8 MiB"),
+    ] {
+        let error = Overlay::from_directory(directory_with(files).path()).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+    }
+}
+
+#[test]
+fn the_script_writes_any_name_and_content_and_nothing_if_it_is_truncated() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = format!("{}/it's $(here)/a b", dir.path().display());
+    let content = b"END_\n$(exit 1)\0\xff".to_vec();
+    let entry = Entry { mode: 0o751, owner: ROOT.to_owned(), content: Content::File(content.clone()) };
+    // The rest of the script would configure this machine.
+    let script = script::for_boot(&Files::from([(path.clone(), entry)]), None).replace("\nprepare_boot BOOT", "\n: ");
+    let run = |script: &str| Command::new("sh").args(["-c", script]).output().unwrap().status.success();
+    assert!(!run(&script[..script.rfind('}').unwrap()]) && !Path::new(&path).exists());
+    assert!(run(&script));
+    assert_eq!(fs::read(&path).unwrap(), content);
+    assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o751);
+}
+
+#[test]
+fn a_bond_carries_its_vlan_and_gives_its_ports_the_mtu() {
+    let files = network_files(
+        "a.hwaddr=02:00:00:00:00:01 b.hwaddr=02:00:00:00:00:02 bond0.interface_names=a,b bond0.team_mode=lacp \
+         bond0.ipv4_address=10.0.0.1 bond0.ipv4_gateway=10.0.0.254 data.vlan_id=7 data.ipv4_address=10.7.0.1/16 data.mtu=9000",
+    );
+    assert_lines(&files["bond0.netdev"], "Kind=bond Mode=802.3ad");
+    let main = "Address=10.0.0.1/BOOT_PREFIX Gateway=10.0.0.254 DNS=10.0.0.53 VLAN=vlan7 MTUBytes=9000";
+    assert_lines(&files["bond0.network"], main);
+    assert_lines(&files["bond0-port1.network"], "PermanentMACAddress=02:00:00:00:00:02 Bond=bond0 MTUBytes=9000");
+    assert_lines(&files["vlan7.network"], "Address=10.7.0.1/16 RequiredForOnline=no");
+    assert_lines(&files["bond0-port0.nmconnection"], "master=bond0 mac-address=02:00:00:00:00:01");
+    assert_lines(&files["vlan7.nmconnection"], "parent=bond0 id=7 address1=10.7.0.1/16 mtu=9000");
+}
+
+#[test]
+fn the_host_configures_its_own_interfaces_and_not_that_of_its_bmc() {
+    let files = network_files("ipv4_address=10.0.0.1/22 ib0.ipv4_address=10.1.0.1/16 bmc.ipv4_address=10.2.0.1");
+    assert_eq!(Vec::from_iter(files.keys()), ["ib0.network", "ib0.nmconnection", "nic0.network", "nic0.nmconnection"]);
+    assert_lines(&files["nic0.network"], "PermanentMACAddress=02:00:00:00:00:01 Address=10.0.0.1/22");
+    assert_lines(&files["ib0.nmconnection"], "type=infiniband interface-name=ib0");
+    let files = network_files("hwaddr=02:00:00:00:00:01 ipv4_method=dhcp");
+    assert_lines(&files["nic0.network"], "DHCP=ipv4");
+    assert_lines(&files["nic0.nmconnection"], "method=auto");
+}
