@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use collective_api::call::Call;
-use collective_api::{Refusal, Request};
+use collective_api::call::{self, Call};
+use collective_api::{ErrorCode, Ran, Refusal, Request};
 use collective_client::Client;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Semaphore;
@@ -15,20 +15,25 @@ use crate::lock;
 
 /// How many requests for nodes the daemon gets at a time, however many nodes boot.
 const IN_FLIGHT_MAX: usize = 16;
+/// How many actions it has the daemon run at a time. They wait for nodes, so they do not count against the other limit.
+const ACTIONS_MAX: usize = 16;
 /// How long the daemon may take to answer.
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+const ACTION_WITHIN: Duration = Duration::from_secs(60);
 
 pub(crate) struct Daemon {
     socket: PathBuf,
     runtime: Runtime,
     idle: Mutex<Vec<Client>>,
     permits: Semaphore,
+    actions: Semaphore,
 }
 
 impl Daemon {
     pub(crate) fn new(socket: PathBuf) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        Ok(Self { socket, runtime, idle: Mutex::default(), permits: Semaphore::new(IN_FLIGHT_MAX) })
+        let (permits, actions) = (Semaphore::new(IN_FLIGHT_MAX), Semaphore::new(ACTIONS_MAX));
+        Ok(Self { socket, runtime, idle: Mutex::default(), permits, actions })
     }
 
     /// Serves the request of a node when few others are served. A thousand threads that wait here use little of their
@@ -39,16 +44,23 @@ impl Daemon {
     }
 
     pub(crate) fn call<C: Call>(&self, call: C) -> Result<C::Output, Refusal> {
-        C::parse(self.runtime.block_on(self.request(call.into()))?)
+        C::parse(self.runtime.block_on(self.request(call.into(), ANSWER_WITHIN))?)
     }
 
-    async fn request(&self, request: Request) -> Result<collective_api::Response, Refusal> {
+    /// Runs an action. It is refused if too many are running, because the node that waits for it will ask again.
+    pub(crate) fn run(&self, call: call::Run) -> Result<Ran, Refusal> {
+        let _permit =
+            self.actions.try_acquire().map_err(|_| Refusal::new(ErrorCode::TryAgain, "this member is busy", ""))?;
+        call::Run::parse(self.runtime.block_on(self.request(call.into(), ACTION_WITHIN))?)
+    }
+
+    async fn request(&self, request: Request, within: Duration) -> Result<collective_api::Response, Refusal> {
         let idle = lock(&self.idle).pop();
         let mut client = match idle {
             Some(client) => client,
             None => Client::connect(&self.socket).await?,
         };
-        let response = client.request(&request, ANSWER_WITHIN).await?;
+        let response = client.request(&request, within).await?;
         lock(&self.idle).push(client);
         Ok(response)
     }

@@ -6,7 +6,7 @@ use collective_api::{BootInterface, BootNode};
 use collective_types::name::NodeName;
 
 use crate::dhcp::{self, Link};
-use crate::http::{nodes, wire};
+use crate::http::{nodes, reports, wire};
 
 /// Parses a DHCP packet, and answers it as a server and as a proxy.
 pub fn dhcp(bytes: &[u8]) {
@@ -29,7 +29,7 @@ pub fn tftp(bytes: &[u8]) {
 
 /// Parses an HTTP request with its range and parameters, and the same bytes as a report.
 pub fn http(bytes: &[u8]) {
-    nodes::parse_state(&String::from_utf8_lossy(bytes));
+    reports::parse_state(&String::from_utf8_lossy(bytes));
     let Some(request) = wire::Request::parse(bytes) else { return };
     request.parameter("mac").and_then(nodes::parse_hwaddr);
     let range = request.range.and_then(|range| wire::byte_range(&range, 1_000));
@@ -58,5 +58,7 @@ pub(crate) fn example_node() -> BootNode {
         ntp: Vec::new(),
         profile: None,
         deployment: None,
+        boot_id: String::new(),
+        deadline_ms: None,
     }
 }

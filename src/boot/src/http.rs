@@ -3,8 +3,9 @@
 //! | route | answers | to |
 //! |---|---|---|
 //! | `GET /boot` | the iPXE script | the boot networks |
-//! | `GET /self/[KEY/]FILE` | a template of the node's profile | the boot networks |
-//! | `POST /self/[KEY/]state`, `hostkey` | an installer's report | the boot networks |
+//! | `GET /self/[KEY/]FILE` | a template of the node's profile, or its overlay | the boot networks |
+//! | `POST /self/[KEY/]state`, `hostkey` | a report of an installer or OS | the boot networks |
+//! | `POST /self/MAC/ticket` | a ticket for a diskless boot that began without one | the boot networks |
 //! | `GET /loaders/NAME` | iPXE, for UEFI HTTP boot | anyone |
 //! | `GET /media/NODE.iso` | a CD image that leads to `/boot` without DHCP | anyone |
 //! | `GET /files/SHA256` | a file of a profile | anyone who knows the hash |
@@ -15,6 +16,7 @@ mod boot;
 pub(crate) mod client;
 mod media;
 pub(crate) mod nodes;
+pub(crate) mod reports;
 pub(crate) mod wire;
 
 use std::collections::HashMap;
@@ -133,15 +135,16 @@ fn route(
             service.daemon.admit(|| from_node(key.first().copied()).template(name))
         }
         ("POST", ["self", key @ .., name]) if key.len() < 2 => {
-            let mut text = String::new();
+            let mut text = Vec::new();
             if request.body_bytes > REPORT_BYTES_MAX {
                 return Response::line(413, format!("a report may have at most {REPORT_BYTES_MAX} bytes"));
             }
-            match body.take(request.body_bytes).read_to_string(&mut text) {
+            match body.take(request.body_bytes).read_to_end(&mut text) {
+                // A log may be cut within a character.
                 Ok(length) if length as u64 == request.body_bytes => {
-                    service.daemon.admit(|| from_node(key.first().copied()).report(name, text))
+                    reports::answer(&from_node(key.first().copied()), name, &String::from_utf8_lossy(&text))
                 }
-                _ => Response::line(400, "the report is incomplete or not UTF-8"),
+                _ => Response::line(400, "the report is incomplete"),
             }
         }
         ("GET" | "HEAD", ["loaders", name]) => loaders::open(name).map_or_else(not_found, Response::File),
@@ -178,7 +181,7 @@ fn status(service: &Service) -> Response {
     let Some(catalog) = read(&service.catalog).clone() else {
         return Response::line(503, "the daemon does not answer");
     };
-    let files = catalog.profiles.profiles.iter().flat_map(|profile| profile.files.values());
-    let status = service.store.status(catalog.member.to_string(), files);
+    let mut status = service.store.status(catalog.member.to_string(), catalog.profiles.files());
+    status.has_quorum = service.is_current();
     Response::line(200, serde_json::to_string(&status).unwrap_or_default())
 }

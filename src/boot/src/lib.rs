@@ -4,6 +4,7 @@
 //! gets an installer: DHCP and TFTP only lead to `/boot`, which asks the daemon.
 
 mod daemon;
+mod deadlines;
 mod dhcp;
 mod follow;
 pub mod fuzz;
@@ -12,11 +13,14 @@ mod iso;
 mod loaders;
 mod metrics;
 mod networks;
+pub mod overlay;
+mod peers;
 pub mod profile;
 mod replicate;
 mod sightings;
 mod store;
 mod table;
+pub mod templates;
 mod tftp;
 
 use std::collections::BTreeSet;
@@ -28,33 +32,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, Rw
 use std::thread;
 use std::time::Duration;
 
-use collective_api::{BootSettings, Profiles};
-use collective_types::name::{MemberName, NodeName};
+use collective_api::Profiles;
+use collective_types::name::MemberName;
 
 use self::daemon::Daemon;
-pub use self::http::client::{status, upload};
+pub use self::http::client::{fetch, status, upload};
 use self::metrics::Counters;
 use self::networks::LocalAddress;
 pub use self::networks::Network;
 use self::store::Store;
-pub use self::store::{FileStatus, Status};
+pub use self::store::{FileStatus, Status, hash};
 use self::table::Table;
 
 /// How often the addresses of this machine are listed.
 const INTERFACES_EVERY: Duration = Duration::from_secs(1);
-
-/// What a template is rendered for.
-#[derive(Debug)]
-pub struct TemplateInput<'a> {
-    /// The node.
-    pub node: &'a NodeName,
-    /// The member that serves it.
-    pub member: &'a str,
-    /// Its attributes, groups and candidates.
-    pub settings: &'a BootSettings,
-    /// The other variables, as a JSON object.
-    pub variables: serde_json::Value,
-}
 
 /// The configuration of the service.
 #[derive(Clone, Debug)]
@@ -69,8 +60,8 @@ pub struct Options {
     pub listen: SocketAddrV4,
     /// The directory of profile files.
     pub state_dir: PathBuf,
-    /// Renders a template, or returns what is wrong with it.
-    pub render: fn(&str, &TemplateInput<'_>) -> Result<String, String>,
+    /// The template engine.
+    pub render: templates::Render,
 }
 
 /// What the threads of the service share.
@@ -94,6 +85,7 @@ struct Service {
     /// The image for virtual media, once a BMC has asked for it.
     cd_image: Mutex<Option<Arc<iso::Template>>>,
     sightings: sightings::Pending,
+    peers: peers::Peers,
 }
 
 /// The profiles and boot services that a member knows.
@@ -133,6 +125,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         incomplete: RwLock::default(),
         cd_image: Mutex::default(),
         sightings: sightings::Pending::default(),
+        peers: peers::Peers::default(),
         addresses: RwLock::new(networks::local_addresses(&options.networks)?),
         options,
     });
@@ -144,6 +137,7 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
     }
     service.spawn("follow", |service| follow::run(service))?;
     service.spawn("replicate", |service| replicate::run(service))?;
+    service.spawn("deadlines", |service| deadlines::run(service))?;
     eprintln!("serving HTTP on {}", service.listen);
     service.spawn("http", move |service| http::accept(service, &listener))?;
     loop {

@@ -22,6 +22,9 @@ pub struct Manifest {
     /// The large files, by the names that templates use.
     #[serde(default)]
     pub files: BTreeMap<String, Source>,
+    /// The small files that are served as they are, and not as templates.
+    #[serde(default)]
+    verbatim: Vec<String>,
 }
 
 /// Where a large file comes from.
@@ -44,7 +47,11 @@ impl Manifest {
     pub fn read(dir: &Path) -> Result<Self, String> {
         let path = dir.join(MANIFEST);
         let wrong = |why: &str| format!("{}: {why}", path.display());
-        let mut manifest: Self = toml::from_str(&read_text(&path)?).map_err(|error| wrong(error.message()))?;
+        let text = read_text(&path)?;
+        let mut manifest: Self = toml::from_str(&text).map_err(|error| {
+            let line = error.span().map_or(1, |span| text[..span.start].split('\n').count());
+            format!("{}, line {line}: {}", path.display(), error.message())
+        })?;
         for (name, source) in &mut manifest.files {
             source.path = source.path.take().map(|path| dir.join(path));
             match source {
@@ -75,6 +82,11 @@ impl Manifest {
                 templates.insert(name, read_text(&path)?);
             }
         }
+        for name in &self.verbatim {
+            let missing = || format!("{MANIFEST} lists {name} as verbatim, but {} has no such file", dir.display());
+            let text = templates.get_mut(name).ok_or_else(missing)?;
+            *text = escaped(text);
+        }
         Ok(OsProfile { name, kind: self.kind, files: BTreeMap::new(), templates })
     }
 }
@@ -96,6 +108,18 @@ impl Source {
     }
 }
 
+/// Returns a template that renders as this text.
+fn escaped(text: &str) -> String {
+    let mut template = String::new();
+    for (at, letter) in text.char_indices() {
+        match text.get(at..at + 2) {
+            Some("{{" | "{%" | "{#") => template.push_str("{{ '{' }}"),
+            _ => template.push(letter),
+        }
+    }
+    template
+}
+
 /// Opens a file, but no pipe or device, which might never end.
 fn open_regular(path: &Path) -> io::Result<File> {
     if fs::metadata(path)?.is_file() { File::open(path) } else { Err(io::Error::other("it is not a regular file")) }
@@ -106,7 +130,7 @@ fn read_text(path: &Path) -> Result<String, String> {
     let read = open_regular(path).and_then(|file| file.take(TEXT_BYTES_MAX + 1).read_to_end(&mut bytes));
     let length = read.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
     match String::from_utf8(bytes) {
-        Ok(text) if length as u64 <= TEXT_BYTES_MAX => Ok(text),
+        Ok(text) if length as u64 <= TEXT_BYTES_MAX => Ok(text.trim_start_matches('\u{feff}').to_owned()),
         _ => Err(format!(
             "{} is not UTF-8 text of up to {} KiB; list large files under [files] in {MANIFEST}",
             path.display(),

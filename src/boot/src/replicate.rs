@@ -1,4 +1,4 @@
-//! Fetches the files of all profiles from the other members' HTTP ports, and deletes those that no profile uses.
+//! Fetches the files of all versions of all profiles from the other members' HTTP ports, and deletes those that none uses.
 
 use std::collections::BTreeSet;
 use std::thread::sleep;
@@ -11,7 +11,7 @@ use crate::{Catalog, Service, read, write};
 
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// A file that no member could deliver is requested again after at most this time.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(10);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) fn run(service: &Service) {
     let mut missing_before = Vec::new();
@@ -30,8 +30,7 @@ pub(crate) fn run(service: &Service) {
         {
             eprintln!("cannot delete unused files: {error}");
         }
-        let files = profiles.iter().flat_map(|profile| profile.files.values());
-        let missing: Vec<_> = files.filter(|file| !service.store.has(file)).cloned().collect();
+        let missing: Vec<_> = catalog.profiles.files().filter(|file| !service.store.has(file)).cloned().collect();
         if missing != missing_before {
             pause = CHECK_EVERY;
         } else if tried.elapsed() < pause {
@@ -48,11 +47,10 @@ pub(crate) fn is_complete(service: &Service, profile: &OsProfile) -> bool {
     profile.files.values().all(|file| service.store.has(file))
 }
 
-/// Returns the file with a hash, if a profile uses it.
+/// Returns the file with a hash, if a version of a profile uses it.
 pub(crate) fn used_file(service: &Service, hash: &str) -> Option<ProfileFile> {
     let catalog = read(&service.catalog);
-    let mut files = catalog.as_ref()?.profiles.profiles.iter().flat_map(|profile| profile.files.values());
-    files.find(|file| file.sha256 == hash).cloned()
+    catalog.as_ref()?.profiles.files().find(|file| file.sha256 == hash).cloned()
 }
 
 /// Tries the other members in turn. Each member begins with its successor, which spreads the load.

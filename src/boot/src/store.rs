@@ -37,6 +37,12 @@ pub struct FileStatus {
 pub struct Status {
     /// The member that answers.
     pub member: String,
+    /// Whether its daemon answers and has quorum.
+    #[serde(default)]
+    pub has_quorum: bool,
+    /// Whether it replicates the files of staged versions, which release 0.4 does not.
+    #[serde(default)]
+    pub knows_versions: bool,
     files: BTreeMap<String, FileStatus>,
 }
 
@@ -82,7 +88,7 @@ impl Store {
     }
 
     pub(crate) fn status<'a>(&self, member: String, files: impl Iterator<Item = &'a ProfileFile>) -> Status {
-        let mut status = Status { member, files: BTreeMap::new() };
+        let mut status = Status { member, knows_versions: true, ..Status::default() };
         for file in files {
             let found = if self.has(file) {
                 FileStatus { ready: true, bytes: file.bytes, error: None }
@@ -156,7 +162,10 @@ impl Store {
 }
 
 /// Returns the hash and the size of everything that a source yields.
-pub(crate) fn hash(mut source: impl Read) -> io::Result<ProfileFile> {
+///
+/// # Errors
+/// The source cannot be read.
+pub fn hash(mut source: impl Read) -> io::Result<ProfileFile> {
     let mut context = Context::new(&SHA256);
     let mut buffer = vec![0; 256 << 10];
     let mut bytes = 0;

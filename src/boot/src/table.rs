@@ -19,6 +19,10 @@ fn keys_of(interface: &BootInterface) -> impl Iterator<Item = Key> {
     interface.hwaddrs.iter().copied().map(Key::Hwaddr).chain(interface.address.map(Key::Address))
 }
 
+fn ticket_prefixes(node: &BootNode) -> impl Iterator<Item = &String> {
+    node.deployment.iter().chain([&node.boot_id])
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     /// The digest of each bucket.
@@ -26,6 +30,7 @@ pub(crate) struct Table {
     buckets: Vec<Vec<Arc<BootNode>>>,
     /// The nodes that have a key, each with the time since when. The one that had it first comes first, and keeps it.
     holders: HashMap<Key, Vec<(u64, Arc<BootNode>)>>,
+    /// The nodes by the IDs with which their tickets begin.
     deployments: HashMap<String, Arc<BootNode>>,
 }
 
@@ -58,7 +63,7 @@ impl Table {
                 holders.insert(place, (interface.since_ms, Arc::clone(node)));
             }
         }
-        self.deployments.extend(node.deployment.clone().map(|id| (id, Arc::clone(node))));
+        self.deployments.extend(ticket_prefixes(node).map(|id| (id.clone(), Arc::clone(node))));
     }
 
     fn remove(&mut self, node: &Arc<BootNode>) {
@@ -70,11 +75,15 @@ impl Table {
             }
         }
         // After a rename, the ID may belong to the new name already.
-        if let Some(id) = &node.deployment
-            && self.deployments.get(id).is_some_and(|other| Arc::ptr_eq(other, node))
-        {
-            self.deployments.remove(id);
+        for id in ticket_prefixes(node) {
+            if self.deployments.get(id).is_some_and(|other| Arc::ptr_eq(other, node)) {
+                self.deployments.remove(id);
+            }
         }
+    }
+
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = &Arc<BootNode>> {
+        self.buckets.iter().flatten()
     }
 
     fn owner(&self, key: Key) -> Option<&Arc<BootNode>> {
@@ -86,7 +95,7 @@ impl Table {
     }
 
     pub(crate) fn by_name(&self, name: &str) -> Option<&Arc<BootNode>> {
-        self.buckets.iter().flatten().find(|node| node.node.as_str() == name)
+        self.nodes().find(|node| node.node.as_str() == name)
     }
 
     pub(crate) fn by_deployment(&self, id: &str) -> Option<&Arc<BootNode>> {

@@ -3,7 +3,9 @@
 //! An installer's script cannot be served from this process's own data. The daemon hands out its template only for a
 //! ticket whose start a majority has stored, and only after a read barrier has shown that the deployment is still armed.
 
-use collective_api::{BOOT_SCRIPT, BootNode, BootSettings, ErrorCode, ProfileKind, Refusal, TokenText, call};
+use collective_api::{
+    BOOT_SCRIPT, BootNode, BootSettings, ErrorCode, OsProfile, ProfileKind, Refusal, TokenText, call,
+};
 use data_encoding::HEXLOWER;
 use ring::rand::{SystemRandom, generate};
 
@@ -11,7 +13,7 @@ use super::nodes::NodeRequest;
 use super::wire::Response;
 use crate::replicate::is_complete;
 use crate::table::hwaddr_text;
-use crate::{follow, read};
+use crate::{follow, read, templates};
 
 /// How often a node that has something to boot tries all members before it gives up.
 const ROUNDS: usize = 4;
@@ -65,9 +67,9 @@ fn script(request: &NodeRequest<'_>) -> Result<String, NoScript> {
         };
     };
     let rounds = if node.profile.is_some() { ROUNDS } else { 1 };
-    let settings = service.daemon.call(call::BootSettings { node: node.node.clone(), ticket: None });
-    let settings =
-        settings.map_err(|refusal| NoScript::TryOthers(refusal.message, if node.served { rounds } else { 1 }))?;
+    let settings = request
+        .settings(&node, None)
+        .map_err(|refusal| NoScript::TryOthers(refusal.message, if node.served { rounds } else { 1 }))?;
     let Some(profile) = &settings.profile else {
         let nothing = NoScript::NextDevice(format!("{} has nothing to boot from the network", node.node));
         return Err(if settings.stale { without_quorum(1) } else { nothing });
@@ -79,7 +81,11 @@ fn script(request: &NodeRequest<'_>) -> Result<String, NoScript> {
         ));
     }
     match profile.kind {
-        ProfileKind::Diskless => render(request, &node, &settings, None),
+        ProfileKind::Diskless => {
+            // The node boots whether or not that can be recorded. It can ask for a ticket later.
+            let ticket = if settings.stale { None } else { start_boot(request, &node, Some(profile.version())).ok() };
+            render(request, &node, &settings, profile, ticket.as_deref())
+        }
         ProfileKind::Install if settings.stale => Err(without_quorum(ROUNDS)),
         ProfileKind::Install => start_installer(request, &node),
     }
@@ -90,11 +96,9 @@ fn start_installer(request: &NodeRequest<'_>, node: &BootNode) -> Result<String,
     // The ticket needs the ID of the deployment, which may be newer than the table.
     follow::update(service)?;
     let id = read(&service.table).identify(request.client).and_then(|found| found.deployment.clone());
-    let random = generate::<[u8; 16]>(&SystemRandom::new()).ok();
-    let Some((id, random)) = id.zip(random) else {
-        return Err(NoScript::TryOthers("the node's deployment changed during the request".into(), ROUNDS));
-    };
-    let ticket = TokenText(id + &HEXLOWER.encode(&random.expose()));
+    let id =
+        id.ok_or_else(|| NoScript::TryOthers("the node's deployment changed during the request".into(), ROUNDS))?;
+    let ticket = new_ticket(&id)?;
     let start = call::StartInstallation { node: node.node.clone(), client: request.client, ticket: ticket.clone() };
     eprintln!("{}", service.daemon.call(start)?.message);
     // The machine may be the other node, whose disk must not be overwritten.
@@ -103,20 +107,53 @@ fn start_installer(request: &NodeRequest<'_>, node: &BootNode) -> Result<String,
         request.abort(node, Some(&ticket.0), &conflict);
         return Err(NoScript::NextDevice(conflict));
     }
-    let settings = service.daemon.call(call::BootSettings { node: node.node.clone(), ticket: Some(ticket.clone()) })?;
-    let script = render(request, node, &settings, Some(&ticket.0))?;
+    let settings = request.settings(node, Some(&ticket.0))?;
+    let profile =
+        settings.profile.as_ref().ok_or_else(|| NoScript::NextDevice("the profile was removed".to_owned()))?;
+    let script = render(request, node, &settings, profile, Some(&ticket.0))?;
     service.counters.installers.inc();
     Ok(script)
 }
 
+/// Records a diskless boot, and returns its ticket.
+pub(super) fn start_boot(
+    request: &NodeRequest<'_>,
+    node: &BootNode,
+    version: Option<String>,
+) -> Result<String, Refusal> {
+    let ticket = new_ticket(&node.boot_id)?;
+    let start = call::StartBoot { node: node.node.clone(), client: request.client, ticket: ticket.clone(), version };
+    eprintln!("{}", request.service.daemon.call(start)?.message);
+    Ok(ticket.0.clone())
+}
+
+fn new_ticket(id: &str) -> Result<TokenText, Refusal> {
+    let random = generate::<[u8; 16]>(&SystemRandom::new());
+    let random = random.map_err(|_| Refusal::new(ErrorCode::Internal, "no random numbers are available", ""))?;
+    Ok(TokenText(format!("{id}{}", HEXLOWER.encode(&random.expose()))))
+}
+
+/// Renders the boot script. An installer gets it only if its other templates render too, because it may erase the disk before it
+/// fetches them.
 fn render(
     request: &NodeRequest<'_>,
     node: &BootNode,
     settings: &BootSettings,
+    profile: &OsProfile,
     ticket: Option<&str>,
 ) -> Result<String, NoScript> {
-    let rendered = request.render(node, settings, BOOT_SCRIPT, ticket);
-    rendered.unwrap_or_else(|| Err(format!("the profile has no {BOOT_SCRIPT}"))).map_err(|error| {
+    let candidates = request.servers(Some(&settings.candidates));
+    let first = match request.me() {
+        Some(me) if !profile.files.is_empty() => request.service.peers.next_server(&me, &candidates, profile),
+        _ => None,
+    };
+    let input = request.input(node, settings, profile, ticket, first);
+    let wanted =
+        profile.templates.iter().filter(|(name, _)| profile.kind == ProfileKind::Install || *name == BOOT_SCRIPT);
+    let rendered = templates::render_all(wanted, &input, request.service.options.render);
+    let script =
+        rendered.and_then(|mut all| all.remove(BOOT_SCRIPT).ok_or(format!("the profile has no {BOOT_SCRIPT}")));
+    script.map_err(|error| {
         request.abort(node, ticket, &error);
         NoScript::NextDevice(error)
     })

@@ -21,8 +21,23 @@ const TEXT_BYTES_MAX: u64 = 4 << 20;
 /// # Errors
 /// It does not answer.
 pub fn status(address: SocketAddr) -> io::Result<Status> {
-    let (_, body) = response(request(address, "GET /status", "")?)?;
+    status_within(address, IDLE_MAX)
+}
+
+pub(crate) fn status_within(address: SocketAddr, idle_max: Duration) -> io::Result<Status> {
+    let (_, body) = response(request(address, "GET /status", "", idle_max)?)?;
     Ok(serde_json::from_reader(body.take(TEXT_BYTES_MAX))?)
+}
+
+/// Returns a small file of a profile, which the caller must verify.
+///
+/// # Errors
+/// The service does not answer, or does not have the file.
+pub fn fetch(address: SocketAddr, file: &ProfileFile) -> io::Result<Vec<u8>> {
+    let body = download(address, file, 0)?.ok_or_else(|| io::Error::other("it does not have the file"))?;
+    let mut bytes = Vec::new();
+    body.take(file.bytes).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Sends a file of a profile to the boot service on this machine.
@@ -31,8 +46,7 @@ pub fn status(address: SocketAddr) -> io::Result<Status> {
 /// The service does not answer, or its reason for rejecting the file.
 pub fn upload(address: SocketAddr, file: &ProfileFile, content: impl Read) -> io::Result<()> {
     let length = format!("Content-Length: {}\r\n", file.bytes);
-    let mut stream = request(address, &format!("PUT /files/{}", file.sha256), &length)?;
-    stream.set_read_timeout(Some(VERIFY_WITHIN))?;
+    let mut stream = request(address, &format!("PUT /files/{}", file.sha256), &length, VERIFY_WITHIN)?;
     // A service that rejects the file stops reading, and its response explains more than the broken pipe.
     let sent = io::copy(&mut content.take(file.bytes), &mut stream);
     let _ = stream.shutdown(std::net::Shutdown::Write);
@@ -51,13 +65,13 @@ pub fn upload(address: SocketAddr, file: &ProfileFile, content: impl Read) -> io
 pub(crate) fn download(address: SocketAddr, file: &ProfileFile, offset: u64) -> io::Result<Option<impl Read + use<>>> {
     let (range, expected) =
         if offset > 0 { (format!("Range: bytes={offset}-\r\n"), 206) } else { (String::new(), 200) };
-    let (status, body) = response(request(address, &format!("GET /files/{}", file.sha256), &range)?)?;
+    let (status, body) = response(request(address, &format!("GET /files/{}", file.sha256), &range, IDLE_MAX)?)?;
     Ok((status == expected).then_some(body))
 }
 
-fn request(address: SocketAddr, line: &str, headers: &str) -> io::Result<TcpStream> {
-    let mut stream = TcpStream::connect_timeout(&address, CONNECT_WITHIN)?;
-    stream.set_read_timeout(Some(IDLE_MAX))?;
+fn request(address: SocketAddr, line: &str, headers: &str, idle_max: Duration) -> io::Result<TcpStream> {
+    let mut stream = TcpStream::connect_timeout(&address, CONNECT_WITHIN.min(idle_max))?;
+    stream.set_read_timeout(Some(idle_max))?;
     stream.set_write_timeout(Some(VERIFY_WITHIN))?;
     stream.write_all(format!("{line} HTTP/1.1\r\nHost: {address}\r\n{headers}\r\n").as_bytes())?;
     Ok(stream)

@@ -8,10 +8,10 @@ use std::sync::Arc;
 use collective_api::BootNode;
 
 use super::boot::chain_command;
-use super::nodes::{SERVERS_MAX, server_urls};
 use super::wire::Response;
 use crate::iso::{SCRIPT_BYTES_MAX, Template};
 use crate::networks::network_of;
+use crate::peers::{SERVERS_MAX, servers_for};
 use crate::table::hwaddr_text;
 use crate::{Service, follow, loaders, lock, read};
 
@@ -62,8 +62,8 @@ fn script(service: &Service, node: &BootNode) -> Option<String> {
     commands.extend(settings.iter().filter_map(|(name, value)| Some(format!("set ${{c}}/{name} {}", (*value)?))));
     commands.push(format!("set hostname {} ; set static 1 ; ifopen ${{c}}", node.node));
     // The second round outlasts a switch port that forwards only after half a minute.
-    let urls = server_urls(service, address, |_| true);
-    let round = urls.iter().take(SERVERS_MAX).map(|url| chain_command(url));
+    let servers = servers_for(service, address);
+    let round = servers.iter().take(SERVERS_MAX).map(|server| chain_command(&server.url()));
     for command in round.clone().chain(["sleep 20".to_owned()]).chain(round) {
         if commands.iter().map(|it| it.len() + 3).sum::<usize>() + command.len() + 9 <= SCRIPT_BYTES_MAX {
             commands.push(command);

@@ -1,24 +1,21 @@
-//! Recognises the node that sends a request, renders its templates and passes on its installer's reports.
+//! Recognises the node that sends a request, and renders its templates.
 
-use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use collective_api::{
-    BOOT_SCRIPT, BootClient, BootNode, BootSettings, DEPLOYMENT_ID_CHARS, ErrorCode, InstallerReport, ProfileKind,
-    Refusal, TokenText, call,
+    BOOT_SCRIPT, BootClient, BootNode, BootSettings, DEPLOYMENT_ID_CHARS, ErrorCode, InstallerReport, OVERLAY_FILE,
+    OsProfile, ProfileKind, Refusal, TokenText, call,
 };
 use collective_types::name::MemberName;
 use data_encoding::HEXLOWER_PERMISSIVE;
-use serde_json::json;
 
 use super::wire::{Request, Response};
-use crate::networks::network_of;
+use crate::overlay::{self, Overlay};
+use crate::peers::{SERVERS_MAX, Server, servers_for};
 use crate::table::{Table, hwaddr_text};
-use crate::{Service, TemplateInput, follow, read};
-
-/// How many members a node is told to try.
-pub(super) const SERVERS_MAX: usize = 5;
+use crate::templates::{self, Links, TemplateInput};
+use crate::{Service, follow, read};
 
 /// A request from a boot network.
 pub(super) struct NodeRequest<'a> {
@@ -26,7 +23,7 @@ pub(super) struct NodeRequest<'a> {
     pub(super) client: BootClient,
     /// The address at which the node reached this member.
     server: SocketAddr,
-    ticket: Option<&'a str>,
+    pub(super) ticket: Option<&'a str>,
 }
 
 impl<'a> NodeRequest<'a> {
@@ -38,7 +35,7 @@ impl<'a> NodeRequest<'a> {
         address: Ipv4Addr,
         server: SocketAddr,
     ) -> Self {
-        let hwaddr = key.or(request.parameter("mac")).and_then(parse_hwaddr);
+        let hwaddr = key.into_iter().chain(request.parameter("mac")).find_map(parse_hwaddr);
         let ticket = key.filter(|key| parse_hwaddr(key).is_none()).or(request.parameter("ticket"));
         Self { service, client: BootClient { address, hwaddr }, server, ticket }
     }
@@ -53,16 +50,22 @@ impl<'a> NodeRequest<'a> {
         look_up(&read(&self.service.table)).cloned()
     }
 
-    fn node(&self) -> Result<Arc<BootNode>, Response> {
+    pub(super) fn node(&self) -> Result<Arc<BootNode>, Response> {
         let found = match self.ticket {
             Some(ticket) => self.find(|table| table.by_deployment(ticket.get(..DEPLOYMENT_ID_CHARS)?)),
             None => self.find(|table| table.identify(self.client)),
         };
         found.ok_or_else(|| match self.ticket {
             _ if !self.service.is_current() => Response::line(503, "this member has no quorum"),
-            Some(_) => Response::line(403, "the ticket does not belong to a running installation"),
+            Some(_) => Response::line(403, "the ticket does not belong to a running installation or boot"),
             None => Response::line(404, format!("no node has the address {}", self.client.address)),
         })
+    }
+
+    /// Returns what the node boots, by the ticket of the request if it has one.
+    pub(super) fn settings(&self, node: &BootNode, ticket: Option<&str>) -> Result<BootSettings, Refusal> {
+        let ticket = ticket.map(|ticket| TokenText(ticket.to_owned()));
+        self.service.daemon.call(call::BootSettings { node: node.node.clone(), ticket })
     }
 
     /// Answers `GET /self/FILE`.
@@ -71,29 +74,76 @@ impl<'a> NodeRequest<'a> {
             Ok(node) => node,
             Err(response) => return response,
         };
-        let ticket = self.ticket.map(|ticket| TokenText(ticket.to_owned()));
-        let settings = match self.service.daemon.call(call::BootSettings { node: node.node.clone(), ticket }) {
+        let is_diskless_ticket = self.ticket.is_some_and(|ticket| ticket.starts_with(&node.boot_id));
+        let (settings, has_ticket) = match self.settings(&node, self.ticket) {
+            // A ticket cannot be checked without quorum, and a diskless node must boot all the same.
+            Err(refusal) if is_diskless_ticket && refusal.code != ErrorCode::ProofFailed => {
+                (self.settings(&node, None), false)
+            }
+            settings => (settings, self.ticket.is_some()),
+        };
+        let settings = match settings {
             Ok(settings) => settings,
             Err(refusal) => return refused(&refusal),
         };
         let Some(profile) = &settings.profile else { return Response::line(404, "the node has no profile to boot") };
-        if profile.kind == ProfileKind::Install && (self.ticket.is_none() || name == BOOT_SCRIPT) {
+        if profile.kind == ProfileKind::Install && (!has_ticket || name == BOOT_SCRIPT) {
             return Response::line(
                 403,
                 "installer templates require a deployment ticket, and the boot script is served only at /boot",
             );
         }
-        match self.render(&node, &settings, name, self.ticket) {
-            None => Response::line(404, "the profile has no such template"),
-            Some(Ok(text)) => Response::Text(200, text),
-            Some(Err(error)) => {
+        let input = self.input(&node, &settings, profile, self.ticket, None);
+        let rendered = if name == overlay::SCRIPT && profile.is_image() {
+            let Some(overlay) = self.overlay_of(profile) else {
+                return Response::line(503, "this member does not have the overlay");
+            };
+            overlay.and_then(|overlay| self.overlay_script(&overlay, input))
+        } else if let Some(template) = profile.templates.get_key_value(name) {
+            templates::render_all([template], &input, self.service.options.render)
+                .map(|mut all| all.remove(name).unwrap_or_default())
+        } else {
+            return Response::line(404, "the profile has no such template");
+        };
+        match rendered {
+            Ok(text) => {
+                if profile.kind == ProfileKind::Install && !profile.reports() {
+                    // The installer needs its file more than the collective needs this note.
+                    let _ = self.send_report(
+                        &node,
+                        self.ticket.unwrap_or_default(),
+                        InstallerReport::Fetched(name.to_owned()),
+                    );
+                }
+                Response::Text(200, text)
+            }
+            Err(error) => {
                 self.abort(&node, self.ticket, &error);
                 Response::line(500, error)
             }
         }
     }
 
-    /// Logs why a node cannot be served, and ends its installation with that reason.
+    /// Reads the overlay of an image; none if its file has not arrived.
+    fn overlay_of(&self, profile: &OsProfile) -> Option<Result<Overlay, String>> {
+        match profile.files.get(OVERLAY_FILE) {
+            Some(file) => self.service.store.read(file).map(Overlay::from_reader),
+            None => Some(Ok(Overlay::default())),
+        }
+    }
+
+    /// Returns the script that configures an image for a node. It travels in clear text, so it has no private files.
+    fn overlay_script(&self, overlay: &Overlay, input: TemplateInput) -> Result<String, String> {
+        let servers =
+            read(&self.service.catalog).as_ref().map(|catalog| catalog.profiles.servers.clone()).unwrap_or_default();
+        let hosts = overlay::hosts(read(&self.service.table).nodes().map(Arc::as_ref), &servers);
+        let target =
+            overlay::Target { input, hosts: &hosts, boot_hwaddr: self.client.hwaddr.map(|it| hwaddr_text(it, ":")) };
+        let files = overlay.public_files(&target, self.service.options.render)?;
+        Ok(overlay::script::for_boot(&files, target.input.settings.ssh_authority.as_deref()))
+    }
+
+    /// Logs why a node cannot be served, and ends its installation or boot with that reason.
     pub(super) fn abort(&self, node: &BootNode, ticket: Option<&str>, error: &str) {
         eprintln!("{}: {error}", node.node);
         if let Some(ticket) = ticket
@@ -103,100 +153,69 @@ impl<'a> NodeRequest<'a> {
         }
     }
 
-    /// Answers `POST /self/state` and `POST /self/hostkey`.
-    pub(super) fn report(&self, name: &str, text: String) -> Response {
-        let report = match name {
-            "state" => parse_state(&text),
-            "hostkey" => InstallerReport::HostKey(text),
-            _ => return Response::line(404, "not found"),
-        };
-        let Some(ticket) = self.ticket else { return Response::line(403, "a report needs the installer's ticket") };
-        match self.node().map(|node| self.send_report(&node, ticket, report)) {
-            Ok(Ok(message)) => Response::line(200, message),
-            Ok(Err(refusal)) => refused(&refusal),
-            Err(response) => response,
-        }
-    }
-
-    fn send_report(&self, node: &BootNode, ticket: &str, report: InstallerReport) -> Result<String, Refusal> {
+    pub(super) fn send_report(
+        &self,
+        node: &BootNode,
+        ticket: &str,
+        report: InstallerReport,
+    ) -> Result<String, Refusal> {
         let call = call::ReportInstallation { node: node.node.clone(), ticket: TokenText(ticket.to_owned()), report };
         Ok(self.service.daemon.call(call)?.message)
     }
 
-    /// Renders a template of the node's profile; none if there is no such template.
-    pub(super) fn render(
+    /// Returns the values for the templates of a node. `first` is the server that it should try first, if not this one.
+    pub(super) fn input(
         &self,
         node: &BootNode,
         settings: &BootSettings,
-        name: &str,
+        profile: &OsProfile,
         ticket: Option<&str>,
-    ) -> Option<Result<String, String>> {
-        let profile = settings.profile.as_ref()?;
-        let template = profile.templates.get(name)?;
-        let member = read(&self.service.catalog).as_ref()?.member.clone();
+        first: Option<&Server>,
+    ) -> TemplateInput {
+        let mut servers = vec![self.own_url()];
+        servers.extend(self.other_urls(Some(&settings.candidates)));
+        if let Some(first) = first.filter(|server| Some(&server.member) != self.me().as_ref()).map(Server::url) {
+            servers.retain(|url| *url != first);
+            servers.insert(0, first);
+            servers.truncate(SERVERS_MAX);
+        }
         let key = ticket.map(str::to_owned).or_else(|| Some(hwaddr_text(self.client.hwaddr?, "")));
-        let files: BTreeMap<_, _> =
-            profile.files.iter().map(|(name, file)| (name, format!("/files/{}/{name}", file.sha256))).collect();
-        let variables = json!({
-            "profile": profile.name,
-            "server": self.own_url(),
-            "servers": Vec::from_iter([self.own_url()].into_iter().chain(self.other_urls(Some(&settings.candidates)))),
-            "self_path": key.map_or_else(|| "/self".to_owned(), |key| format!("/self/{key}")),
-            "ticket": ticket.unwrap_or_default(),
-            "files": files,
-            "ssh_authority": settings.ssh_authority.as_deref().unwrap_or_default(),
-        });
-        let input = TemplateInput { node: &node.node, member: member.as_str(), settings, variables };
-        Some((self.service.options.render)(template, &input).map_err(|error| format!("{name}{error}")))
+        let member = self.me().map(|member| member.to_string()).unwrap_or_default();
+        let links = Links { member, server: self.own_url(), servers, key, ticket };
+        TemplateInput::new(node.node.clone(), settings, profile, links)
+    }
+
+    pub(super) fn me(&self) -> Option<MemberName> {
+        Some(read(&self.service.catalog).as_ref()?.member.clone())
     }
 
     pub(super) fn own_url(&self) -> String {
         format!("http://{}", self.server)
     }
 
-    /// Returns the URLs of the other boot services, of all or of some members.
+    /// Returns the boot services of all or of some members.
+    pub(super) fn servers(&self, members: Option<&[MemberName]>) -> Vec<Server> {
+        let mut servers = servers_for(self.service, self.client.address);
+        servers.retain(|server| members.is_none_or(|members| members.contains(&server.member)));
+        servers
+    }
+
+    /// Returns the URLs of a few of those, without this one.
     pub(super) fn other_urls(&self, members: Option<&[MemberName]>) -> Vec<String> {
-        let me = read(&self.service.catalog).as_ref().map(|catalog| catalog.member.clone());
-        let is_wanted =
-            |member: &MemberName| Some(member) != me.as_ref() && members.is_none_or(|all| all.contains(member));
-        let mut urls = server_urls(self.service, self.client.address, is_wanted);
-        urls.truncate(SERVERS_MAX - 1);
-        urls
+        let me = self.me();
+        let others = self.servers(members).into_iter().filter(|server| Some(&server.member) != me.as_ref());
+        others.take(SERVERS_MAX - 1).map(|server| server.url()).collect()
     }
 }
 
-/// Returns the URLs of the boot services of some members. Those in the network of a node's address come first.
-pub(super) fn server_urls(service: &Service, node: Ipv4Addr, is_wanted: impl Fn(&MemberName) -> bool) -> Vec<String> {
-    let catalog = read(&service.catalog);
-    let network = network_of(&service.options.networks, node);
-    let is_remote = |address: &SocketAddr| match (address.ip(), network) {
-        (IpAddr::V4(address), Some(network)) => !network.contains(address),
-        _ => true,
-    };
-    let servers = catalog.iter().flat_map(|catalog| &catalog.profiles.servers).filter(|(member, _)| is_wanted(member));
-    let mut found: Vec<_> =
-        servers.filter_map(|(_, addresses)| addresses.iter().copied().min_by_key(is_remote)).collect();
-    found.sort_by_key(is_remote);
-    found.iter().map(|address| format!("http://{address}")).collect()
-}
-
 /// Maps a refusal to 4xx if it is final, and to 503 if another attempt or another member may succeed.
-fn refused(refusal: &Refusal) -> Response {
+pub(super) fn refused(refusal: &Refusal) -> Response {
     let status = match refusal.code {
         ErrorCode::ProofFailed => 403,
         ErrorCode::BadData => 400,
         _ => 503,
     };
     Response::line(status, refusal)
-}
-
-pub(crate) fn parse_state(text: &str) -> InstallerReport {
-    let text = text.trim();
-    match text.split_once(|c: char| c.is_whitespace() || c == ':').unwrap_or((text, "")) {
-        ("done", "") => InstallerReport::Done,
-        ("failed", reason) => InstallerReport::Failed(reason.trim().to_owned()),
-        _ => InstallerReport::Progress(text.to_owned()),
-    }
 }
 
 pub(crate) fn parse_hwaddr(text: &str) -> Option<[u8; 6]> {

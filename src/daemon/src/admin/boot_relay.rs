@@ -1,11 +1,11 @@
-//! Relays status queries and uploads to the boot services, for clients that cannot reach the boot network.
+//! Relays status queries, uploads and downloads to the boot services, for clients that cannot reach the boot network.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, Method, header};
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use collective_api::{Done, ErrorCode, Profiles, Refusal, Request};
 use hyper_util::rt::TokioIo;
@@ -18,11 +18,25 @@ use super::routes::answer;
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const STATUS_WITHIN: Duration = Duration::from_secs(10);
-const UPLOAD_WITHIN: Duration = Duration::from_secs(3_600);
+const TRANSFER_WITHIN: Duration = Duration::from_secs(3_600);
 
 /// `GET /v1/boot-services/{address}/status`.
 pub(super) async fn status(State(api): State<Api>, caller: Caller, Path(address): Path<SocketAddr>) -> HttpResponse {
     let request = hyper::Request::get("/status").body(Body::empty());
+    relay(&api, &caller, address, request).await.unwrap_or_else(answer)
+}
+
+/// `GET /v1/boot-services/{address}/files/{sha256}`.
+pub(super) async fn download(
+    State(api): State<Api>,
+    caller: Caller,
+    Path((address, hash)): Path<(SocketAddr, String)>,
+) -> HttpResponse {
+    let read_profile = Request::ProfileSettings { profile: Some(String::new()), version: None, nodes: None };
+    if let Err(refusal) = authorize(&api, &caller, read_profile).await {
+        return answer(refusal);
+    }
+    let request = hyper::Request::get(file_path(&hash)).body(Body::empty());
     relay(&api, &caller, address, request).await.unwrap_or_else(answer)
 }
 
@@ -34,15 +48,23 @@ pub(super) async fn upload(
     headers: HeaderMap,
     body: Body,
 ) -> HttpResponse {
-    let may_change_profiles = Request::May { question: Box::new(Request::RemoveProfile { profile: String::new() }) };
-    if let Err(refusal) = Done::try_from(api.ask(may_change_profiles, &caller).await.whole()) {
+    if let Err(refusal) = authorize(&api, &caller, Request::RemoveProfile { profile: String::new() }).await {
         return answer(refusal);
     }
-    let mut request = hyper::Request::put(format!("/files/{}", hash.replace(|it: char| !it.is_ascii_hexdigit(), "")));
+    let mut request = hyper::Request::put(file_path(&hash));
     if let Some(length) = headers.get(header::CONTENT_LENGTH) {
         request = request.header(header::CONTENT_LENGTH, length);
     }
     relay(&api, &caller, address, request.body(body)).await.unwrap_or_else(answer)
+}
+
+/// Checks that the caller has the right for a request.
+async fn authorize(api: &Api, caller: &Caller, like: Request) -> Result<Done, Refusal> {
+    Done::try_from(api.ask(Request::May { question: Box::new(like) }, caller).await.whole())
+}
+
+fn file_path(hash: &str) -> String {
+    format!("/files/{}", hash.replace(|it: char| !it.is_ascii_hexdigit(), ""))
 }
 
 async fn relay(
@@ -57,7 +79,7 @@ async fn relay(
     }
     let exchange = async {
         let request = request?;
-        let limit = if request.method() == Method::GET { STATUS_WITHIN } else { UPLOAD_WITHIN };
+        let limit = if request.uri().path().starts_with("/files/") { TRANSFER_WITHIN } else { STATUS_WITHIN };
         let stream = timeout(CONNECT_WITHIN, TcpStream::connect(address)).await??;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
         tokio::spawn(timeout(limit, connection));

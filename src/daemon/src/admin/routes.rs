@@ -113,7 +113,10 @@ fn api_routes() -> Router<Api> {
         .route("/v1/events/stream", get(event_stream))
         .route("/v1/prometheus/targets", get(scrape_targets::targets))
         .route(&format!("{BOOT_RELAY_ROUTE}/{{address}}/status"), get(boot_relay::status))
-        .route(&format!("{BOOT_RELAY_ROUTE}/{{address}}/files/{{hash}}"), put(boot_relay::upload));
+        .route(
+            &format!("{BOOT_RELAY_ROUTE}/{{address}}/files/{{hash}}"),
+            put(boot_relay::upload).get(boot_relay::download),
+        );
     for (path, parameters, build) in VIEWS {
         let view = move |api: State<Api>, caller: Caller, uri: Uri, filter: Result<Query<Filter>, QueryRejection>| async move {
             let ignored = query_parameters(&uri).into_iter().filter(|name| !parameters.contains(&name.as_str()));

@@ -147,7 +147,9 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "deploy" => "OS deployment",
         "cancel-deployment" => "OS deployment cancellation",
         "start-installation" => "OS installation start",
-        "report-installation" => "OS installation report",
+        "start-boot" => "OS boot",
+        "report-installation" => "OS report",
+        "expire-deployment" => "OS deployment timeout",
         "register-boot-server" => "Boot server registration",
         _ => return None,
     })

@@ -1,6 +1,6 @@
 //! The dashboard's headline and its alerts. Root causes come before their effects.
 
-use collective_api::{Deployment, DeploymentState, Health, NodesInState, Standing, Status, Tolerance};
+use collective_api::{Deployment, Health, NodesInState, Phase, Standing, Status, Tolerance};
 use collective_nodes::noderange;
 use collective_types::count::count;
 use maud::{Markup, html};
@@ -64,10 +64,10 @@ impl Alert {
 pub(super) fn of(status: &Status, deployments: &[Deployment]) -> Vec<Alert> {
     let mut alerts: Vec<_> = status.health.iter().map(Alert::of_check).collect();
     alerts.extend(status.machines.troubles().into_iter().map(Alert::of_nodes));
-    let failed = deployments.iter().filter(|found| found.state == DeploymentState::Failed);
+    let failed = deployments.iter().filter(|found| found.phase() == Phase::Failed);
     let failed: Vec<_> = failed.map(|found| found.node.as_str()).collect();
     if !failed.is_empty() {
-        let message = format!("OS installation failed on {}", node_count(failed.len()));
+        let message = format!("OS deployment failed on {}", node_count(failed.len()));
         let details = vec![text::range(&noderange::fold(failed))];
         alerts.push(Alert { tone: Tone::Warning, details, ..Alert::note(message, "collective deploy") });
     }

@@ -1,6 +1,8 @@
 //! The dashboard's progress of OS deployments. It omits their details, which name users.
 
-use collective_api::{Deployment, DeploymentState};
+use std::collections::BTreeMap;
+
+use collective_api::{Deployment, DeploymentState, Phase};
 use collective_nodes::noderange;
 use maud::{Markup, html};
 
@@ -8,19 +10,19 @@ use super::text::{self, number};
 
 /// Returns a bar and a row for each state; nothing without deployments.
 pub(super) fn progress(deployments: &[Deployment]) -> Markup {
-    let rows = DeploymentState::ALL.map(|state| {
-        let found = deployments.iter().filter(|found| found.state == state);
-        (state, found.map(|found| found.node.as_str()).collect::<Vec<_>>())
-    });
-    let parts = rows.each_ref().map(|(state, nodes)| (class(*state), nodes.len()));
+    let mut rows: BTreeMap<Phase, Vec<&str>> = BTreeMap::new();
+    for found in deployments {
+        rows.entry(found.phase()).or_default().push(found.node.as_str());
+    }
+    let parts: Vec<_> = rows.iter().map(|(phase, nodes)| (class(phase.state()), nodes.len())).collect();
     html! {
         @if !deployments.is_empty() {
             h2 { "OS deployments" }
             (text::bar(&parts))
             table {
-                @for (state, nodes) in rows.iter().filter(|(_, nodes)| !nodes.is_empty()) {
+                @for (phase, nodes) in &rows {
                     tr {
-                        td .state.(class(*state)) { (state.word()) }
+                        td .state.(class(phase.state())) { (phase.word()) }
                         td .nodes { (text::range(&noderange::fold(nodes.iter().copied()))) }
                         td .number { (number(nodes.len())) }
                     }
