@@ -1,4 +1,4 @@
-//! Renders a Jinja template within limits on its time, its output and its memory.
+//! Renders Jinja templates within limits on their time, output and memory.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
@@ -25,80 +25,153 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 const STACK_BYTES: usize = 8 << 20;
 
 /// Renders a template, and returns its output and notes for the user. `file` names it in errors.
-///
-/// The engine cannot be interrupted. It runs on a thread that is abandoned at a limit, so the process must exit after an
-/// error.
 pub(super) fn render(
     file: &Path,
     template: String,
     variables: Value,
     within: Duration,
 ) -> Result<(Vec<u8>, Vec<String>), Refusal> {
+    let name = file.display().to_string();
+    within_limits(&name.clone(), within, move || {
+        let engine = Engine::new([(name.clone(), template)])?;
+        Ok((engine.fill(&name, variables)?, engine.notes()))
+    })
+}
+
+/// Runs work on templates within the limits of time and memory. `name` names them in errors.
+///
+/// The engine cannot be interrupted. It runs on a thread that is abandoned at a limit, so the process must exit after an
+/// error.
+pub(super) fn within_limits<T: Send + 'static>(
+    name: &str,
+    within: Duration,
+    work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
+) -> Result<T, Refusal> {
     let (began, resident) = (Instant::now(), resident_bytes());
-    let (send, rendered) = mpsc::channel();
-    let run = move || {
-        let mut notes = Vec::new();
-        let _ = send.send(fill(&template, variables, &mut notes).map(|text| (text, notes)));
-    };
-    let failed = |cause: String| Refusal::new(ErrorCode::Internal, format!("{}: {cause}", file.display()), "");
-    std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run).map_err(|error| failed(error.to_string()))?;
+    let (send, done) = mpsc::channel();
+    let failed = |cause: String| Refusal::new(ErrorCode::Internal, format!("{name}: {cause}"), "");
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+    thread.spawn(move || drop(send.send(work()))).map_err(|error| failed(error.to_string()))?;
     loop {
-        match rendered.recv_timeout(CHECK_EVERY) {
-            Ok(result) => return result.map_err(|error| refusal_of(file, &error)),
+        match done.recv_timeout(CHECK_EVERY) {
+            Ok(result) => return result,
             Err(RecvTimeoutError::Disconnected) => return Err(failed("the template engine failed".to_owned())),
             Err(RecvTimeoutError::Timeout) => {}
         }
         if resident_bytes() > resident + MEMORY_BYTES_MAX {
-            return Err(too_large(file, "needs", MEMORY_BYTES_MAX, "memory"));
+            return Err(too_large(name, "needs", MEMORY_BYTES_MAX, "memory"));
         }
         if began.elapsed() > within {
-            let message = format!("{} did not finish within {}", file.display(), humantime::format_duration(within));
+            let message = format!("{name} did not finish within {}", humantime::format_duration(within));
             let hint = "look for nested loops, or allow more time with --timeout; nothing was written";
             return Err(Refusal::new(ErrorCode::TimedOut, message, hint));
         }
     }
 }
 
-/// Returns the text that a template makes.
-fn fill(template: &str, variables: Value, notes: &mut Vec<String>) -> Result<Vec<u8>, Error> {
-    let mut environment = Environment::new();
-    environment
-        .set_syntax(SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true).build()?);
-    environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
-    environment.set_auto_escape_callback(|_| AutoEscape::None);
-    let refused = Arc::new(Mutex::new(BTreeSet::new()));
-    let seen = Arc::clone(&refused);
-    environment.add_filter("word", move |value: Value, about: Option<String>| match value.as_str() {
-        Some(text) if NodeName::new(text).is_err() => {
-            // The value may be a secret, so only what it is about is told.
-            seen.lock().unwrap_or_else(PoisonError::into_inner).insert(about.unwrap_or_else(|| "a value".to_owned()));
-            Value::UNDEFINED
-        }
-        _ => value,
-    });
-    let mut output = Output(Vec::new());
-    environment.template_from_str(template)?.render_captured_to(variables, &mut output)?;
-    let refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
-    notes.extend(
-        refused
-            .iter()
-            .map(|about| format!("skipped {about}: only letters, digits, dots, dashes and underscores are allowed")),
-    );
-    Ok(output.0)
+/// Parsed templates.
+pub(super) struct Engine {
+    environment: Environment<'static>,
+    /// What the filter `word` has left out.
+    skipped: Arc<Mutex<BTreeSet<String>>>,
 }
 
-fn refusal_of(file: &Path, error: &Error) -> Refusal {
+impl Engine {
+    /// Parses templates, given by their names and texts.
+    pub(super) fn new(templates: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
+        let mut environment = Environment::new();
+        let syntax = SyntaxConfig::builder().trim_blocks(true).lstrip_blocks(true).keep_trailing_newline(true).build();
+        environment.set_syntax(syntax.expect("the delimiters are the usual ones"));
+        environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
+        environment.set_auto_escape_callback(|_| AutoEscape::None);
+        // It would copy the variables, which may be secrets, into each error.
+        environment.set_debug(false);
+        let skipped = Arc::new(Mutex::new(BTreeSet::new()));
+        let seen = Arc::clone(&skipped);
+        environment.add_filter("word", move |value: Value, about: Option<String>| match value.as_str() {
+            Some(text) if NodeName::new(text).is_err() => {
+                // The value may be a secret, so only what it is about is told.
+                seen.lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .insert(about.unwrap_or_else(|| "a value".to_owned()));
+                Value::UNDEFINED
+            }
+            _ => value,
+        });
+        environment.add_filter("device", device);
+        for (name, text) in templates {
+            let added = environment.add_template_owned(name.clone(), with_shell_lengths_escaped(&text));
+            added.map_err(|error| refusal_of(&name, &error))?;
+        }
+        Ok(Self { environment, skipped })
+    }
+
+    /// Returns the text that a template makes.
+    pub(super) fn fill(&self, name: &str, variables: Value) -> Result<Vec<u8>, Refusal> {
+        let mut output = Output(Vec::new());
+        let template = self.environment.get_template(name).map_err(|error| refusal_of(name, &error))?;
+        template.render_captured_to(variables, &mut output).map_err(|error| refusal_of(name, &error))?;
+        Ok(output.0)
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let skipped = self.skipped.lock().unwrap_or_else(PoisonError::into_inner);
+        let note = |about| format!("skipped {about}: only letters, digits, dots, dashes and underscores are allowed");
+        skipped.iter().map(note).collect()
+    }
+}
+
+/// The filter that makes `/dev/sda` of `sda`, and leaves a path such as `/dev/disk/by-path/pci-0000:00:17.0-ata-1` as it is.
+fn device(name: &str) -> Result<String, Error> {
+    let name = name.trim().trim_start_matches("/dev/");
+    let is_path = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/:._-+@".contains(&byte));
+    // Confluent also takes these kinds of disks.
+    if is_path && !name.contains("..") && !["", "m2", "usb"].contains(&name) && !name.starts_with('/') {
+        Ok(format!("/dev/{name}"))
+    } else {
+        Err(Error::new(ErrorKind::InvalidOperation, format!("{name:?} is not the name or path of a device")))
+    }
+}
+
+/// Keeps the shell's `${#name}` from beginning a comment, which would swallow the text up to the next `#}`.
+fn with_shell_lengths_escaped(template: &str) -> String {
+    let mut escaped = String::with_capacity(template.len());
+    let mut rest = template;
+    while let Some(start) = rest.find('{') {
+        let (text, tag) = rest.split_at(start);
+        escaped.push_str(text);
+        let is_raw = tag.strip_prefix("{%").is_some_and(|it| it.trim_start_matches(['-', '+', ' ']).starts_with("raw"));
+        let closing = match tag.get(..2) {
+            Some("{#") if text.ends_with('$') => {
+                escaped.push_str("{{ '{' }}");
+                rest = &tag[1..];
+                continue;
+            }
+            Some("{#") => "#}",
+            Some("{{") => "}}",
+            Some("{%") if is_raw => "endraw",
+            Some("{%") => "%}",
+            _ => "{",
+        };
+        let end = tag.find(closing).map_or(tag.len(), |at| at + closing.len());
+        escaped.push_str(&tag[..end]);
+        rest = &tag[end..];
+    }
+    escaped + rest
+}
+
+fn refusal_of(name: &str, error: &Error) -> Refusal {
     if error.kind() == ErrorKind::WriteFailure {
-        return too_large(file, "produces", OUTPUT_BYTES_MAX, "output");
+        return too_large(name, "produces", OUTPUT_BYTES_MAX, "output");
     }
     let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
     let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
     let hint = "if some nodes lack a value, guard it with {% if ... %} or | default(...); nothing was written";
-    Refusal::new(ErrorCode::BadData, format!("{}{line}: {}{cause}", file.display(), error.kind()), hint)
+    Refusal::new(ErrorCode::BadData, format!("{name}{line}: {}{cause}", error.kind()), hint)
 }
 
-fn too_large(file: &Path, verb: &str, bytes_max: usize, what: &str) -> Refusal {
-    let message = format!("{} {verb} more than {} MiB of {what}", file.display(), bytes_max >> 20);
+fn too_large(name: &str, verb: &str, bytes_max: usize, what: &str) -> Refusal {
+    let message = format!("{name} {verb} more than {} MiB of {what}", bytes_max >> 20);
     Refusal::new(ErrorCode::BadData, message, "look for nested loops, or export fewer nodes; nothing was written")
 }
 
@@ -122,5 +195,46 @@ impl Write for Output {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filled(template: &str) -> String {
+        let variables = Value::from_pairs([("name", "n1")]);
+        let text = Engine::new([("t".to_owned(), template.to_owned())]).and_then(|engine| engine.fill("t", variables));
+        text.map_or_else(|refusal| refusal.message, |text| String::from_utf8(text).expect("text"))
+    }
+
+    #[test]
+    fn shell_syntax_is_no_comment() {
+        for (template, expected) in [
+            ("[ ${#disks[@]} -gt ${#} ] {{ name }} ${x#} {# note #}", "[ ${#disks[@]} -gt ${#} ] n1 ${x#} "),
+            ("{% raw %}${#a} {{ name }}{% endraw %} ${#b}", "${#a} {{ name }} ${#b}"),
+            ("{{ '${#a}' }}{# ${#b} #}", "${#a}"),
+        ] {
+            assert_eq!(filled(template), expected);
+        }
+    }
+
+    #[test]
+    fn an_error_names_the_line_and_the_variable() {
+        assert_eq!(filled("${#a}\n{{ mirror }}"), "t, line 2: undefined value: `mirror` is undefined");
+    }
+
+    #[test]
+    fn a_device_is_a_name_or_a_path_below_dev() {
+        assert_eq!(
+            filled("{{ 'sda' | device }} {{ '/dev/disk/by-path/pci-0:1.0' | device }}"),
+            "/dev/sda /dev/disk/by-path/pci-0:1.0"
+        );
+        for wrong in ["sda; reboot", "../etc", "/sda", "m2"] {
+            assert!(
+                filled(&format!("{{{{ '{wrong}' | device }}}}")).ends_with("is not the name or path of a device"),
+                "{wrong}"
+            );
+        }
     }
 }

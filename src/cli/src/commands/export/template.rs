@@ -33,6 +33,26 @@ struct Attributes {
 }
 
 impl Attributes {
+    /// Returns a node as templates see it, and its networks.
+    fn of_node(
+        name: &str,
+        groups: &[String],
+        candidates: &[&str],
+        values: impl Iterator<Item = (String, String)>,
+        notes: &mut Vec<String>,
+    ) -> (Self, Vec<Interface>) {
+        let values: BTreeMap<_, _> = values.filter(|(_, value)| !value.is_empty()).collect();
+        let networks = networks_of(name, &values, notes);
+        let more = BTreeMap::from([
+            ("name", Value::from(name)),
+            ("groups", groups.iter().collect()),
+            ("candidates", candidates.iter().copied().collect()),
+            ("networks", networks.iter().map(|network| Value::from_pairs(fields(network))).collect()),
+            ("controller", controller(name, &values).unwrap_or(Value::UNDEFINED)),
+        ]);
+        (Self { values: Arc::new(values), family: String::new(), more }, networks)
+    }
+
     /// Returns a copy that lacks one attribute.
     fn without(&self, attribute: &str) -> Self {
         let mut values = BTreeMap::clone(&self.values);
@@ -107,22 +127,10 @@ fn variables(
 ) -> Value {
     let (mut nodes, mut leases, mut taken) = (Vec::new(), Vec::new(), BTreeMap::new());
     for node in &site.nodes {
-        // No value can begin a line of its own.
-        let one_line =
-            |text: &str| text.replace(|sign: char| sign.is_control() || matches!(sign, '\u{2028}' | '\u{2029}'), " ");
         let values =
             node.attributes.iter().filter_map(|(name, held)| Some((name.clone(), one_line(held.value.as_deref()?))));
-        let values: BTreeMap<String, String> = values.filter(|(_, value)| !value.is_empty()).collect();
-        let networks = networks_of(&node.name, &values, notes);
         let candidates = candidates.get(node.name.as_str()).map_or(&[][..], Vec::as_slice);
-        let more = BTreeMap::from([
-            ("name", Value::from(&node.name)),
-            ("groups", node.groups.iter().collect()),
-            ("candidates", candidates.iter().copied().collect()),
-            ("networks", networks.iter().map(|network| Value::from_pairs(fields(network))).collect()),
-            ("controller", controller(&node.name, &values).unwrap_or(Value::UNDEFINED)),
-        ]);
-        let attributes = Attributes { values: Arc::new(values), family: String::new(), more };
+        let (attributes, networks) = Attributes::of_node(&node.name, &node.groups, candidates, values, notes);
         // The node may have been installed since, so a stale pending profile must not reach a DHCP server.
         let without_profile = is_stale.then(|| Value::from_object(attributes.without(PENDING_PROFILE)));
         let shown = Value::from_object(attributes);
@@ -158,6 +166,11 @@ fn variables(
         ("groups", groups),
         ("stale", is_stale.into()),
     ])
+}
+
+/// Replaces line breaks, so that no value can begin a line of its own.
+fn one_line(text: &str) -> String {
+    text.replace(|sign: char| sign.is_control() || matches!(sign, '\u{2028}' | '\u{2029}'), " ")
 }
 
 /// Returns the interfaces of a node that have an address.

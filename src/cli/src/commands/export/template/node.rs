@@ -3,55 +3,56 @@
 //! The template engine cannot be interrupted, so the boot service renders each template in a child process. That process
 //! exits at the limits of time and memory, and takes the engine with it.
 
-use std::collections::BTreeMap;
 use std::io::{self, Read, Write};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Condvar, Mutex, PoisonError};
+use std::time::Duration;
 
-use collective_api::BootSettings;
-use collective_boot::TemplateInput;
+use collective_api::Refusal;
+use collective_boot::templates::{TemplateInput, Texts};
+use collective_nodes::schema::CUSTOM_SECRET;
 use collective_types::name::NodeName;
 use minijinja::value::Value;
-use minijinja::{Environment, Error};
 
-use super::{RENDER_TIMEOUT, variables};
-use crate::commands::export::formats::{Node, NodeValue, Site};
+use super::{Attributes, RENDER_TIMEOUT, one_line};
+use crate::commands::export::render::{Engine, within_limits};
 
-/// The flag with which the boot service starts itself to render one template.
+/// The flag with which the boot service starts itself to render templates.
 pub(crate) const RENDER_FLAG: &str = "render-template";
-/// How many processes may render the same template. A runaway one then neither fills the machine nor delays other profiles.
+/// How many processes may render the same templates. A runaway one then neither fills the machine nor delays other profiles.
 const PROCESSES_MAX: usize = 4;
+/// How much longer a check may take for each node.
+const CHECK_PER_NODE: Duration = Duration::from_millis(20);
 
-/// The template of each running process.
-static RUNNING: Mutex<Vec<String>> = Mutex::new(Vec::new());
+/// The templates of each running process.
+static RUNNING: Mutex<Vec<Texts>> = Mutex::new(Vec::new());
 static PROCESS_ENDED: Condvar = Condvar::new();
 
-/// Renders a template for a node in a child process. An error is the text that follows the template's name.
-pub(crate) fn render(template: &str, input: &TemplateInput<'_>) -> Result<String, String> {
-    let is_busy = |running: &mut Vec<String>| running.iter().filter(|it| *it == template).count() >= PROCESSES_MAX;
+/// Renders templates for a node in a child process.
+pub(crate) fn render_in_child(templates: &Texts, input: &TemplateInput) -> Result<Texts, String> {
+    let is_busy = |running: &mut Vec<Texts>| running.iter().filter(|it| *it == templates).count() >= PROCESSES_MAX;
     let running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
     let (mut running, wait) =
         PROCESS_ENDED.wait_timeout_while(running, RENDER_TIMEOUT, is_busy).unwrap_or_else(PoisonError::into_inner);
     if wait.timed_out() {
-        return Err(" is still being rendered for other nodes".to_owned());
+        return Err(format!("{} is still being rendered for other nodes", names(templates)));
     }
-    running.push(template.to_owned());
+    running.push(templates.clone());
     drop(running);
 
-    let rendered = run_child(template, input);
+    let rendered = run_child(templates, input);
 
     let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(at) = running.iter().position(|it| it == template) {
+    if let Some(at) = running.iter().position(|it| it == templates) {
         running.swap_remove(at);
     }
     PROCESS_ENDED.notify_all();
-    rendered.unwrap_or_else(|error| Err(format!(": the template engine failed: {error}")))
+    rendered.unwrap_or_else(|error| Err(format!("{}: the template engine failed: {error}", names(templates))))
 }
 
-fn run_child(template: &str, input: &TemplateInput<'_>) -> io::Result<Result<String, String>> {
-    let job = serde_json::to_vec(&(template, input.node, input.member, input.settings, &input.variables))?;
+fn run_child(templates: &Texts, input: &TemplateInput) -> io::Result<Result<Texts, String>> {
+    let job = serde_json::to_vec(&(templates, input))?;
     let mut arguments = std::env::args_os();
     // This path still leads to the running program after an upgrade has replaced its file.
     let mut command = Command::new("/proc/self/exe");
@@ -66,34 +67,62 @@ fn run_child(template: &str, input: &TemplateInput<'_>) -> io::Result<Result<Str
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// Does the work of the child process: reads a template with its input, and writes the result.
+/// Does the work of the child process: reads templates with their input, and writes the result.
 pub(crate) fn render_piped(stdin: &mut dyn Read, stdout: &mut dyn Write) -> io::Result<()> {
-    let (template, node, member, settings, variables): (String, NodeName, String, BootSettings, _) =
-        serde_json::from_reader(stdin)?;
-    let input = TemplateInput { node: &node, member: &member, settings: &settings, variables };
-    serde_json::to_writer(&mut *stdout, &render_here(&template, &input))?;
+    let (templates, input): (Texts, TemplateInput) = serde_json::from_reader(io::BufReader::new(stdin))?;
+    stdout.write_all(&serde_json::to_vec(&render_here(&templates, &input))?)?;
     stdout.flush()
 }
 
-fn render_here(template: &str, input: &TemplateInput<'_>) -> Result<String, String> {
-    let settings = input.settings;
-    let value = |text: &String| NodeValue { value: Some(text.clone()), ..NodeValue::default() };
-    let attributes = settings.attributes.iter().map(|(name, text)| (name.clone(), value(text))).collect();
-    let node = Node { name: input.node.to_string(), groups: settings.groups.clone(), attributes };
-    let site = Site { nodes: vec![node], ..Site::default() };
-    let candidates = [(input.node.as_str(), settings.candidates.iter().map(|name| name.as_str()).collect())];
-    let exported = variables(&site, false, input.member, &BTreeMap::from(candidates), &mut Vec::new());
-    let node = exported.get_attr("nodes").and_then(|nodes| nodes.get_item_by_index(0)).map_err(|it| describe(&it))?;
-    let others =
-        input.variables.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), from_json(value)));
-    let all = Value::from_pairs(others.chain([("node", node), ("member", input.member.into())]));
-    let (text, _) = super::render(Path::new(""), template.to_owned(), all, RENDER_TIMEOUT).map_err(|it| it.message)?;
-    Ok(String::from_utf8_lossy(&text).into_owned())
+/// Renders templates for a node in this process, which must exit after an error.
+pub(crate) fn render_here(templates: &Texts, input: &TemplateInput) -> Result<Texts, String> {
+    let (owned, variables) = (templates.clone(), variables(input));
+    let rendered = within_limits(&names(templates), RENDER_TIMEOUT, move || {
+        let engine = Engine::new(owned.clone())?;
+        let fill = |name: String| {
+            let text = engine.fill(&name, variables.clone())?;
+            Ok((name, String::from_utf8_lossy(&text).into_owned()))
+        };
+        owned.into_keys().map(fill).collect()
+    });
+    rendered.map_err(|refusal| refusal.message)
 }
 
-/// Checks the syntax of a template. An error is the text that follows the template's name.
-pub(crate) fn check_syntax(template: &str) -> Result<(), String> {
-    Environment::new().template_from_str(template).map(drop).map_err(|error| describe(&error))
+/// Renders templates for many nodes, and returns the first error of each node that has one.
+pub(crate) fn check_all(templates: Texts, inputs: Vec<TemplateInput>) -> Result<Vec<(NodeName, String)>, Refusal> {
+    let within = RENDER_TIMEOUT + CHECK_PER_NODE * inputs.len() as u32;
+    within_limits(&names(&templates), within, move || {
+        let engine = Engine::new(templates.clone())?;
+        let mut errors = Vec::new();
+        for input in inputs {
+            let variables = variables(&input);
+            let error = templates.keys().find_map(|name| engine.fill(name, variables.clone()).err());
+            errors.extend(error.map(|refusal| (input.node, refusal.message)));
+        }
+        Ok(errors)
+    })
+}
+
+/// Checks the syntax of templates.
+pub(crate) fn check_syntax(templates: &Texts) -> Result<(), String> {
+    Engine::new(templates.clone()).map(drop).map_err(|refusal| refusal.message)
+}
+
+fn names(templates: &Texts) -> String {
+    templates.keys().map(String::as_str).collect::<Vec<_>>().join(" or ")
+}
+
+fn variables(input: &TemplateInput) -> Value {
+    let settings = &input.settings;
+    // A key or a certificate needs its line breaks, and only users with the right `secrets` can set it.
+    let text =
+        |name: &str, value: &str| if name.starts_with(CUSTOM_SECRET) { value.to_owned() } else { one_line(value) };
+    let values = settings.attributes.iter().map(|(name, value)| (name.clone(), text(name, value)));
+    let candidates: Vec<_> = settings.candidates.iter().map(|name| name.as_str()).collect();
+    let (node, _) = Attributes::of_node(input.node.as_str(), &settings.groups, &candidates, values, &mut Vec::new());
+    let others =
+        input.variables.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), from_json(value)));
+    Value::from_pairs(others.chain([("node", Value::from_object(node))]))
 }
 
 fn from_json(value: &serde_json::Value) -> Value {
@@ -102,12 +131,7 @@ fn from_json(value: &serde_json::Value) -> Value {
         serde_json::Value::Object(pairs) => {
             Value::from_pairs(pairs.iter().map(|(name, value)| (name, from_json(value))))
         }
+        serde_json::Value::Bool(is_true) => Value::from(*is_true),
         text => text.as_str().map_or(Value::UNDEFINED, Value::from),
     }
-}
-
-fn describe(error: &Error) -> String {
-    let line = error.line().map(|line| format!(", line {line}")).unwrap_or_default();
-    let cause = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-    format!("{line}: {}{cause}", error.kind())
 }

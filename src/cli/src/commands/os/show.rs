@@ -1,0 +1,147 @@
+//! `collective os show` and `collective os render`: display a stored profile, and what a node gets of it.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use collective_api::{ErrorCode, VersionRole, call};
+use collective_boot::overlay::{Content, Entry};
+use collective_boot::templates::render_all;
+use collective_nodes::secrets::HIDDEN;
+use serde_json::json;
+
+use super::availability::{Availability, poll_servers};
+use super::overlay;
+use super::preview::{Preview, stored_profile};
+use crate::commands::export::node_template::render_here;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::{fold_for_people, table};
+use crate::render::shortened;
+use crate::text::shown;
+use crate::timeouts::MANY_TIMEOUT;
+
+#[derive(Debug, Args)]
+pub(crate) struct ShowArgs {
+    /// The profile
+    profile: String,
+    /// Print this template as it is stored
+    template: Option<String>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RenderArgs {
+    /// The profile; NAME/disk for the installation of an image
+    profile: String,
+    /// The node
+    node: String,
+    /// Print only this template, or this path of the overlay
+    file: Option<String>,
+}
+
+pub(super) fn show(cx: &mut Context<'_, '_>, args: &ShowArgs) -> Result<u8, Failure> {
+    let profile = stored_profile(cx, &args.profile, None)?;
+    let overlay = overlay::load(cx, &profile)?;
+    if let Some(name) = &args.template {
+        let mut templates = overlay.templates(false);
+        templates.extend(profile.templates);
+        return print_one(cx, name, templates.into_iter().map(|(name, text)| (name, text.into_bytes())).collect());
+    }
+    let found = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
+    let servers = poll_servers(cx, &found);
+    let deployments = cx.call(call::Deployments { nodes: None }, MANY_TIMEOUT)?.nodes;
+    let name = args.profile.split('/').next().unwrap_or_default();
+    let (mut rows, mut versions) = (Vec::new(), Vec::new());
+    for stored in found.versions.iter().filter(|stored| stored.profile.name == name) {
+        let has_it = |it: &&collective_api::Deployment| {
+            it.profile.split('/').next() == Some(name) && it.version.as_ref() == Some(&stored.version)
+        };
+        let nodes: Vec<_> = deployments.iter().filter(has_it).map(|it| it.node.as_str()).collect();
+        let nodes = if stored.role == VersionRole::Staged { Vec::new() } else { nodes };
+        let ready = Availability::of(&stored.profile, &servers).ready;
+        let mib = stored.profile.files.values().map(|file| file.bytes).sum::<u64>().div_ceil(1 << 20);
+        let ready_on = fold_for_people(ready.iter().map(|member| member.as_str()));
+        let booted = shortened(&fold_for_people(nodes.iter().copied()));
+        rows.push(vec![stored.version.clone(), stored.role.word().to_owned(), format!("{mib} MiB"), ready_on, booted]);
+        versions.push(json!({ "version": stored.version, "role": stored.role, "ready_on": ready, "nodes": nodes }));
+    }
+    let mut text = table(cx.header.then_some(&["VERSION", "ROLE", "SIZE", "READY ON", "NODES"]), rows);
+    let mut files: Vec<_> = profile.files.keys().map(|name| vec![name.clone(), "file".to_owned()]).collect();
+    files.extend(profile.templates.keys().map(|name| vec![name.clone(), "template".to_owned()]));
+    let entries =
+        overlay.entries.iter().filter(|(_, entry)| entry.content != Content::Directory { is_enforced: false });
+    files.extend(entries.clone().map(|(path, entry)| vec![path.clone(), describe(entry)]));
+    text = text + "\n" + &table(cx.header.then_some(&["FILE", "KIND"]), files);
+    let entries: BTreeMap<_, _> = entries.map(|(path, entry)| (path, describe(entry))).collect();
+    let templates: Vec<_> = profile.templates.keys().collect();
+    let document = json!({
+        "schema": "collective.os-show/1", "name": profile.name, "kind": profile.kind, "versions": versions,
+        "files": profile.files, "templates": templates, "overlay": entries,
+    });
+    cx.print_document(&document, &text)?;
+    Ok(0)
+}
+
+fn describe(entry: &Entry) -> String {
+    let kind = match &entry.content {
+        Content::Link(target) => return format!("link to {target}"),
+        Content::Directory { .. } => "directory",
+        Content::File(_) => "file",
+        Content::Template(_) => "template",
+    };
+    format!("{}{kind}, {:04o} {}", if entry.is_private() { "private " } else { "" }, entry.mode, entry.owner)
+}
+
+pub(super) fn render(cx: &mut Context<'_, '_>, args: &RenderArgs) -> Result<u8, Failure> {
+    let mut preview = Preview::load(cx, &args.profile, &args.node)?;
+    if preview.profile.is_image() {
+        preview.load_hosts(cx)?;
+        preview.try_unseal(cx)?;
+    }
+    let [node] = &preview.nodes[..] else {
+        return Err(refuse(
+            ErrorCode::Usage,
+            format!("{} is not one node", args.node),
+            "specify a single node, such as n1",
+        ));
+    };
+    let failed =
+        |error| refuse(ErrorCode::BadData, error, "set the attribute, or guard it with {% if ... %} or | default(...)");
+    let rendered = render_all(&preview.profile.templates, &preview.input(node), render_here).map_err(failed)?;
+    let mut texts: BTreeMap<_, _> = rendered.into_iter().map(|(name, text)| (name, text.into_bytes())).collect();
+    let mut kinds = BTreeMap::new();
+    if preview.profile.is_image() {
+        let mut files = preview.overlay.public_files(&preview.target(node, |_| None), render_here).map_err(failed)?;
+        let with_placeholders = preview.target(node, |_| Some(HIDDEN.to_owned()));
+        files.extend(preview.overlay.private_files(&with_placeholders, render_here).map_err(failed)?);
+        for (path, entry) in files {
+            kinds.insert(path.clone(), describe(&entry));
+            let is_secret = entry.is_private() && matches!(preview.overlay.entries[&path].content, Content::File(_));
+            if let Content::File(bytes) = entry.content {
+                texts.insert(path, if is_secret { format!("{HIDDEN}\n").into_bytes() } else { bytes });
+            }
+        }
+    }
+    if let Some(name) = &args.file {
+        return print_one(cx, name, texts);
+    }
+    let texts: BTreeMap<_, _> =
+        texts.iter().map(|(name, bytes)| (name, str::from_utf8(bytes).unwrap_or("(binary)"))).collect();
+    let mut listing = String::new();
+    for (name, text) in &texts {
+        listing += &format!("==> {} ({})\n", shown(name), kinds.get(*name).map_or("template", String::as_str));
+        text.lines().for_each(|line| listing += &format!("{}\n", shown(line)));
+    }
+    cx.print_document(&json!({ "schema": "collective.os-render/1", "node": node.node, "files": texts }), &listing)?;
+    Ok(0)
+}
+
+/// Prints one of these files. The name of a path may lack its first slash, and have or lack the suffix of templates.
+fn print_one(cx: &mut Context<'_, '_>, name: &str, files: BTreeMap<String, Vec<u8>>) -> Result<u8, Failure> {
+    let bare = |name: &str| name.trim_start_matches('/').trim_end_matches(".j2").to_owned();
+    let Some(bytes) = files.get(name).or_else(|| Some(files.iter().find(|(other, _)| bare(other) == bare(name))?.1))
+    else {
+        let names = files.into_keys().collect::<Vec<_>>().join(", ");
+        return Err(refuse(ErrorCode::NotFound, format!("{name} not found"), format!("the profile has: {names}")));
+    };
+    cx.io.stdout.write_all(bytes)?;
+    Ok(0)
+}
