@@ -1,13 +1,22 @@
-//! `collective os`: adds, lists and removes OS profiles, and runs the boot service.
+//! `collective os`: manages OS profiles and images, and runs the boot service.
 
 mod add;
+mod authority;
 pub(crate) mod availability;
+mod import;
+mod overlay;
+pub(crate) mod preview;
 pub(crate) mod progress;
+mod publish;
+mod push;
+mod rollback;
 mod serve;
 mod services;
+mod show;
+mod sync;
 
 use clap::Subcommand;
-use collective_api::{OsProfile, Request, Response, call};
+use collective_api::{OsProfile, Request, Response, VersionRole, call};
 use serde_json::json;
 
 use self::availability::{Availability, poll_servers};
@@ -19,10 +28,33 @@ use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OsAction {
+    /// Serve network boots from this member
+    Enable {
+        /// The IPv4 networks of the nodes, such as 10.0.0.0/24
+        #[arg(required = true, value_name = "NETWORK")]
+        networks: Vec<String>,
+    },
+    /// Make a bootable profile from a container image or a root file system
+    Import(import::ImportArgs),
+    /// Replace the overlay of an image
+    Overlay(overlay::OverlayArgs),
     /// Add the OS profile in a directory to all members, or replace it
     Add(add::AddArgs),
     /// List the OS profiles, and the members that have all their files
     List,
+    /// Show the versions, files and overlay of a profile
+    Show(show::ShowArgs),
+    /// Print the files of a profile as a node would receive them
+    Render(show::RenderArgs),
+    /// Return to the previous version of a profile
+    Rollback(rollback::RollbackArgs),
+    /// Send running nodes their overlay, secrets and host certificate
+    Sync(sync::SyncArgs),
+    /// Print the public key of the SSH certificate authority, or rotate it
+    Ca(authority::CaArgs),
+    /// Do the work of the action os-sync for one node
+    #[command(hide = true)]
+    Push(push::PushArgs),
     /// Remove an OS profile and its files from all members
     #[command(aliases = ["delete", "rm"])]
     Remove {
@@ -36,7 +68,16 @@ pub(crate) enum OsAction {
 /// Runs a subcommand.
 pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Failure> {
     match action {
+        OsAction::Enable { networks } => serve::enable(cx, &networks),
         OsAction::Add(args) => add::run(cx, args),
+        OsAction::Import(args) => import::run(cx, &args),
+        OsAction::Overlay(args) => overlay::run(cx, &args),
+        OsAction::Show(args) => show::show(cx, &args),
+        OsAction::Render(args) => show::render(cx, &args),
+        OsAction::Rollback(args) => rollback::run(cx, args),
+        OsAction::Sync(args) => sync::run(cx, args),
+        OsAction::Ca(args) => authority::run(cx, &args),
+        OsAction::Push(args) => push::run(cx, &args),
         OsAction::List => list(cx),
         OsAction::Remove { profile } => cx.change(&Request::RemoveProfile { profile }, MANY_TIMEOUT),
         OsAction::Serve(args) => serve::run(cx, args),
@@ -53,7 +94,7 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         return Ok(0);
     }
     if found.profiles.is_empty() {
-        cx.note("there are no profiles; add one with: collective os add DIR")?;
+        cx.note("there are no profiles; add one with: collective os import NAME SOURCE")?;
     }
     let servers = poll_servers(cx, &found);
     let mut rows = Vec::new();
@@ -64,7 +105,11 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         let ready_on = fold_for_people(ready.iter().map(|member| member.as_str()));
         rows.push(vec![profile.name.clone(), profile.kind.word().to_owned(), ready_on, lacking.join("; ")]);
         let OsProfile { name, kind, files, .. } = profile;
-        documents.push(json!({ "name": name, "kind": kind, "files": files, "ready_on": ready, "missing": missing }));
+        let current = found.versions.iter().find(|it| it.role == VersionRole::Current && it.profile.name == *name);
+        documents.push(json!({
+            "name": name, "kind": kind, "files": files, "ready_on": ready, "missing": missing,
+            "version": current.map(|it| &it.version),
+        }));
     }
     let header: &[&str] = &["PROFILE", "KIND", "READY ON", "MISSING"];
     let text = table((cx.header && !rows.is_empty()).then_some(header), rows);

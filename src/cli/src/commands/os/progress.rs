@@ -1,5 +1,6 @@
 //! A line of progress on the terminal, which each update replaces.
 
+use std::cell::RefCell;
 use std::io::{Write, stderr};
 
 use crate::context::Context;
@@ -12,11 +13,13 @@ const COLUMNS_MAX: usize = 79;
 /// The line. It is erased when this is dropped.
 pub(crate) struct ProgressLine {
     is_visible: bool,
+    /// What the terminal shows.
+    last: RefCell<String>,
 }
 
 impl ProgressLine {
     pub(crate) const fn new(cx: &Context<'_, '_>) -> Self {
-        Self { is_visible: cx.io.is_watched && !cx.quiet }
+        Self { is_visible: cx.io.is_watched && !cx.quiet, last: RefCell::new(String::new()) }
     }
 
     /// Shows a bar for `done` of `total`, and a text.
@@ -25,7 +28,7 @@ impl ProgressLine {
     }
 
     fn replace(&self, line: &str) {
-        if self.is_visible {
+        if self.is_visible && self.last.replace(line.to_owned()) != line {
             // The context's stream would escape the control characters.
             let _ = write!(stderr(), "\r\x1b[K{}", line.chars().take(COLUMNS_MAX).collect::<String>());
         }

@@ -1,10 +1,13 @@
-//! `collective os serve`: runs the boot service.
+//! `collective os serve` and `os enable`: runs the boot service, and names its networks.
 
+use std::fs::{self, Permissions};
 use std::net::SocketAddrV4;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use clap::Args;
-use collective_api::ErrorCode;
+use collective_api::{ErrorCode, Response};
 use collective_boot::{Network, Options};
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{DaemonArgs, RUNTIME_DIR};
@@ -12,6 +15,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::commands::export::node_template;
 use crate::context::{Context, Failure, refuse};
+
+const BOOT_CONFIG: &str = "/etc/collective/conf.d/boot.toml";
+const UNIT: &str = "collective-boot";
 
 #[derive(Debug, Args)]
 pub(crate) struct ServeArgs {
@@ -24,9 +30,34 @@ pub(crate) struct ServeArgs {
     /// The directory for the files of profiles
     #[arg(long, value_name = "DIR", default_value = "/var/lib/collective-boot")]
     state_dir: PathBuf,
-    /// Render one template from stdin, as a child of the service
+    /// Only exit with 1 if no boot network is configured, as the condition of the unit
+    #[arg(long, hide = true)]
+    is_configured: bool,
+    /// Render templates from stdin, as a child of the service
     #[arg(long = node_template::RENDER_FLAG, hide = true)]
     render: bool,
+}
+
+fn parse_networks(text: &str) -> Result<Vec<Network>, String> {
+    text.split(',').map(str::parse).collect()
+}
+
+/// Sets `boot` in this machine's configuration, and restarts the service.
+pub(super) fn enable(cx: &mut Context<'_, '_>, networks: &[String]) -> Result<u8, Failure> {
+    if cx.is_remote() {
+        return Err(refuse(ErrorCode::Usage, "this command configures the local machine", "run it on each member"));
+    }
+    let networks = networks.join(", ");
+    parse_networks(&networks).map_err(|why| refuse(ErrorCode::BadData, why, "for example: 10.0.0.0/24"))?;
+    // The service has a user of its own.
+    fs::write(BOOT_CONFIG, format!("boot = {networks:?}\n"))
+        .and_then(|()| fs::set_permissions(BOOT_CONFIG, Permissions::from_mode(0o644)))
+        .map_err(|error| refuse(ErrorCode::Permission, format!("cannot write {BOOT_CONFIG}: {error}"), "use sudo"))?;
+    if !Command::new("systemctl").args(["restart", UNIT]).status().is_ok_and(|status| status.success()) {
+        let message = format!("{BOOT_CONFIG} is written, but {UNIT} did not start");
+        return Err(refuse(ErrorCode::Failure, message, format!("systemctl status {UNIT}")));
+    }
+    cx.print_change(&Response::done(format!("this member serves network boots in {networks}")))
 }
 
 /// Serves until the process is stopped.
@@ -35,13 +66,16 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ServeArgs) -> Result<u8, Failu
         node_template::render_piped(cx.io.stdin, cx.io.stdout)?;
         return Ok(0);
     }
-    let misconfigured = |message: String| {
-        refuse(ErrorCode::Configuration, message, "in /etc/collective/collective.toml: boot = \"10.0.0.0/24\"")
-    };
+    let misconfigured =
+        |message: String| refuse(ErrorCode::Configuration, message, "for example: collective os enable 10.0.0.0/24");
     let loaded = DaemonArgs { config: args.config, ..DaemonArgs::default() }.load(cx.environment.clone());
+    if args.is_configured {
+        // A broken configuration must show as a failure of the service.
+        return Ok(u8::from(loaded.is_ok_and(|(config, _)| config.boot.is_none())));
+    }
     let (config, _) = loaded.map_err(|error| misconfigured(error.to_string()))?;
     let networks = config.boot.ok_or_else(|| misconfigured("no boot network is configured".to_owned()))?;
-    let networks = networks.split(',').map(str::parse).collect::<Result<Vec<Network>, _>>().map_err(misconfigured)?;
+    let networks = parse_networks(&networks).map_err(misconfigured)?;
     let is_default_socket = cx.socket() == Path::new(RUNTIME_DIR).join(ADMIN_SOCKET);
     let options = Options {
         socket: if is_default_socket { config.runtime_dir.join(ADMIN_SOCKET) } else { cx.socket().to_owned() },
@@ -49,7 +83,7 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ServeArgs) -> Result<u8, Failu
         dhcp: config.boot_dhcp,
         listen: args.listen,
         state_dir: args.state_dir,
-        render: node_template::render,
+        render: node_template::render_in_child,
     };
     // Each download takes two file descriptors. If the limit cannot be raised, fewer nodes are served at a time.
     let maximum = getrlimit(Resource::Nofile).maximum;

@@ -26,6 +26,14 @@ impl BootServices {
         }
     }
 
+    /// Returns a small file of a profile.
+    pub(super) fn fetch(&self, address: SocketAddr, file: &ProfileFile) -> io::Result<Vec<u8>> {
+        match &self.relay {
+            Some(dialer) => relay(dialer, address, &format!("files/{}", file.sha256), None),
+            None => collective_boot::fetch(address, file),
+        }
+    }
+
     /// Sends a file of a profile to the boot service of the member in use.
     pub(super) fn upload(&self, address: SocketAddr, file: &ProfileFile, mut content: impl Read) -> io::Result<()> {
         match &self.relay {

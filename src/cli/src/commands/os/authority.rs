@@ -1,0 +1,159 @@
+//! `collective os ca`: prints and rotates the SSH certificate authority, which is a secret of the group `everything`.
+
+use std::io;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use clap::{Args, ValueEnum};
+use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, Request, SSH_AUTHORITY, Target, Wait, call};
+use collective_nodes::attributes::EVERYTHING;
+use collective_types::name::GroupName;
+use serde_json::json;
+
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::timeouts::WRITE_TIMEOUT;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+To rotate the authority:
+
+  collective os ca rotate      members log in with the new and the old one
+  collective os sync NODES     these nodes trust only the new one
+  collective os ca retire      the old one is deleted")]
+pub(crate) struct CaArgs {
+    /// What to do
+    #[arg(value_enum, default_value_t = CaAction::Show)]
+    action: CaAction,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum CaAction {
+    /// Print its public key
+    Show,
+    /// Replace it with a new one
+    Rotate,
+    /// Delete the one before the last rotation
+    Retire,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure> {
+    let missing = || {
+        refuse(
+            ErrorCode::NotFound,
+            "there is no SSH certificate authority yet",
+            "the first profile creates it: collective os import",
+        )
+    };
+    match args.action {
+        CaAction::Show => {
+            let request = call::ProfileSettings { profile: None, version: None, nodes: None };
+            let key = cx.call(request, ANSWER_TIMEOUT)?.ssh_authority.ok_or_else(missing)?;
+            cx.print_document(&json!({ "schema": "collective.os-ca/1", "public_key": key }), &format!("{key}\n"))?;
+        }
+        CaAction::Rotate => {
+            let old = read_common_secret(cx, SSH_AUTHORITY)?.ok_or_else(missing)?;
+            let assignments = [format!("{OLD_SSH_AUTHORITY}={old}"), format!("{SSH_AUTHORITY}={}", generate_key()?)];
+            if !set_unless_present(cx, OLD_SSH_AUTHORITY, &assignments)? {
+                let message = "the last rotation is not finished, and nodes may trust only the authority before it";
+                return Err(refuse(
+                    ErrorCode::NeedsForce,
+                    message,
+                    "collective os sync NODES, then: collective os ca retire",
+                ));
+            }
+            cx.print_change(&collective_api::Response::done("SSH certificate authority rotated"))?;
+            cx.note("to finish: collective os sync NODES, then: collective os ca retire")?;
+        }
+        CaAction::Retire => {
+            let clear = vec![OLD_SSH_AUTHORITY.to_owned()];
+            let (assignments, wait) = (Vec::new(), Wait::Majority);
+            let request =
+                Request::SetAttributes { target: everything(), assignments, clear, wait, dry_run: false, yes: true };
+            cx.request(&request, WRITE_TIMEOUT)?;
+            cx.print_change(&collective_api::Response::done("members no longer log in with the old authority"))?;
+        }
+    }
+    Ok(0)
+}
+
+/// Generates the authority of all nodes, unless there is one. A blank value turns this off.
+pub(super) fn create(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    if create_common_secret(cx, SSH_AUTHORITY, generate_key)? {
+        cx.note(&format!("created an SSH certificate authority: {SSH_AUTHORITY} of the group {EVERYTHING}"))?;
+    }
+    Ok(())
+}
+
+/// Gives the group `everything` a secret unless it has one, even a blank one. Returns whether it did.
+pub(super) fn create_common_secret(
+    cx: &mut Context<'_, '_>,
+    name: &str,
+    generate: impl FnOnce() -> Result<String, Failure>,
+) -> Result<bool, Failure> {
+    let names = vec![name.to_owned()];
+    let found =
+        cx.call(call::Attributes { target: everything(), names, blame: false, stale: false }, ANSWER_TIMEOUT)?;
+    if found.nodes.iter().flat_map(|group| group.attributes.values()).any(|found| found.value.is_some()) {
+        return Ok(false);
+    }
+    set_unless_present(cx, name, &[format!("{name}={}", generate()?)])
+}
+
+/// Makes assignments to the group `everything` unless it has an attribute, so that of two such commands only one succeeds.
+fn set_unless_present(cx: &mut Context<'_, '_>, name: &str, assignments: &[String]) -> Result<bool, Failure> {
+    let set = |conditions| call::SetAttributesIf {
+        conditions,
+        target: everything(),
+        assignments: assignments.to_vec(),
+        clear: Vec::new(),
+        wait: Wait::Majority,
+        dry_run: false,
+        yes: true,
+    };
+    match cx.call(set(vec![format!("{name}=")]), WRITE_TIMEOUT) {
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::ConditionFailed => Ok(false),
+        // A member of release 0.4 cannot test a secret.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::Usage && name == SSH_AUTHORITY => {
+            cx.call(set(Vec::new()), WRITE_TIMEOUT).map(|_| true)
+        }
+        done => done.map(|_| true),
+    }
+}
+
+/// Returns a secret of the group `everything` in clear text; none if it is missing or blank.
+pub(super) fn read_common_secret(cx: &mut Context<'_, '_>, name: &str) -> Result<Option<String>, Failure> {
+    let request = call::Reveal { target: everything(), names: vec![name.to_owned()], blame: false, stale: false };
+    let mut values =
+        cx.call(request, ANSWER_TIMEOUT)?.nodes.into_iter().flat_map(|group| group.attributes.into_values());
+    Ok(values.find_map(|found| found.value).filter(|value| !value.is_empty()))
+}
+
+fn everything() -> Target {
+    Target::Group(GroupName::new(EVERYTHING).expect("a valid name"))
+}
+
+fn generate_key() -> Result<String, Failure> {
+    let generate = || {
+        let dir = tempfile::tempdir()?;
+        let path = dir.path().join("key");
+        new_key(&path)?;
+        std::fs::read_to_string(path)
+    };
+    generate().map(|key| key.trim_end().to_owned()).map_err(|error| refuse(ErrorCode::Failure, error.to_string(), ""))
+}
+
+/// Generates a key pair.
+pub(super) fn new_key(path: &Path) -> io::Result<()> {
+    ssh_keygen(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-C", "collective", "-f"]).arg(path))
+}
+
+pub(super) fn ssh_keygen(command: &mut Command) -> io::Result<()> {
+    let output = command
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|error| io::Error::other(format!("cannot run ssh-keygen: {error}")))?;
+    if output.status.success() {
+        return Ok(());
+    }
+    Err(io::Error::other(format!("ssh-keygen: {}", String::from_utf8_lossy(&output.stderr).trim())))
+}

@@ -1,0 +1,95 @@
+//! `collective os import`: makes a profile from a container image or a root file system.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use collective_api::{BOOT_SCRIPT, ErrorCode, IMAGE_FILE, OVERLAY_FILE, OsProfile, ProfileKind, call};
+use collective_boot::profile::Source;
+use collective_image::{Error, Options};
+
+use super::overlay;
+use super::progress::ProgressLine;
+use super::publish::{Publisher, temporary_dir};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::timeouts::MANY_TIMEOUT;
+
+#[derive(Debug, Args)]
+#[command(after_help = "\
+collective os import compute docker://registry.example.com/compute:42
+collective os import compute root.tar.gz --overlay ./overlay
+
+The image needs a kernel, systemd and sshd. To build one for Debian, see
+/usr/share/doc/collective/examples/images. It is unpacked in TMPDIR, by default /var/tmp.")]
+pub(crate) struct ImportArgs {
+    /// The name of the profile
+    name: String,
+    /// A directory, a tar file, an OCI layout or archive (oci:PATH:TAG selects a tag), or docker://HOST/NAME:TAG
+    source: String,
+    /// Use this directory as its overlay; default: keep the present one
+    #[arg(long, value_name = "DIR")]
+    overlay: Option<PathBuf>,
+    /// Allow a registry with plain HTTP or an unknown certificate
+    #[arg(long)]
+    insecure: bool,
+    /// A static BusyBox, for an image of another architecture that has none
+    #[arg(long, value_name = "FILE")]
+    busybox: Option<PathBuf>,
+    /// Switch to the new version without waiting until the other members have its files
+    #[arg(long)]
+    no_wait: bool,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Failure> {
+    let mut profile = OsProfile {
+        name: args.name.clone(),
+        kind: ProfileKind::Diskless,
+        files: BTreeMap::new(),
+        templates: [(BOOT_SCRIPT.to_owned(), String::new())].into(),
+    };
+    let publisher = Publisher::prepare(cx, &profile.name, true)?;
+    // A wrong name or a profile in use shows before the slow work.
+    cx.call(
+        call::Preview { question: Box::new(call::StageProfile { profile: profile.clone() }.into()) },
+        MANY_TIMEOUT,
+    )?;
+    let new_overlay = args.overlay.as_deref().map(|dir| overlay::pack(cx, dir)).transpose()?;
+
+    let line = ProgressLine::new(cx);
+    let image = collective_image::build(Options {
+        source: &args.source,
+        is_insecure: args.insecure,
+        busybox: args.busybox.as_deref(),
+        temporary_dir: &temporary_dir(cx),
+        progress: &|step, percent| line.show(percent, 100, step),
+    });
+    drop(line);
+    let image = image.map_err(|error| {
+        let code = match error {
+            Error::BadImage(_) => ErrorCode::BadData,
+            Error::Missing(_) => ErrorCode::Configuration,
+            Error::Failed(_) => ErrorCode::Failure,
+        };
+        refuse(code, error.to_string(), "nothing was changed")
+    })?;
+
+    let built = [("linux", &image.kernel), ("initrd", &image.first_stage), (IMAGE_FILE, &image.rootfs)];
+    let mut paths: BTreeMap<_, _> = built.into_iter().map(|(name, path)| (name.to_owned(), path.clone())).collect();
+    match &new_overlay {
+        Some(packed) => paths.extend(packed.as_ref().map(|path| (OVERLAY_FILE.to_owned(), path.to_path_buf()))),
+        None => {
+            let old = cx.call(call::Profiles, ANSWER_TIMEOUT)?.profiles.into_iter().find(|old| old.name == args.name);
+            profile.files.extend(old.and_then(|mut old| old.files.remove_entry(OVERLAY_FILE)));
+        }
+    }
+    for (name, path) in &paths {
+        profile
+            .files
+            .insert(name.clone(), Source::default().verify(path).map_err(|why| refuse(ErrorCode::Failure, why, ""))?);
+    }
+    profile.templates.insert(BOOT_SCRIPT.to_owned(), image.boot_script.clone());
+    let mib = profile.files.values().map(|file| file.bytes).sum::<u64>().div_ceil(1 << 20);
+    cx.note(&format!("version {}: kernel {}, {mib} MiB", profile.version(), image.release))?;
+    image.notes.iter().try_for_each(|note| cx.note(note))?;
+    publisher.publish(cx, &profile, &paths, !args.no_wait)
+}

@@ -1,0 +1,194 @@
+//! Publishes a version of a profile: stages it, uploads its files, waits for their replication, and only then switches to it.
+//! Until that last step, nodes boot the version that they booted before.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, Read};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use collective_api::{ErrorCode, OsProfile, Request, call};
+
+use super::authority;
+use super::availability::{Availability, poll, poll_servers};
+use super::progress::ProgressLine;
+use super::services::BootServices;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::fold_for_people;
+use crate::permissions::check_permission;
+use crate::timeouts::MANY_TIMEOUT;
+
+const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How long a boot service that was just started may take to publish its address.
+const SERVICE_WITHIN: Duration = Duration::from_secs(10);
+/// The command stops waiting if the other members make no progress for this long.
+const STALLED_AFTER: Duration = Duration::from_secs(120);
+/// An error that a member reports for this long is not left from an earlier attempt.
+const ERROR_COUNTS_AFTER: Duration = Duration::from_secs(12);
+
+/// Returns the directory for large temporary files. They may not fit into /tmp, which is often in memory.
+pub(super) fn temporary_dir(cx: &Context<'_, '_>) -> PathBuf {
+    cx.environment.get("TMPDIR").map_or("/var/tmp", String::as_str).into()
+}
+
+/// What is known before the slow work on a profile begins.
+pub(super) struct Publisher {
+    /// The boot service of this member; none for a profile without files.
+    service: Option<SocketAddr>,
+}
+
+impl Publisher {
+    /// Fails early if the user may not change profiles, or if there is nowhere to store files.
+    pub(super) fn prepare(cx: &mut Context<'_, '_>, name: &str, has_files: bool) -> Result<Self, Failure> {
+        check_permission(cx, Request::RemoveProfile { profile: name.to_owned() })?;
+        Ok(Self { service: if has_files { Some(own_service(cx)?) } else { None } })
+    }
+
+    /// Publishes a profile. `paths` has the local copies of its new files, by their names.
+    pub(super) fn publish(
+        &self,
+        cx: &mut Context<'_, '_>,
+        profile: &OsProfile,
+        paths: &BTreeMap<String, PathBuf>,
+        waits: bool,
+    ) -> Result<u8, Failure> {
+        let Some(service) = self.service else { return switch(cx, profile) };
+        let is_new = cx.call(call::Profiles, ANSWER_TIMEOUT)?.profiles.iter().all(|old| old.name != profile.name);
+        let is_staged = match cx.call(call::StageProfile { profile: profile.clone() }, MANY_TIMEOUT) {
+            // A member of release 0.4 accepts only the files of a current version.
+            Err(Failure::Refused(refusal)) if refusal.is_unknown_request() && !profile.is_image() => false,
+            staged => staged.map(|_| true)?,
+        };
+        if !is_staged {
+            switch(cx, profile)?;
+        }
+        upload(cx, service, profile, paths)?;
+        // A new profile has no working version to protect.
+        let switches_first = is_new || !waits;
+        if is_staged && switches_first {
+            switch(cx, profile)?;
+        }
+        let is_current = !is_staged || switches_first;
+        if waits {
+            wait_for_members(cx, profile, is_current)?;
+        }
+        if is_current { Ok(0) } else { switch(cx, profile) }
+    }
+}
+
+fn switch(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<u8, Failure> {
+    let added = cx.request(&Request::AddProfile { profile: profile.clone() }, MANY_TIMEOUT)?;
+    if let Err(Failure::Refused(refusal)) = authority::create(cx) {
+        cx.note(&format!("! no SSH certificate authority was created: {refusal}"))?;
+    }
+    cx.print_change(&added)
+}
+
+/// Returns the address of this member's boot service.
+fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
+    let began = Instant::now();
+    let me = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
+    loop {
+        let servers = cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers;
+        if let Some((address, _)) = servers.get(&me).and_then(|addresses| poll(&BootServices::of(cx), &me, addresses)) {
+            return Ok(address);
+        }
+        if began.elapsed() > SERVICE_WITHIN {
+            let message = format!("cannot store the profile's files: the boot service of {me} does not respond");
+            let hint = "name the boot network on each member: collective os enable NETWORK; then: systemctl status collective-boot";
+            return Err(refuse(ErrorCode::Unreachable, message, hint));
+        }
+        sleep(POLL_EVERY);
+    }
+}
+
+fn upload(
+    cx: &Context<'_, '_>,
+    address: SocketAddr,
+    profile: &OsProfile,
+    paths: &BTreeMap<String, PathBuf>,
+) -> Result<(), Failure> {
+    let (line, services) = (ProgressLine::new(cx), BootServices::of(cx));
+    for (name, file) in &profile.files {
+        let is_there = || services.status(address).is_ok_and(|status| status.of(file).ready);
+        let send = |path: &Path| {
+            let content = Watched { file: File::open(path)?, name, line: &line, sent: 0, total: file.bytes };
+            services.upload(address, file, content)
+        };
+        if let Some(path) = paths.get(name)
+            && !is_there()
+            && let Err(error) = send(path)
+        {
+            let message = format!("cannot store {name} of profile {}: {error}", profile.name);
+            return Err(refuse(
+                ErrorCode::Failure,
+                message,
+                "nodes boot what they booted before; fix the error, then repeat the command",
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// A file that shows how much of it was read.
+struct Watched<'a> {
+    file: File,
+    name: &'a str,
+    line: &'a ProgressLine,
+    sent: u64,
+    total: u64,
+}
+
+impl Read for Watched<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.file.read(buffer)?;
+        let before = self.sent >> 20;
+        self.sent += length as u64;
+        if self.sent >> 20 != before {
+            let text = format!("uploading {}: {} of {} MiB", self.name, self.sent >> 20, self.total >> 20);
+            self.line.show(self.sent, self.total, &text);
+        }
+        Ok(length)
+    }
+}
+
+/// Waits until each boot service that answers has all files. Fails if one of them cannot get a file.
+fn wait_for_members(cx: &mut Context<'_, '_>, profile: &OsProfile, is_current: bool) -> Result<(), Failure> {
+    let line = ProgressLine::new(cx);
+    let mut last = String::new();
+    let mut changed = Instant::now();
+    let (found, is_complete) = loop {
+        let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
+        let mut servers = poll_servers(cx, &profiles);
+        // A service of release 0.4 fetches the files only after the switch.
+        servers.retain(|_, answer| is_current || answer.as_ref().is_none_or(|(_, status)| status.knows_versions));
+        let found = Availability::of(profile, &servers);
+        let receiving: Vec<_> = found.missing.iter().filter(|missing| missing.file.is_some()).collect();
+        let text = receiving.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        if text != last {
+            changed = Instant::now();
+        }
+        let all_fail = receiving.iter().all(|missing| missing.error.is_some());
+        let is_complete = receiving.is_empty();
+        if is_complete || changed.elapsed() > if all_fail { ERROR_COUNTS_AFTER } else { STALLED_AFTER } {
+            break (found, is_complete);
+        }
+        line.show(receiving.iter().map(|missing| missing.percent).min().unwrap_or_default(), 100, &text);
+        last = text;
+        sleep(POLL_EVERY);
+    };
+    drop(line);
+    cx.note(&format!("ready on {}", fold_for_people(found.ready.iter().map(|member| member.as_str()))))?;
+    if is_complete {
+        return found.missing.iter().try_for_each(|missing| cx.note(&format!("! {missing}")));
+    }
+    let missing: Vec<_> = found.missing.iter().map(ToString::to_string).collect();
+    let hint = if is_current {
+        "these members retry automatically; for progress: collective os list"
+    } else {
+        "nodes still boot the old version; fix the error and repeat the command, or switch anyway with --no-wait"
+    };
+    Err(refuse(ErrorCode::Failure, missing.join("; "), hint))
+}

@@ -1,0 +1,201 @@
+//! `collective os push`: the work of the action `os-sync` on a node's manager. It logs in to the node and runs the script that
+//! writes its overlay.
+//!
+//! The login accepts only the host key in `pubkeys.ssh`. Secrets and a host certificate go only to a key that is also trusted.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use clap::Args;
+use collective_api::{ErrorCode, NODE_SECRETS, NodeSettings, OLD_SSH_AUTHORITY, SSH_AUTHORITY, Target, call};
+use collective_boot::overlay::Files;
+use collective_boot::overlay::script::{Secrets, for_sync};
+use collective_nodes::interfaces::interfaces;
+use tempfile::TempDir;
+
+use super::authority::{new_key, ssh_keygen};
+use super::overlay::unseal;
+use super::preview::Preview;
+use crate::commands::export::node_template::render_here;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+
+const HOST_KEY: &str = "pubkeys.ssh";
+const ROOT_PASSWORD: &str = "crypted.rootpassword";
+
+#[derive(Debug, Args)]
+pub(crate) struct PushArgs {
+    node: String,
+    address: String,
+    /// With `boot`, the node has just fetched its public files itself
+    part: String,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failure> {
+    let is_boot = args.part == "boot";
+    let request = call::ProfileSettings { profile: None, version: None, nodes: Some(args.node.clone()) };
+    let node = cx.call(request, ANSWER_TIMEOUT)?.nodes.pop().ok_or_else(call::unexpected_response)?;
+    let Some(host_key) = node.settings.attributes.get(HOST_KEY).filter(|key| key.contains(' ')) else {
+        return Err(refuse(ErrorCode::NotFound, format!("the node has reported no host key to {HOST_KEY}"), ""));
+    };
+    let secrets = reveal(cx, &args.node)?;
+    let Some((authority, public_key)) = secrets.get(SSH_AUTHORITY).zip(node.settings.ssh_authority.as_ref()) else {
+        return Err(refuse(ErrorCode::NotFound, format!("the node has no {SSH_AUTHORITY} to log in with"), ""));
+    };
+    let is_trusted = node.trusted_host_key.as_ref() == Some(host_key);
+    let failed = |error: io::Error| refuse(ErrorCode::Failure, error.to_string(), "");
+    let keys = Keys::new().map_err(failed)?;
+
+    let (mut public, mut private) = (Files::new(), Files::new());
+    let image = image_of(cx, &args.node)?;
+    let is_image = image.is_some();
+    if let Some(mut preview) = image {
+        let wrong = |error| refuse(ErrorCode::BadData, error, "");
+        if !is_boot || preview.overlay.has_private_files() {
+            preview.load_hosts(cx)?;
+        }
+        if !is_boot {
+            public = preview.overlay.public_files(&preview.target(&node, |_| None), render_here).map_err(wrong)?;
+        }
+        if is_trusted {
+            unseal(cx, &mut preview.overlay)?;
+            let target = preview.target(&node, |name| secrets.get(name).cloned());
+            private = preview.overlay.private_files(&target, render_here).map_err(wrong)?;
+        }
+    }
+    let mut delivered = None;
+    if is_trusted {
+        let host_certificate = keys.certify_host(authority, host_key, &node).map_err(failed)?;
+        // An installer has set the password itself, and it may have been changed since.
+        let root_password = if is_image { secrets.get(ROOT_PASSWORD).cloned() } else { None };
+        delivered = Some(Secrets { files: private, host_certificate, root_password });
+    }
+
+    let authorities = [authority].into_iter().chain(secrets.get(OLD_SSH_AUTHORITY));
+    let mut ssh = keys.login(args, host_key, authorities).map_err(failed)?;
+    run_script(&mut ssh, &for_sync(public, public_key, delivered.as_ref())).map_err(failed)?;
+    // A boot is complete without its secrets, and raises an alert instead.
+    if is_image && !is_trusted && !is_boot {
+        let message =
+            "its secrets are withheld, because the collective did not start its boot; reboot it, or add --trust";
+        return Err(refuse(ErrorCode::Failure, message, ""));
+    }
+    cx.print_text(if is_trusted { "synced\n" } else { "synced, without a host certificate\n" })?;
+    Ok(0)
+}
+
+/// Returns the image that a node has booted; none if it runs another system.
+fn image_of(cx: &mut Context<'_, '_>, node: &str) -> Result<Option<Preview>, Failure> {
+    let found = cx.call(call::Deployments { nodes: Some(node.to_owned()) }, ANSWER_TIMEOUT)?.nodes.pop();
+    let Some(booted) = found.filter(|it| it.version.is_some() && !it.is_armed()) else { return Ok(None) };
+    match Preview::load(cx, &booted.profile, node) {
+        Ok(preview) => Ok(preview.profile.is_image().then_some(preview)),
+        // The profile of a node that was installed on its disk may have been removed.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => Ok(None),
+        Err(failure) => Err(failure),
+    }
+}
+
+fn reveal(cx: &mut Context<'_, '_>, node: &str) -> Result<BTreeMap<String, String>, Failure> {
+    let mut names = Vec::from(NODE_SECRETS.map(|family| format!("{family}*")));
+    names.extend([SSH_AUTHORITY, OLD_SSH_AUTHORITY].map(str::to_owned));
+    let found = cx.call(
+        call::Reveal { target: Target::Nodes(node.to_owned()), names, blame: false, stale: false },
+        ANSWER_TIMEOUT,
+    )?;
+    let values = found.nodes.into_iter().flat_map(|node| node.attributes);
+    Ok(values.filter_map(|(name, found)| Some((name.to_string(), found.value.filter(|it| !it.is_empty())?))).collect())
+}
+
+fn run_script(ssh: &mut Command, script: &str) -> io::Result<()> {
+    let mut child = ssh.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    // If ssh ends before it has read the script, its message says more than the broken pipe.
+    let _ = child.stdin.take().map(|mut stdin| stdin.write_all(script.as_bytes()));
+    let output = child.wait_with_output()?;
+    if output.status.success() {
+        return Ok(());
+    }
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    Err(io::Error::other(
+        complaint.lines().last().map_or_else(|| format!("ssh: {}", output.status), |line| line.trim().to_owned()),
+    ))
+}
+
+/// A private directory for the keys of one login, in memory if possible.
+struct Keys(TempDir);
+
+impl Keys {
+    fn new() -> io::Result<Self> {
+        let mut builder = tempfile::Builder::new();
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        builder.tempdir_in("/dev/shm").or_else(|_| builder.tempdir()).map(Self)
+    }
+
+    /// Signs a public key, and returns the path of the certificate.
+    fn sign(&self, authority: &str, key: &Path, options: &[&str]) -> io::Result<PathBuf> {
+        let mut private = tempfile::NamedTempFile::new_in(self.0.path())?;
+        writeln!(private, "{authority}")?;
+        ssh_keygen(
+            Command::new("ssh-keygen").arg("-qs").arg(private.path()).args(options).arg(key.with_extension("pub")),
+        )?;
+        Ok(format!("{}-cert.pub", key.display()).into())
+    }
+
+    fn certify_host(&self, authority: &str, host_key: &str, node: &NodeSettings) -> io::Result<String> {
+        let key = self.0.path().join("host");
+        fs::write(key.with_extension("pub"), format!("{host_key}\n"))?;
+        fs::read_to_string(self.sign(
+            authority,
+            &key,
+            &["-h", "-I", node.node.as_str(), "-n", &principals(node).join(",")],
+        )?)
+    }
+
+    /// Returns the command that runs a script on the node as root.
+    fn login<'a>(
+        &self,
+        args: &PushArgs,
+        host_key: &str,
+        authorities: impl Iterator<Item = &'a String>,
+    ) -> io::Result<Command> {
+        let known_hosts = self.0.path().join("known_hosts");
+        fs::write(&known_hosts, format!("* {host_key}\n"))?;
+        let mut options =
+            vec![format!("HostName={}", args.address), format!("UserKnownHostsFile={}", known_hosts.display())];
+        // Neither other known keys nor a shared connection may stand in for that host key.
+        let fixed = "BatchMode=yes ConnectTimeout=15 StrictHostKeyChecking=yes GlobalKnownHostsFile=/dev/null UpdateHostKeys=no \
+                     VerifyHostKeyDNS=no ControlPath=none IdentitiesOnly=yes ServerAliveInterval=10";
+        options.extend(fixed.split(' ').map(str::to_owned));
+        for (index, authority) in authorities.enumerate() {
+            let key = self.0.path().join(format!("login{index}"));
+            new_key(&key)?;
+            self.sign(authority, &key, &["-I", "collective os-sync", "-n", "root", "-V", "-1d:+1d"])?;
+            options.push(format!("IdentityFile={}", key.display()));
+        }
+        let mut ssh = Command::new("ssh");
+        ssh.args(options.iter().flat_map(|option| ["-o", option])).args(["-l", "root", "--", &args.node, "sh"]);
+        Ok(ssh)
+    }
+}
+
+/// Returns the names and addresses for a node's host certificate. A user who edits attributes must not get one for another
+/// machine, so each name begins with that of the node.
+fn principals(node: &NodeSettings) -> Vec<String> {
+    let attributes = &node.settings.attributes;
+    let found =
+        interfaces(node.node.as_str(), attributes.iter().map(|(name, value)| (&**name, &**value)), &mut Vec::new());
+    let found: Vec<_> = found.into_iter().filter(|interface| !interface.is_bmc()).collect();
+    let is_own = |name: &&String| name.strip_prefix(node.node.as_str()).is_some_and(|rest| rest.starts_with('-'));
+    let mut names = vec![node.node.to_string()];
+    names.extend(found.iter().flat_map(|interface| &interface.names).filter(is_own).cloned());
+    if let Some(domain) =
+        attributes.get("dns.domain").filter(|domain| collective_types::name::NodeName::new(domain).is_ok())
+    {
+        names.extend(names.clone().iter().map(|name| format!("{name}.{domain}")));
+    }
+    let addresses = found.iter().flat_map(|interface| [interface.ipv4.address, interface.ipv6.address]).flatten();
+    names.extend(addresses.map(|address| address.to_string()));
+    names
+}
