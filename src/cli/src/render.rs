@@ -105,9 +105,11 @@ pub(super) fn text(response: &Response, style: Style) -> String {
         })),
         Response::Profiles(found) => Text::of_lines(found.profiles.iter().map(|profile| &profile.name)),
         Response::Deployments(found) => deployments::summary(found, style.header),
-        Response::BootVersion(_) | Response::BootNodes(_) | Response::BootSettings(_) | Response::Renames(_) => {
-            String::new()
-        }
+        Response::ProfileSettings(_)
+        | Response::BootVersion(_)
+        | Response::BootNodes(_)
+        | Response::BootSettings(_)
+        | Response::Renames(_) => String::new(),
         Response::SecretKeys(found) => Text::of_lines(found.keys.iter().map(|key| &key.0)),
         Response::UndoPlan(found) => format!("{}\n", found.message),
         Response::Documents(found) => Text::of_lines(found.documents.iter().map(|one| &one.automerge)),
@@ -181,9 +183,11 @@ pub(super) fn names(response: &Response) -> Vec<String> {
         Response::JobOutput(found) => all(&found.results, |result| result.node.to_string()),
         Response::Profiles(found) => all(&found.profiles, |profile| profile.name.clone()),
         Response::Deployments(found) => all(&found.nodes, |deployment| deployment.node.to_string()),
-        Response::BootVersion(_) | Response::BootNodes(_) | Response::BootSettings(_) | Response::Renames(_) => {
-            Vec::new()
-        }
+        Response::ProfileSettings(_)
+        | Response::BootVersion(_)
+        | Response::BootNodes(_)
+        | Response::BootSettings(_)
+        | Response::Renames(_) => Vec::new(),
         Response::Discovered(found) => {
             let nodes = found.machines.iter().filter_map(|machine| machine.node.as_ref());
             nodes.collect::<BTreeSet<_>>().into_iter().map(ToString::to_string).collect()

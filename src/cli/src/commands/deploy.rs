@@ -6,16 +6,18 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::{
-    DeploymentState, Deployments, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, ProfileKind, Profiles, Ran,
-    Request, Response, Target, call,
+    DISK_SUFFIX, DeploymentState, Deployments, ErrorCode, JobDeployment, JobSpec, NODES_UNASKED_MAX, Phase,
+    ProfileKind, Profiles, Ran, Request, Response, Target, call,
 };
 use collective_nodes::addresses::Address;
 use collective_nodes::noderange;
 use collective_types::count::count;
 use collective_types::name::NodeName;
 use collective_types::time::millis;
+use serde_json::json;
 
 use super::os::availability::{Availability, poll_servers};
+use super::os::preview::check_templates;
 use super::os::progress::ProgressLine;
 use super::run::{Order, RolloutOptions, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
@@ -38,17 +40,25 @@ const DISKS_NAMED_MAX: usize = 8;
 /// The arguments of `collective deploy`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-collective deploy rack1 debian12     arm the installer, set network boot, and reboot
-collective deploy                    show the progress
-collective deploy rack1 --cancel     cancel the pending deployment
+collective deploy rack1 compute          set network boot, and reboot into the profile
+collective deploy rack1 compute --disk   write an image to the disk instead
+collective deploy                        show the state of each node
+collective deploy n1 --log               show the end of the log of a failed boot
+collective deploy rack1 --cancel         cancel the pending deployment
 
 Nothing is deployed if one of the nodes is locked (deployment.lock) or reserved by somebody else.
 
 Each node is armed when its turn comes. With a rollout option, or with --wait and batches, its turn
-lasts until its installer has reported, and the first failure pauses the job.")]
+lasts until it has reported, and the first failure pauses the job.")]
 pub(crate) struct DeployArgs {
     #[command(flatten)]
     run_options: RunOptions,
+    /// Erase the disk in deployment.storage and write the image to it, instead of running it from memory
+    #[arg(long, requires = "profile")]
+    disk: bool,
+    /// Print the end of the log of each failed boot or installation
+    #[arg(long, requires = "noderange", conflicts_with_all = ["profile", "cancel", "wait"])]
+    log: bool,
     /// Only arm the deployment; do not set the boot device or reboot
     #[arg(short, long, alias = "prepareonly", requires = "profile")]
     prepare: bool,
@@ -58,7 +68,7 @@ pub(crate) struct DeployArgs {
     /// Show the progress until all deployments have ended; the exit code is 1 unless all are done
     #[arg(short, long, conflicts_with_all = ["dry_run", "detach"])]
     wait: bool,
-    /// Wait this long for each node's installer before the node counts as failed [default: 2h]
+    /// Wait this long for each node's report before the node counts as failed [default: 2h]
     #[arg(long, value_name = "TIME", value_parser = duration, requires = "profile", conflicts_with = "prepare")]
     install_timeout: Option<Duration>,
     /// Boot from virtual media instead of PXE, for networks without DHCP; HOST is a member as the BMCs reach it
@@ -79,6 +89,8 @@ pub(crate) struct DeployArgs {
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Failure> {
     let DeployArgs {
         mut run_options,
+        disk,
+        log,
         prepare,
         cancel,
         wait,
@@ -95,6 +107,8 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     }
     let (noderange, profile) = match (noderange, profile) {
         (Some(nodes), _) if cancel => return cx.change(&Request::CancelDeployment { nodes }, MANY_TIMEOUT),
+        (Some(nodes), _) if log => return print_logs(cx, nodes),
+        (Some(noderange), Some(profile)) if disk => (noderange, profile + DISK_SUFFIX),
         (Some(noderange), Some(profile)) => (noderange, profile),
         _ if network => return Err(refuse(ErrorCode::Usage, "a profile name is required", "collective os list")),
         (Some(noderange), None) if cx.is_confluent && !wait => return show_as_confluent(cx, noderange),
@@ -109,9 +123,13 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         |nodes: &str, dry_run| Request::Deploy { nodes: nodes.to_owned(), profile: profile.clone(), anyway, dry_run };
     let checked = cx.request(&request(&noderange, true), MANY_TIMEOUT)?;
     let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
-    let is_installer = profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
+    let stored_name = profile.trim_end_matches(DISK_SUFFIX);
+    let is_image_to_disk = stored_name != profile;
+    let is_installer =
+        is_image_to_disk || profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
+    check_templates(cx, &profile, &noderange)?;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
-        run_options.erases = Some(erased_disks(cx, &noderange)?);
+        run_options.erases = Some(erased_disks(cx, &noderange, is_image_to_disk)?);
     }
     if prepare {
         if run_options.dry_run {
@@ -122,26 +140,52 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         cx.change(&request(&nodes, false), MANY_TIMEOUT)?;
         return if wait { follow(cx, Some(&nodes), agreed.len()) } else { Ok(0) };
     }
-    let server = require_server(cx, &profiles, &profile)?;
+    let server = require_server(cx, &profiles, stored_name)?;
+    if let Response::Done(done) = &checked {
+        done.notes.iter().try_for_each(|note| cx.note(note))?;
+    }
     let first =
         Order::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
     let media_url =
         media.map(|host| format!("http://{}:{}/media", host.unwrap_or_else(|| server.ip().to_string()), server.port()));
     // Plain batches pace the reboots. Whoever wants more than that needs the results of the installers.
-    let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && run_options.is_paced());
+    let is_paced = run_options.is_paced() || rollout.is_set();
+    let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);
     let install_timeout_ms = awaits_installers.then(|| millis(install_timeout.unwrap_or(INSTALL_TIMEOUT)));
     let run_options = run_options.with_rollout(rollout).preceded_by(Some(first));
     let Some(mut run) = Run::allow(cx, run_options, &Order::new(&noderange, "power", ["boot"]))? else { return Ok(0) };
     let agreed = run.nodes(cx, &noderange)?;
     run.hold_back();
     let verb = if is_installer { "install" } else { "run" };
-    let started = format!("{} will {verb} {profile} at the next network boot", count(agreed.len(), "node"));
-    let deploy = Some(JobDeployment { profile, media_url, install_timeout_ms });
-    let job = run.submit(cx, JobSpec { nodes: noderange, deploy, ..JobSpec::default() })?;
-    if job.spec.attached && matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent {
-        cx.print_change(&Response::done(started))?;
-    }
-    let ran = run.attach(cx, job)?;
+    let started =
+        Response::done(format!("{} will {verb} {profile} at the next network boot", count(agreed.len(), "node")));
+    let is_plain = !is_paced && !awaits_installers && media_url.is_none();
+    let deploy =
+        Some(JobDeployment { profile: profile.clone(), media_url, install_timeout_ms, ..JobDeployment::default() });
+    let prints_start = matches!(cx.format, Format::Table | Format::Wide) && !cx.is_confluent;
+    let ran = match run.submit(cx, JobSpec { nodes: noderange, deploy, ..JobSpec::default() }) {
+        Ok(job) => {
+            if job.spec.attached && prints_start {
+                cx.print_change(&started)?;
+                if is_paced {
+                    cx.note("each node stays untouched until its turn comes")?;
+                }
+            }
+            run.attach(cx, job)?
+        }
+        // A member of release 0.4 stores no jobs.
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch && is_plain => {
+            let nodes = fold(&agreed);
+            cx.request(&request(&nodes, false), MANY_TIMEOUT)?;
+            if prints_start {
+                cx.print_change(&started)?;
+            }
+            let mut ran = run.ask_at_once(cx, &Order::new(&nodes, "setboot", ["network"]))?;
+            run.ask_again(cx, &mut ran, |result| trouble(result).is_none(), ("power", &["boot".to_owned()]))?;
+            ran
+        }
+        Err(failure) => return Err(failure),
+    };
     let code = run.finish(cx, &ran)?;
     if code != 0 {
         note_armed_failures(cx, &ran)?;
@@ -151,7 +195,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
 }
 
 /// Returns the line that names the disks which an installer erases on these nodes.
-fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str) -> Result<String, Failure> {
+fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str, is_image: bool) -> Result<String, Failure> {
     let (target, names) = (Target::Nodes(noderange.to_owned()), vec![STORAGE.to_owned()]);
     let found = cx.call(call::Attributes { target, names, blame: false, stale: false }, MANY_TIMEOUT)?;
     let mut disks: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -162,6 +206,7 @@ fn erased_disks(cx: &mut Context<'_, '_>, noderange: &str) -> Result<String, Fai
     let describe = |(disk, nodes): (&str, Vec<&str>)| {
         let nodes = shortened(&fold_for_people(nodes));
         match disk {
+            "" if is_image => format!("the only disk of {nodes}"),
             "" => format!("the disks that the profile selects, possibly all, on {nodes} ({STORAGE} is not set)"),
             disk => format!("disk {disk} on {nodes}"),
         }
@@ -177,7 +222,7 @@ fn note_armed_failures(cx: &mut Context<'_, '_>, ran: &Ran) -> Result<(), Failur
     let nodes = Some(noderange::fold(failed.map(|result| result.node.as_str())));
     let found =
         cx.call_optional(call::Deployments { nodes }, ANSWER_TIMEOUT).map(|found| found.nodes).unwrap_or_default();
-    let armed = fold_for_people(found.iter().filter(|it| it.state.is_armed()).map(|it| it.node.as_str()));
+    let armed = fold_for_people(found.iter().filter(|it| it.is_armed()).map(|it| it.node.as_str()));
     if armed.is_empty() {
         return Ok(());
     }
@@ -261,14 +306,11 @@ fn follow(cx: &mut Context<'_, '_>, nodes: Option<&str>, mut expected: usize) ->
             Ok(found) if !found.stale && !found.nodes.iter().any(|node| node.state.is_armed()) => break found,
             Ok(found) => {
                 expected = expected.max(found.nodes.len());
-                let counts = DeploymentState::ALL
-                    .map(|state| (found.nodes.iter().filter(|it| it.state == state).count(), state));
-                let ended: usize = counts.iter().filter(|(_, state)| !state.is_armed()).map(|(nodes, _)| nodes).sum();
-                let words = counts
-                    .iter()
-                    .filter(|(nodes, _)| *nodes > 0)
-                    .map(|(nodes, state)| format!("{nodes} {}", state.word()));
-                line.show(ended as u64, expected as u64, &words.collect::<Vec<_>>().join(", "));
+                let mut phases: BTreeMap<Phase, usize> = BTreeMap::new();
+                found.nodes.iter().for_each(|node| *phases.entry(node.phase()).or_default() += 1);
+                let words: Vec<_> = phases.iter().map(|(phase, nodes)| format!("{nodes} {}", phase.word())).collect();
+                let ended = found.nodes.iter().filter(|node| !node.state.is_armed()).count();
+                line.show(ended as u64, expected as u64, &words.join(", "));
             }
             Err(Failure::Refused(refusal)) if expected > 0 && is_transient(&refusal) => {}
             Err(failure) => return Err(failure),
@@ -282,8 +324,29 @@ fn follow(cx: &mut Context<'_, '_>, nodes: Option<&str>, mut expected: usize) ->
     // A deployment that a lock has withdrawn is no longer listed.
     let done = found.nodes.iter().filter(|node| node.state == DeploymentState::Done).count();
     let are_all_done = done >= expected.max(found.nodes.len());
+    let failed = found.nodes.iter().find(|node| node.phase() == Phase::Failed).map(|node| node.node.clone());
     print(cx, found)?;
+    if let Some(node) = failed {
+        cx.note(&format!("for the end of a node's log: collective deploy {node} --log"))?;
+    }
     Ok(u8::from(!are_all_done))
+}
+
+fn print_logs(cx: &mut Context<'_, '_>, nodes: String) -> Result<u8, Failure> {
+    let found = cx.call(call::ProfileSettings { profile: None, version: None, nodes: Some(nodes) }, MANY_TIMEOUT)?;
+    let failed = found.nodes.iter().filter(|node| !node.log.is_empty());
+    let logs: BTreeMap<_, _> = failed.map(|node| (&node.node, &node.log)).collect();
+    if logs.is_empty() {
+        cx.note("no node has sent a log; see its console: collective console NODE")?;
+    }
+    let mut text = Text::default();
+    for (node, log) in &logs {
+        for line in log.lines() {
+            text.line(format!("{node}: {line}"));
+        }
+    }
+    cx.print_document(&json!({ "schema": "collective.deployment-logs/1", "nodes": logs }), &text.finish())?;
+    Ok(0)
 }
 
 /// Prints the pending or deployed profile of each node, as Confluent's `nodedeploy` does.

@@ -14,21 +14,32 @@ pub(crate) fn summary(found: &Deployments, has_header: bool) -> String {
     let now = millis(SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
     let mut groups: BTreeMap<_, Vec<&Deployment>> = BTreeMap::new();
     for node in &found.nodes {
-        groups.entry((node.state, &node.profile, &node.member, &node.detail)).or_default().push(node);
+        groups.entry((node.phase(), &node.profile, detail(node))).or_default().push(node);
     }
     let mut rows = Vec::new();
-    for ((state, profile, member, detail), nodes) in groups {
+    for ((phase, profile, detail), nodes) in groups {
         let since = nodes.iter().map(|node| node.since_ms).min().unwrap_or(now);
         let names = shortened(&fold_for_people(nodes.iter().map(|node| node.node.as_str())));
-        let detail = match member {
-            Some(member) if detail.is_empty() => format!("from {member}"),
-            Some(member) => format!("from {member}: {detail}"),
-            None if state == DeploymentState::Waiting => "no network boot yet".to_owned(),
-            None => detail.clone(),
-        };
         let age = age(now.saturating_sub(since));
-        rows.push(vec![state.word().to_owned(), nodes.len().to_string(), names, profile.clone(), age, detail]);
+        rows.push(vec![phase.word().to_owned(), nodes.len().to_string(), names, profile.clone(), age, detail]);
     }
     let header: &[&str] = &["STATE", "COUNT", "NODES", "PROFILE", "AGE", "DETAIL"];
     table((has_header && !rows.is_empty()).then_some(header), rows)
+}
+
+fn detail(node: &Deployment) -> String {
+    let mut parts = vec![match &node.member {
+        Some(member) if node.detail.is_empty() => format!("from {member}"),
+        Some(member) => format!("from {member}: {}", node.detail),
+        None if node.state == DeploymentState::Waiting => "no network boot yet".to_owned(),
+        None => node.detail.clone(),
+    }];
+    if node.untrusted {
+        parts.push("untrusted boot, without secrets".to_owned());
+    }
+    if let (true, Some(version)) = (node.outdated, &node.version) {
+        parts.push(format!("outdated: version {version}"));
+    }
+    parts.retain(|part| !part.is_empty());
+    parts.join("; ")
 }

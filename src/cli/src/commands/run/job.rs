@@ -217,7 +217,7 @@ fn submit_once(cx: &mut Context<'_, '_>, spec: JobSpec) -> Result<JobReport, Fai
             Err(Failure::Refused(refusal)) => refusal,
             answer => return Ok(only_job(answer?)?),
         };
-        if refusal.code == ErrorCode::Usage && refusal.message.contains("unknown variant `submit-job`") {
+        if refusal.is_unknown_request() {
             let message = "this member runs an older release, which cannot store jobs";
             return Err(refuse(
                 ErrorCode::VersionMismatch,
