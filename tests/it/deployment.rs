@@ -1,8 +1,11 @@
 //! Tests OS deployment with real members and boot services on loopback, where each node is a source address.
 //! `tests/boot/lab.py` boots virtual machines through DHCP and TFTP.
 
+mod images;
+mod states;
 mod tickets;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
@@ -245,7 +248,10 @@ fn a_deployment_ends_with_its_reason() {
     ok(&site, "node define x9 net.ipv4_address=127.0.0.103");
     assert!(service.boot(3).contains("n3 and x9 both have 127.0.0.103"));
     site.ok(&["os", "add", &write_profile(&site, "typo", "install", "#!ipxe\nINSTALLER {{ node.location.rack }}\n")]);
-    ok(&site, "deploy n4 typo -p");
+    assert!(refuses(&site, "deploy n4 typo -p", 65).contains("boot.ipxe, line 2"));
+    for line in ["attrib n4 location.rack=r1", "deploy n4 typo -p", "attrib n4 -c location.rack"] {
+        ok(&site, line);
+    }
     service.serves_no_installer(4);
     assert!(state(&site, "n4").starts_with("failed boot.ipxe, line 2"));
     service.wait_for_metric("collective_deployments{state=\"failed\"} 3");
@@ -382,9 +388,11 @@ fn a_diskless_profile_boots_every_time_and_only_its_own_files_are_served() {
     ok(&site, "attrib n1 crypted.rootpassword=hush-root net.ipv4_method=dhcp");
     ok(&site, "deploy n1 live -p");
     // Another DHCP server has assigned the address, so only the MAC address identifies the node.
-    wait_until("n1 boots", PATIENCE, || {
-        service.get(9, "/boot?mac=02:00:00:00:00:01").1.contains("LIVE /self/020000000001")
+    let own = wait_for("n1 boots", PATIENCE, || {
+        Some(service.get(9, "/boot?mac=02:00:00:00:00:01").1.split_once("LIVE ")?.1.split(' ').next()?.to_owned())
     });
+    assert_eq!(service.get(9, &format!("{own}/answers")), (200, "n1 - []\n".to_owned()));
+    assert_eq!(states::phase(&site, "n1"), "started");
     assert!(service.get(9, "/boot").1.contains("/boot?mac=${netX/mac:hexhyp}"));
     assert_eq!(service.get(9, "/self/020000000001/answers"), (200, "n1 - []\n".to_owned()));
     let kernel = service.boot(1).split_whitespace().last().expect("a path").to_owned();
@@ -414,6 +422,8 @@ fn the_shipped_profiles_render() {
     let (site, service) = one_member();
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/examples/profiles");
     let local = site.home().join("tiny/vmlinuz").display().to_string();
+    let disk = "/dev/disk/by-path/pci-0000:00:17.0-ata-1";
+    ok(&site, &format!("attrib n[1-3] deployment.storage={disk}"));
     for (node, name, files, templates) in [
         (1, "debian12", &["linux", "initrd"][..], &["preseed.cfg", "finish.sh"][..]),
         (2, "alma9", &["linux", "initrd"], &["kickstart.cfg", "finish.sh"]),
@@ -429,6 +439,7 @@ fn the_shipped_profiles_render() {
             let ticket = script.split_once("/self/").and_then(|(_, rest)| rest.split('/').next()).expect("a ticket");
             let (status, text) = service.get(node, &format!("/self/{ticket}/{template}"));
             assert_eq!(status, 200, "{name}/{template}: {text}");
+            assert!(*template != templates[0] || text.contains(disk), "{text}");
             assert!(*template != "finish.sh" || text.contains("ssh-ed25519 "), "{text}");
         }
     }

@@ -1,0 +1,195 @@
+//! Tests images and their secrets with a root that cannot boot, and an `ssh` that records what it would send.
+//! `packaging/test-image` boots a real one.
+
+use data_encoding::BASE64;
+
+use super::states::phase;
+use super::*;
+
+const KEY: &str = "hush-munge-key";
+
+/// A member with the image `compute`, whose overlay has secrets.
+struct Rack {
+    site: Site,
+    service: Service,
+    machines: Machines,
+}
+
+impl Rack {
+    fn start() -> Option<Self> {
+        if Command::new("mksquashfs").arg("-version").output().is_err() {
+            test_support::skip("squashfs-tools is not installed");
+            return None;
+        }
+        let (site, service, machines) = one_member_with_machines();
+        let home = site.home().display();
+        script(&site.home().join("bin/ssh"), &format!("[ ! -e {home}/down ] && cat >{home}/sent"));
+        test_support::write_root_file_system(&site.home().join("root"));
+        fs::create_dir(site.home().join("overlay")).expect("our directory");
+        for (name, text) in [
+            ("key", KEY),
+            ("token.j2", "{{ node.custom.nodesecret.token }}"),
+            ("motd.j2", "\nrack {{ node.location.rack }}"),
+            ("script", "{{ ${#words} }}"),
+            (".permissions", "0400 munge:munge key\n0600 root:root token\n0644 root:root motd\n0755 root:root script"),
+        ] {
+            fs::write(site.home().join("overlay").join(name), text).expect("our directory");
+        }
+        ok(&site, "attrib n[1-3] location.rack=r7 custom.nodesecret.token=hush-token crypted.rootpassword=hush-root");
+        let options = format!("--overlay {home}/overlay --busybox {home}/root/usr/bin/busybox");
+        ok(&site, &format!("os import compute {home}/root {options}"));
+        Some(Self { site, service, machines })
+    }
+
+    /// Starts a boot, and returns the node's own path.
+    fn begin_boot(&self, node: u8) -> String {
+        wait_for("the image is served", PATIENCE, || {
+            Some(self.service.boot(node).split_once("collective.self=")?.1.split(' ').next()?.to_owned())
+        })
+    }
+
+    /// Reports as the OS does, and returns whether the node has received its secrets.
+    fn finish_boot(&self, own: &str, host_key: &str) -> bool {
+        assert_eq!(self.service.post(&format!("{own}/hostkey"), host_key), 200);
+        assert_eq!(self.service.curl("127.0.0.99", &format!("{own}/state"), &["--data-binary", "running"]).0, 200);
+        self.has_sent_secrets()
+    }
+
+    fn boot(&self, node: u8) -> bool {
+        self.finish_boot(&self.begin_boot(node), &self.new_host_key())
+    }
+
+    fn new_host_key(&self) -> String {
+        let key = self.site.home().join("host");
+        let _ = fs::remove_file(&key);
+        run(clean("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f"]).arg(&key)).good();
+        fs::read_to_string(key.with_extension("pub")).expect("a public key")
+    }
+
+    fn has_sent_secrets(&self) -> bool {
+        let path = self.site.home().join("sent");
+        let sent = fs::read_to_string(&path).expect("the manager has logged in");
+        fs::remove_file(path).expect("our directory");
+        let secrets = [BASE64.encode(KEY.as_bytes()), BASE64.encode(b"hush-token"), "ssh-ed25519-cert".into()];
+        let found = secrets.map(|secret| sent.contains(&secret));
+        assert_eq!(found, [sent.contains("chpasswd"); 3], "all secrets or none:\n{sent}");
+        found[0]
+    }
+}
+
+#[test]
+fn only_one_boot_that_the_collective_has_started_gets_secrets() {
+    let Some(rack) = Rack::start() else { return };
+    let site = &rack.site;
+    ok(site, "deploy n1 compute");
+    assert_eq!(rack.machines.calls(), ["n1 bootdev network", "n1 bootdev network persistent", "n1 power boot"]);
+    let own = rack.begin_boot(1);
+    assert!(rack.finish_boot(&own, &rack.new_host_key()));
+    assert_eq!(rack.service.post(&format!("{own}/hostkey"), &rack.new_host_key()), 403, "a second key");
+    assert_eq!(phase(site, "n1"), "running");
+
+    assert!(!rack.boot(1), "anybody can claim to reboot");
+    assert!(ok(site, "deploy").contains("untrusted") && ok(site, "status").contains("got no secrets"));
+    assert_eq!(site.run(&["os", "sync", "n1"]).code, 1);
+    assert!(!rack.has_sent_secrets());
+    ok(site, "os sync n1 --trust");
+    assert!(rack.has_sent_secrets() && !ok(site, "deploy").contains("untrusted"));
+
+    // A key that an editor of attributes has set is not trusted either.
+    site.ok(&["attrib", "n1", &format!("pubkeys.ssh={}", rack.new_host_key().trim())]);
+    assert_eq!(site.run(&["os", "sync", "n1"]).code, 1);
+    assert!(!rack.has_sent_secrets());
+
+    ok(site, "power n1 off");
+    assert!(!rack.boot(1));
+    ok(site, "power n1 reset");
+    wait_until("the reset is stored", PATIENCE, || rack.boot(1));
+    assert!(!rack.boot(1));
+    ok(site, "attrib --group everything deployment.apiarmed=continuous");
+    assert!(rack.boot(1));
+}
+
+#[test]
+fn nothing_that_http_serves_contains_a_secret() {
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.site, "deploy n1 compute");
+    ok(&rack.site, "deploy n2 compute --disk");
+    for node in [1, 2] {
+        let (status, script) = rack.service.get(node, &format!("{}/overlay.sh", rack.begin_boot(node)));
+        assert_eq!(status, 200, "{script}");
+        for text in ["\nrack r7", "{{ ${#words} }}", &format!("n{node}\n")] {
+            assert!(script.contains(&BASE64.encode(text.as_bytes())), "{text}: {script}");
+        }
+        assert!(!script.contains("put /key") && !script.contains("put /token") && !script.contains("$6$"), "{script}");
+    }
+    let files = &rack.site.json(&["os", "show", "compute"])["files"];
+    let hash = files["collective-overlay"]["sha256"].as_str().expect("a hash");
+    let (status, stored) = rack.service.get(9, &format!("/files/{hash}"));
+    assert!(status == 200 && !stored.contains(KEY) && !stored.contains(&BASE64.encode(KEY.as_bytes())));
+    let rendered = ok(&rack.site, "os render compute n1");
+    assert!(rendered.contains("rack r7") && !rendered.contains("hush"), "{rendered}");
+}
+
+#[test]
+fn a_node_is_not_running_until_its_manager_can_log_in() {
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.site, "deploy n1 compute --disk");
+    let own = rack.begin_boot(1);
+    assert_eq!(rack.service.post(&format!("{own}/state"), "done"), 200);
+    assert!(rack.service.boot(1).contains("nothing to boot"), "the disk is written once");
+    let host_key = rack.new_host_key();
+    assert_eq!(rack.service.post(&format!("{own}/hostkey"), &host_key), 200);
+    fs::write(rack.site.home().join("down"), "").expect("our directory");
+    assert_eq!(rack.service.post(&format!("{own}/state"), "running"), 502);
+    assert_eq!(phase(&rack.site, "n1"), "booting");
+    fs::remove_file(rack.site.home().join("down")).expect("our directory");
+    assert!(rack.finish_boot(&own, &host_key));
+    assert_eq!(phase(&rack.site, "n1"), "running");
+}
+
+#[test]
+fn deploy_touches_no_node_unless_the_overlay_renders_for_all() {
+    let Some(rack) = Rack::start() else { return };
+    let error = refuses(&rack.site, "deploy n[1-4] compute", 65);
+    assert!(error.contains("/motd.j2, line 2") && error.contains("location") && error.contains("for n4"), "{error}");
+    ok(&rack.site, "attrib n4 location.rack=r8");
+    assert!(refuses(&rack.site, "deploy n[1-4] compute", 65).contains("/token.j2, line 1"));
+    ok(&rack.site, "attrib n1 deployment.storage=m2");
+    assert!(refuses(&rack.site, "deploy n1 compute --disk", 65).contains("device"));
+    assert!(rack.machines.calls().is_empty() && ok(&rack.site, "deploy").is_empty());
+}
+
+#[test]
+fn the_rights_for_one_rack_boot_an_image_but_do_not_decide_what_is_trusted() {
+    if !nix::unistd::geteuid().is_root() {
+        return test_support::skip("only root can run commands as other users");
+    }
+    let Some(rack) = Rack::start() else { return };
+    ok(&rack.site, "rights grant 61001 deploy,edit,run:os-sync --nodes n[1-2]");
+    let run_as_user = |line: &str| run(client_of(&rack.site, 61_001).args(line.split(' ')));
+    run_as_user("deploy n1 compute").good();
+    assert!(rack.boot(1));
+    run_as_user("os sync n1").good();
+    assert!(rack.has_sent_secrets());
+    assert!(!run_as_user("os render compute n1").good().contains("/token"));
+    for line in
+        ["attrib n1 deployment.apiarmed=continuous", "os sync n1 --trust", "os rollback compute", "os ca rotate"]
+    {
+        assert_ne!(run_as_user(line).code, 0, "{line}");
+    }
+    run_as_user("os sync n3").refused(77);
+}
+
+#[test]
+fn a_rotation_keeps_the_old_authority_until_it_is_retired() {
+    let (site, _service) = one_member();
+    let first = ok(&site, "os ca");
+    assert!(first.starts_with("ssh-ed25519 "));
+    ok(&site, "os ca rotate");
+    let second = ok(&site, "os ca");
+    assert_ne!(second, first);
+    refuses(&site, "os ca rotate", 107);
+    assert_eq!(ok(&site, "os ca"), second);
+    ok(&site, "os ca retire");
+    ok(&site, "os ca rotate");
+}
