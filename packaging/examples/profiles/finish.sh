@@ -19,9 +19,13 @@ report() { # NAME TEXT
 }
 
 {% if ssh_authority %}
-mkdir -p /etc/ssh/sshd_config.d
+mkdir -p /root/.ssh /etc/ssh/sshd_config.d
+echo 'cert-authority {{ ssh_authority }} collective-ca' >>/root/.ssh/authorized_keys
+chmod go= /root/.ssh /root/.ssh/authorized_keys
+# This lets other users than root log in. sshd uses only one such file, so a site's own authority comes first.
 echo '{{ ssh_authority }}' >/etc/ssh/collective_ca.pub
-echo 'TrustedUserCAKeys /etc/ssh/collective_ca.pub' >/etc/ssh/sshd_config.d/10-collective.conf
+grep -qris '^ *TrustedUserCAKeys' /etc/ssh/sshd_config /etc/ssh/sshd_config.d ||
+    echo 'TrustedUserCAKeys /etc/ssh/collective_ca.pub' >>/etc/ssh/sshd_config.d/zz-collective.conf
 {% endif %}
 [ -e /etc/ssh/ssh_host_ed25519_key ] || ssh-keygen -q -t ed25519 -N '' -f /etc/ssh/ssh_host_ed25519_key
 report hostkey "$(cat /etc/ssh/ssh_host_ed25519_key.pub)"
