@@ -116,7 +116,8 @@ lab_overlay() { # LOWER UPPER MOUNTPOINT
 lab_build_systemd_layer() { # DIRECTORY
     tar -C "$1" -xf "$BASE"
     echo force-unsafe-io >"$1/etc/dpkg/dpkg.cfg.d/lab"
-    lab_apt_install "$1" systemd-sysv dbus iproute2 iputils-ping procps
+    lab_apt_install "$1" systemd-sysv dbus iproute2 iputils-ping procps \
+        busybox-static ipxe openssh-client squashfs-tools xz-utils zstd
     rm -f "$1/etc/hostname" "$1/var/lib/dbus/machine-id"
 }
 
@@ -142,7 +143,7 @@ lab_layer() { # NAME BUILDER [ARGUMENT...]
     exec {lock}>&-
 }
 
-# Every image has systemd, dbus, iproute2, ping and procps.
+# Every image has systemd, dbus, iproute2, ping, procps and the package's dependencies.
 lab_image() {
     local name
     lab_base

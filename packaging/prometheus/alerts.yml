@@ -56,7 +56,7 @@ groups:
           summary: "{{ $labels.monitor }} says {{ $labels.state }} for {{ $value }} machines"
           action: Run `collective node list -l --state {{ $labels.monitor }}={{ $labels.state }}`
       - alert: CollectiveMachinesInDoubt
-        expr: max by (job, monitor, state) (collective_machines{state=~"warning|unknown|no_ping"} and on (job, instance) collective_writable == 1) > 0
+        expr: max by (job, monitor, state) (collective_machines{state=~"warning|unknown|no_ping|untrusted"} and on (job, instance) collective_writable == 1) > 0
         for: 10m
         labels: { severity: warning }
         annotations:

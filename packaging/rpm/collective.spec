@@ -11,6 +11,8 @@ Summary: Several management servers that act as one
 License: Apache-2.0
 Requires: systemd
 Requires(post): systemd
+# BusyBox is not in the base repositories of RHEL.
+Recommends: busybox ipxe-bootimgs openssh-clients skopeo squashfs-tools xz zstd
 
 %description
 A collective is a handful of management servers that hold one replicated database of the machines they manage. Every
@@ -26,6 +28,7 @@ cp -a %{tree}/. %{buildroot}/
 /usr/bin/collective-sim
 /usr/lib/systemd/system/collectived.service
 /usr/lib/systemd/system/collective-boot.service
+/usr/lib/systemd/system/collective-boot.path
 /usr/lib/sysusers.d/collective.conf
 /usr/lib/tmpfiles.d/collective.conf
 %dir /etc/collective
@@ -52,7 +55,7 @@ fi
 %preun
 if [ "$1" -eq 0 ]; then
     if [ -d /run/systemd/system ]; then
-        systemctl stop collective-boot.service collectived.service || echo "collective: WARNING: collectived failed to stop" >&2
+        systemctl stop collective-boot.path collective-boot.service collectived.service || echo "collective: WARNING: collectived failed to stop" >&2
     fi
     systemctl --quiet --no-reload disable collective-boot.service collectived.service || echo "collective: WARNING: cannot disable collectived" >&2
 fi
