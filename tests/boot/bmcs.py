@@ -1,5 +1,7 @@
 """Simulated BMCs, each in a network namespace on the members' bridge."""
 
+from pathlib import Path
+
 from network import Host, Lab, until
 
 USER = "labadmin"
@@ -15,6 +17,24 @@ get) echo "$2:$(cat "$2")" ;;
 set) echo "$3" >"$2"; echo "$2 $3" >>calls ;;
 esac
 """
+
+
+def write_ipmi_settings(home: Path, address: str) -> list[str | Path]:
+    """Writes the files of a BMC whose machine is on, and returns the command that simulates it."""
+    files = {
+        "settings": f'name "bmc"\nset_working_mc 0x20\nstartlan 1\naddr {address} 623\npriv_limit admin\n'
+        f'allowed_auths_admin md5\nguid {1:032x}\nendlan\nchassis_control "{home}/chassis"\n'
+        f'user 2 true "{USER}" "{PASSWORD}" admin 10 md5\n',
+        "commands": "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 2 0x34 0x9f 0 0\nmc_enable 0x20\n",
+        "chassis": CHASSIS,
+        "power": "1",
+        "boot": "default",
+        "calls": "",
+    }
+    for name, text in files.items():
+        (home / name).write_text(text)
+    (home / "chassis").chmod(0o755)
+    return ["ipmi_sim", "-n", "-c", home / "settings", "-f", home / "commands", "-s", home]
 
 
 class Bmc(Host):
@@ -33,20 +53,7 @@ class IpmiBmc(Bmc):
 
     def __init__(self, lab: Lab, address: str) -> None:
         super().__init__(lab, "ipmi", address)
-        files = {
-            "settings": f'name "bmc"\nset_working_mc 0x20\nstartlan 1\naddr {address} 623\npriv_limit admin\n'
-            f'allowed_auths_admin md5\nguid {1:032x}\nendlan\nchassis_control "{self.home}/chassis"\n'
-            f'user 2 true "{USER}" "{PASSWORD}" admin 10 md5\n',
-            "commands": "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 2 0x34 0x9f 0 0\nmc_enable 0x20\n",
-            "chassis": CHASSIS,
-            "power": "1",
-            "boot": "default",
-            "calls": "",
-        }
-        for name, text in files.items():
-            (self.home / name).write_text(text)
-        (self.home / "chassis").chmod(0o755)
-        self.spawn("sim", "ipmi_sim", "-n", "-c", self.home / "settings", "-f", self.home / "commands", "-s", self.home)
+        self.spawn("sim", *write_ipmi_settings(self.home, address))
         until("ipmi_sim listens", lambda: ":623" in self.run("ss", "-lun"))
 
     def has_started_machine(self) -> bool:
