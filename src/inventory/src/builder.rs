@@ -204,6 +204,9 @@ impl InventoryBuilder {
                 Some(found) if self.plan.value_of(owner, found).is_some() => return,
                 found => found,
             },
+            "mac" | "mac_address" | "provision_mac" | "boot_mac" | "pxe_mac" if values::is_hardware_address(value) => {
+                Some(fields::HWADDR)
+            }
             _ => known.column.filter(|to| to.starts_with("hardwaremanagement.") || to.starts_with("location.")),
         };
         // An attribute that is set by its own name takes precedence.

@@ -170,7 +170,7 @@ pub(super) fn method(driver: &str) -> &str {
     let small = driver.to_ascii_lowercase();
     match () {
         () if small.contains("ipmi") => "ipmi",
-        () if ["redfish", "idrac", "ilo"].iter().any(|name| small.starts_with(name)) => "redfish",
+        () if ["redfish", "drac", "ilo", "openbmc"].iter().any(|name| small.contains(name)) => "redfish",
         () => driver,
     }
 }

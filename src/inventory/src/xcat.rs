@@ -16,9 +16,15 @@ use super::hierarchy::ALL;
 use super::table::{Cell, Table};
 use formula::Formula;
 
-/// xCAT's own names. The first two mean this only in the table of BMCs.
-const COLUMNS: &[(&str, &str)] =
-    &[("username", USER), ("password", PASSWORD), ("mgt", METHOD), ("mtm", "id.model"), ("macs", "custom.macs")];
+/// xCAT's own names. The first two mean this only in the table of BMCs, and the last only in that of switches.
+const COLUMNS: &[(&str, &str)] = &[
+    ("username", USER),
+    ("password", PASSWORD),
+    ("mgt", METHOD),
+    ("mtm", "id.model"),
+    ("macs", "custom.macs"),
+    ("port", "net.switchport"),
+];
 
 /// Returns whether a text consists of stanzas.
 pub(super) fn is_stanza_file(text: &str) -> bool {
@@ -51,7 +57,8 @@ pub(super) fn adjust(table: &mut Table<'_>, builder: &mut InventoryBuilder) {
     let (is_own, has_groups) = (is_header(&table.names), has_groups(table));
     let Some(naming) = table.names.iter().position(|name| fields::rank(name).is_some()) else { return };
     if is_own {
-        table.format = Some(if table.names.iter().any(|name| name == "bmc") { COLUMNS } else { &COLUMNS[2..] });
+        let has = |wanted| table.names.iter().any(|name| name == wanted);
+        table.format = Some(&COLUMNS[if has("bmc") { 0 } else { 2 }..COLUMNS.len() - usize::from(!has("switch"))]);
         table.rows.retain(|row| {
             let is_enabled = ["", "0", "no"].contains(&&*row.text(table.names.len() - 1).to_lowercase());
             if !is_enabled {
@@ -137,7 +144,7 @@ pub(super) fn read(text: &str, builder: &mut InventoryBuilder) -> Result<(), Inv
             );
         }
     }
-    let (mut table, mut members) = (Table::of_format(&COLUMNS[2..]), Vec::new());
+    let (mut table, mut members) = (Table::of_format(&COLUMNS[2..5]), Vec::new());
     // `default-node:` has values for the nodes below it.
     let mut defaults: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     for (line, name, mut own) in stanzas {
@@ -205,7 +212,7 @@ mod tests {
             [
                 "group compute:",
                 "node n1 [compute]: hardwaremanagement.manager=10.0.0.1 hardwaremanagement.method=ipmi",
-                "node n2 [compute]: hardwaremanagement.method=openbmc",
+                "node n2 [compute]: hardwaremanagement.method=redfish",
             ]
         );
     }
