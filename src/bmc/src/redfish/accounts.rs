@@ -6,6 +6,7 @@ use super::document::Fields as _;
 use super::first_error;
 use super::service::{ROOT, Reply, Resource, Service};
 use super::tree::Tree;
+use super::wire::DELL_ATTRIBUTES;
 use crate::password::LengthLimits;
 use crate::{Access, BmcError, printable};
 
@@ -31,7 +32,11 @@ pub(crate) fn set_password(access: &Access, user: &str, password: &str) -> Resul
         }
         (account, _) => account?,
     };
-    let reply = service.patch(&account, &json!({ "Password": password }))?;
+    let change = match account.document().path {
+        DELL_ATTRIBUTES => json!({ "Attributes": { "Users.2.Password": password } }),
+        _ => json!({ "Password": password }),
+    };
+    let reply = service.patch(&account, &change)?;
     if matches!(reply, Reply::Refused { status: 500.., .. }) {
         // After an internal error, the change may still take effect.
         std::thread::sleep(access.timeouts.recovery);

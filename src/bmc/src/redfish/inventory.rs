@@ -232,14 +232,18 @@ fn macs<'a>(tree: &'a Tree, system: System<'a>) -> Vec<Mac> {
     let interfaces = tree.settled(|| tree.members(system.document.json.link("/EthernetInterfaces")));
     let Some(interfaces) = interfaces else { return Vec::new() };
     let internal = tree.apart(|| tree.if_time("", || host_interfaces(tree, system))).0;
-    let outer = interfaces.iter().filter(|it| !leads_to_controller(**it) && !internal.contains(&bare(it.path)));
-    let mut macs: Vec<_> = outer.filter_map(|interface| address(interface)).collect();
+    let is_internal = |it: &&Document<'_>| leads_to_controller(**it) || internal.contains(&bare(it.path));
+    let (inner, outer): (Vec<&Document<'_>>, Vec<&Document<'_>>) = interfaces.iter().partition(is_internal);
+    let mut macs: Vec<_> = outer.iter().filter_map(|interface| address(interface)).collect();
     if system.document.path.is_empty() {
         return macs;
     }
     // Newer services have them only at the cards, and others have some only there: virtual ones, or those of InfiniBand cards.
     let of_cards = || macs_of_cards(tree, system);
     macs.extend(if macs.is_empty() { of_cards() } else { tree.if_time("the addresses of network cards", of_cards) });
+    // A virtual card may repeat the address of the link to the BMC.
+    let has = |interfaces: &[&Document<'_>], mac: &Mac| interfaces.iter().any(|it| address(it).as_ref() == Some(mac));
+    macs.retain(|mac| has(&outer, mac) || !has(&inner, mac));
     macs
 }
 

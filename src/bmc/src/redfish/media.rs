@@ -24,14 +24,17 @@ pub(super) fn attach(machine: &mut Machine<'_>, url: &str) -> Result<String, Bmc
     if let Some(drive) = drives.iter().find(|drive| image(drive) == Some(url)) {
         return Ok(name(drive));
     }
-    let drive = free_drive(&drives, url)?;
-    let mut reply = None;
-    if has_action(drive, INSERT) {
-        reply = Some(insert(machine, drive, url)?);
+    // Some drives only take what a browser uploads, and say so only when they are asked.
+    let mut first_refusal = None;
+    for drive in free_drives(&drives, url)? {
+        let reply = if has_action(drive, INSERT) { Some(insert(machine, drive, url)?) } else { None };
+        match or_patch(machine, reply, drive, &json!({ "Image": url, "Inserted": true })) {
+            Ok(()) => return wait_until(machine, drive, true).map(|()| name(drive)),
+            Err(refusal @ BmcError::Refused(_)) => drop(first_refusal.get_or_insert(refusal)),
+            Err(error) => return Err(error),
+        }
     }
-    or_patch(machine, reply, drive, &json!({ "Image": url, "Inserted": true }))?;
-    wait_until(machine, drive, true)?;
-    Ok(name(drive))
+    Err(first_refusal.expect("there is a free drive"))
 }
 
 /// Detaches all images, and returns the names of their drives.
@@ -66,7 +69,8 @@ fn drives(machine: &mut Machine<'_>) -> Result<Vec<Resource>, BmcError> {
         .ok_or_else(|| BmcError::Refused("the BMC has no virtual media".to_owned()))
 }
 
-fn free_drive<'d>(drives: &'d [Resource], url: &str) -> Result<&'d Resource, BmcError> {
+/// Returns the empty drives for an image, at least one. Those with an action for inserting it come first.
+fn free_drives<'d>(drives: &'d [Resource], url: &str) -> Result<Vec<&'d Resource>, BmcError> {
     let is_disk_image = url.split('?').next().is_some_and(|path| path.to_ascii_lowercase().ends_with(".img"));
     let kinds: &[&str] = if is_disk_image { &["USBStick", "Floppy"] } else { &["CD", "DVD"] };
     let fits = |drive: &&Resource| {
@@ -78,13 +82,16 @@ fn free_drive<'d>(drives: &'d [Resource], url: &str) -> Result<&'d Resource, Bmc
     let Some(first) = suitable.first() else {
         return Err(BmcError::Refused(format!("the BMC has no virtual {} drive", kinds[0])));
     };
-    suitable.iter().copied().find(|drive| image(drive).is_none()).ok_or_else(|| {
+    let mut free: Vec<_> = suitable.iter().copied().filter(|drive| image(drive).is_none()).collect();
+    if free.is_empty() {
         let image = without_credentials(image(first).unwrap_or_default());
-        BmcError::Refused(printable(&format!(
+        return Err(BmcError::Refused(printable(&format!(
             "{} already has {image} attached; detach it first: collective media NODE detach",
             name(first)
-        )))
-    })
+        ))));
+    }
+    free.sort_by_key(|drive| !has_action(drive, INSERT));
+    Ok(free)
 }
 
 /// Sends the URL alone, because some BMCs reject any further parameter, and adds those that an error asks for.
@@ -146,6 +153,10 @@ fn name(drive: &Resource) -> String {
 fn image(drive: &Resource) -> Option<&str> {
     let url = drive.text("/Image");
     match drive.at("/Inserted").and_then(Value::as_bool) {
+        // Supermicro shows an empty drive as inserted, with a placeholder.
+        _ if drive.text("/ConnectedVia") == Some("NotConnected") && url.is_none_or(|url| url.contains("//0.0.0.0")) => {
+            None
+        }
         Some(true) => url.or(drive.text("/ImageName")).or(Some("an unnamed image")),
         Some(false) => None,
         None => url,

@@ -112,12 +112,17 @@ pub(super) fn demands_new_password(answer: &Answer) -> bool {
     mentions(answer, "PasswordChangeRequired") || mentions(answer, "SWC1908")
 }
 
-/// Returns the path of the account that such an error names.
+/// Where an iDRAC takes the new password of its factory account.
+pub(super) const DELL_ATTRIBUTES: &str =
+    "/redfish/v1/Managers/iDRAC.Embedded.1/Oem/Dell/DellAttributes/iDRAC.Embedded.1";
+
+/// Returns the path at which the password must be changed, after such an error.
 pub(super) fn account_in(answer: &Answer) -> Option<String> {
     let json: Value = serde_json::from_slice(&answer.body).ok()?;
     let lists = ["/error/@Message.ExtendedInfo", "/@Message.ExtendedInfo"].map(|place| json.list(place));
     let mut arguments = lists.into_iter().flatten().flat_map(|message| message.texts("/MessageArgs"));
-    arguments.find(|argument| argument.contains("/Accounts/"))
+    let named = arguments.find(|argument| argument.contains("/Accounts/"));
+    named.or_else(|| mentions(answer, "SWC1908").then(|| DELL_ATTRIBUTES.to_owned()))
 }
 
 /// Returns whether an answer has the name of a message.

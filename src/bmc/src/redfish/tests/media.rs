@@ -72,3 +72,25 @@ fn the_credentials_in_an_attached_url_are_not_shown() {
     put(&fake, "Media/CD", json!({ "Inserted": true, "Image": "cifs://user:secret@images/a@b.iso" }));
     assert_eq!(ask(&fake, "media list"), said("Floppy: empty\nCD: cifs://images/a@b.iso"));
 }
+
+#[test]
+fn the_next_drive_is_tried_after_a_refusal_even_if_it_shows_a_placeholder() {
+    let fake = service(&actions(), |request, state| match request.path.as_str() {
+        "/insert" => {
+            state.edit(CD, "/Image", URL.into());
+            status(204)
+        }
+        "/refuse" => status(400),
+        _ => None,
+    });
+    put(&fake, "Media/Floppy", json!({ "Actions": { "#VirtualMedia.InsertMedia": { "target": "/refuse" } } }));
+    let image = "http://0.0.0.0/dummy.iso";
+    put(
+        &fake,
+        "Media/CD",
+        json!({ "Inserted": true, "Image": image, "ConnectedVia": "NotConnected", "Actions": actions() }),
+    );
+    fake.state().edit("/redfish/v1/Media/Floppy", "/MediaTypes", json!(["CD"]));
+    assert!(ask(&fake, &format!("media attach {URL}")).is_ok());
+    assert!(fake.state().got.iter().any(|change| change.contains("/refuse")));
+}
