@@ -54,7 +54,7 @@ usage: bmc power [status|on|off|shutdown|reset|cycle|boot|diag]
        bmc identify on|off|blink
        bmc sensors [temperature|fans|power|energy|voltage|current|NAME]...
        bmc inventory [model|serial|uuid|mac|firmware]...
-       bmc health | firmware | restart | certificate | ping
+       bmc health | firmware | restart | certificate | ping | record
        bmc events [clear]
        bmc media [list|attach URL|detach]
        bmc console
@@ -299,6 +299,12 @@ fn perform(words: &[&str], access: &Access) -> Result<Answer, BmcError> {
         return match access.method {
             Method::Redfish => redfish::certificate(access),
             Method::Ipmi => Err(BmcError::Refused("IPMI has no certificates".to_owned())),
+        };
+    }
+    if words == ["record"] {
+        return match access.method {
+            Method::Redfish => redfish::record::record(access),
+            Method::Ipmi => Err(BmcError::Refused("only Redfish can be recorded".to_owned())),
         };
     }
     if words == ["ping"] {

@@ -25,6 +25,7 @@ mod pace;
 mod part;
 mod power;
 mod probe;
+pub(crate) mod record;
 mod sensors;
 mod sentence;
 pub(crate) mod serial;

@@ -439,3 +439,27 @@ fn the_password_goes_to_no_other_machine() {
     let fake = Fake::start(moved("/redfish/v1/Systems".to_owned()));
     assert_eq!(trouble(ask(&fake, "power")), "the BMC sent too many redirects");
 }
+
+#[test]
+fn a_recording_has_no_identifiers_and_gives_the_same_answers() {
+    let fake = Fake::good();
+    let system = json!({
+        "PowerState": "On", "Model": "R7", "SerialNumber": "CZ2041XY", "HostName": "db7.example.org", "BiosVersion": "2.1.0.4",
+        "Description": "cz2041xy at 192.0.2.77, NIC AA:BB:CC:00:11:22", "Memory": machines::link("CZ2041XY/Memory"),
+    });
+    machines::put(&fake, "", json!({ "Systems": machines::link("Systems"), "Accounts": machines::link("Accounts") }));
+    machines::put(&fake, "Systems", json!({ "Members": [machines::link("CZ2041XY")] }));
+    machines::put(&fake, "CZ2041XY", system);
+    machines::put(&fake, "Accounts", json!({ "Name": "anna" }));
+    let (text, _) = ask(&fake, "record").expect("a recording");
+    for private in ["cz2041xy", "db7", "192.0.2.77", "aa:bb", "anna"] {
+        assert!(!text.to_lowercase().contains(private), "{private}: {text}");
+    }
+    let replay = Fake::good();
+    let recording: Value = serde_json::from_str(&text).expect("JSON");
+    replay.state().documents = serde_json::from_value(recording["tree"].clone()).expect("documents by their paths");
+    for line in ["power", "inventory model", "firmware"] {
+        assert_eq!(ask(&replay, line), ask(&fake, line), "{line}");
+    }
+    assert_eq!(ask(&replay, "firmware"), said("BIOS: 2.1.0.4"));
+}

@@ -1,0 +1,160 @@
+//! `bmc record`: saves the documents of a BMC by their paths, so that a fault can be reproduced without the hardware.
+//!
+//! Secrets and identifiers are replaced wherever they occur. Equal values get equal replacements, so links still work.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::time::{Duration, Instant};
+
+use serde_json::{Map, Value, json};
+
+use super::document::{bare, plain};
+use super::service::{ROOT, Service};
+use crate::{Access, Answer, BmcError};
+
+const DOCUMENTS_MAX: usize = 5_000;
+const WITHIN: Duration = Duration::from_secs(900);
+/// How many entries of a log are read by their links.
+const ENTRIES_MAX: usize = 50;
+/// Parts of the paths that no command reads, or whose documents are about people and keys.
+const SKIPPED: [&str; 12] = [
+    "schemas",
+    "registries",
+    "metadata",
+    "sessions",
+    "account",
+    "certificate",
+    "license",
+    "eventservice",
+    "attributes",
+    "telemetry",
+    "secureboot",
+    "/bios",
+];
+/// Parts of the names of properties that identify a machine, a site or a person, or are secret.
+const PRIVATE: [&str; 22] = [
+    "serial",
+    "uuid",
+    "assettag",
+    "servicetag",
+    "servicecode",
+    "sku",
+    "hostname",
+    "fqdn",
+    "domain",
+    "username",
+    "password",
+    "token",
+    "secret",
+    "community",
+    "keystring",
+    "durablename",
+    "wwn",
+    "wwpn",
+    "contact",
+    "postal",
+    "email",
+    "nodeid",
+];
+/// A shorter value is replaced only as a whole, because it may be part of a word by chance.
+const EMBEDDED_CHARS_MIN: usize = 5;
+
+pub(crate) fn record(access: &Access) -> Result<Answer, BmcError> {
+    let mut service = Service::connect(access)?;
+    // This also shows a wrong password, which the root does not need.
+    service.get(super::SYSTEMS)?;
+    let began = Instant::now();
+    let (mut tree, mut unread) = (Map::new(), Vec::new());
+    let mut queue = VecDeque::from([ROOT.to_owned(), super::SYSTEMS.to_owned()]);
+    while let Some(path) = queue.pop_front() {
+        let path = bare(&path).to_owned();
+        let is_skipped =
+            !path.starts_with("/redfish/") || SKIPPED.iter().any(|part| path.to_lowercase().contains(part));
+        if is_skipped || tree.contains_key(&path) || unread.contains(&path) {
+            continue;
+        }
+        let has_room = tree.len() < DOCUMENTS_MAX && began.elapsed() < WITHIN;
+        let Some(found) = has_room.then(|| service.find(&path).ok().flatten()).flatten() else {
+            unread.push(path);
+            continue;
+        };
+        let mut document = found.document().json.clone();
+        if let Some(Value::Array(entries)) = document.get_mut("Members").filter(|_| path.ends_with("/Entries")) {
+            entries.truncate(ENTRIES_MAX);
+        }
+        visit(&mut document, "", &mut |name, text| queue.extend((name == "@odata.id").then(|| text.clone())));
+        tree.insert(path, document);
+    }
+    let recording = anonymized(json!({ "about": "A recorded BMC.", "tree": tree, "unread": unread }), access);
+    Ok((format!("{recording:#}\n"), 0))
+}
+
+/// Calls a function for each text, with the name of its property.
+fn visit(value: &mut Value, name: &str, on_text: &mut impl FnMut(&str, &mut String)) {
+    match value {
+        Value::String(text) => on_text(name, text),
+        Value::Array(items) => items.iter_mut().for_each(|item| visit(item, name, on_text)),
+        Value::Object(entries) => entries.iter_mut().for_each(|(name, entry)| visit(entry, name, on_text)),
+        _ => {}
+    }
+}
+
+fn anonymized(mut recording: Value, access: &Access) -> Value {
+    let mut private = vec![access.password.clone(), access.user.clone(), access.host.clone()];
+    visit(&mut recording, "", &mut |name, text| {
+        let name = plain(name);
+        if PRIVATE.iter().any(|part| name.contains(part)) && !name.contains("odata") && !name.contains("allowable") {
+            private.push(text.trim().to_owned());
+        }
+        // A firmware version may look like an IP address.
+        let words = text.split(|sign: char| !sign.is_ascii_hexdigit() && !".:-".contains(sign));
+        let words = words.map(|word| word.trim_matches(['.', '-']));
+        let is_address = |word: &&str| is_hwaddr(word) || (word.parse::<IpAddr>().is_ok() && !name.contains("version"));
+        private.extend(words.filter(is_address).map(str::to_owned));
+    });
+    // Placeholders such as 0.0.0.0 or N/A say something about the BMC, and nothing about its owner.
+    private.retain(|text| {
+        text.chars().any(|sign| !"0.:-Ff".contains(sign)) && !["na", "none", ""].contains(&&*plain(text))
+    });
+    let mut replacements = BTreeMap::new();
+    for text in private {
+        let number = replacements.len() + 1;
+        let replacement = replacement_of(&text, number);
+        replacements.entry((std::cmp::Reverse(text.len()), text.to_ascii_lowercase())).or_insert(replacement);
+    }
+    let replace = |text: &mut String| {
+        for ((_, old), new) in &replacements {
+            let lower = text.to_ascii_lowercase();
+            if old.len() >= EMBEDDED_CHARS_MIN || *old == lower {
+                let places: Vec<_> = lower.match_indices(old.as_str()).map(|(at, _)| at).collect();
+                places.into_iter().rev().for_each(|at| text.replace_range(at..at + old.len(), new));
+            }
+        }
+    };
+    visit(&mut recording, "", &mut |_, text| replace(text));
+    if let Value::Object(tree) = &mut recording["tree"] {
+        for (mut path, document) in std::mem::take(tree) {
+            replace(&mut path);
+            tree.insert(path, document);
+        }
+    }
+    recording
+}
+
+fn is_hwaddr(word: &str) -> bool {
+    word.len() >= 17 && word.split([':', '-']).all(|pair| pair.len() == 2)
+}
+
+/// Returns a value of the same kind.
+fn replacement_of(text: &str, number: usize) -> String {
+    let (high, low) = (number >> 8 & 0xff, number & 0xff);
+    match text.parse() {
+        _ if is_hwaddr(text) => format!("02:{}{high:02x}:{low:02x}", "00:".repeat(text.len() / 3 - 2)),
+        Ok(IpAddr::V4(_)) => format!("198.18.{high}.{low}"),
+        Ok(IpAddr::V6(_)) => format!("2001:db8::{number:x}"),
+        Err(_) if text.len() == 36 && text.matches('-').count() == 4 => {
+            format!("5ec0ded0-0000-4000-8000-{number:012x}")
+        }
+        Err(_) => format!("REPLACED{number}"),
+    }
+}
