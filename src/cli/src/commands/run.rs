@@ -73,7 +73,7 @@ pub(crate) struct RunOptions {
     every: Option<Duration>,
     /// Combine identical output from several nodes
     #[arg(short, long)]
-    fold: bool,
+    pub(crate) fold: bool,
     /// Whether the action's exit status is the health of the node: 0 OK, 1 warning, 2 critical, 3 unknown.
     #[arg(skip)]
     pub(crate) is_verdict: bool,
