@@ -46,7 +46,7 @@ impl Refusal {
 
     /// Returns whether the daemon runs a release that does not know the request.
     pub fn is_unknown_request(&self) -> bool {
-        self.code == ErrorCode::Usage && self.message.contains("unknown variant")
+        self.code == ErrorCode::Usage && self.message.contains("unknown variant") && self.message.contains("`status`")
     }
 }
 

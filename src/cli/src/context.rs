@@ -285,6 +285,11 @@ impl<'a, 'io> Context<'a, 'io> {
             client.set_undoes(change);
         }
         match runtime.block_on(client.request(request, limit)) {
+            Ok(Response::Error(Refused { error })) if error.is_unknown_request() => Err(refuse(
+                ErrorCode::VersionMismatch,
+                "this member runs an older release, which does not know the request",
+                "use an upgraded member: collective members -o wide",
+            )),
             Ok(Response::Error(Refused { error })) => Err(Failure::Refused(error)),
             Ok(response) => Ok(response),
             Err(error) => {

@@ -94,18 +94,6 @@ struct Job {
 
 /// Runs a subcommand.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: JobsArgs) -> Result<u8, Failure> {
-    dispatch(cx, args).map_err(|failure| match failure {
-        Failure::Refused(refusal)
-            if refusal.code == ErrorCode::Usage && refusal.message.contains("unknown variant") =>
-        {
-            let message = "this member runs an older release, which has no stored jobs";
-            refuse(ErrorCode::VersionMismatch, message, "use an upgraded member: collective members -o wide")
-        }
-        other => other,
-    })
-}
-
-fn dispatch(cx: &mut Context<'_, '_>, args: JobsArgs) -> Result<u8, Failure> {
     match args.action {
         None => overview(cx),
         Some(JobsAction::List) => show(cx, None),

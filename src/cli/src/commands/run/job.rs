@@ -217,14 +217,6 @@ fn submit_once(cx: &mut Context<'_, '_>, spec: JobSpec) -> Result<JobReport, Fai
             Err(Failure::Refused(refusal)) => refusal,
             answer => return Ok(only_job(answer?)?),
         };
-        if refusal.is_unknown_request() {
-            let message = "this member runs an older release, which cannot store jobs";
-            return Err(refuse(
-                ErrorCode::VersionMismatch,
-                message,
-                "use an upgraded member: collective members -o wide",
-            ));
-        }
         let is_in_doubt = matches!(refusal.code, ErrorCode::Indeterminate | ErrorCode::TimedOut);
         if in_doubt_since.is_none() && !is_in_doubt {
             return Err(refusal.into());
