@@ -18,6 +18,8 @@ pub const SSH_AUTHORITY: &str = "secret.sshauthority";
 pub const OLD_SSH_AUTHORITY: &str = "secret.oldsshauthority";
 /// The attribute with the key that encrypts the private files of overlays.
 pub const OVERLAY_KEY: &str = "secret.overlaykey";
+/// The attribute that makes a node boot through shim and GRUB.
+pub const SECURE_BOOT: &str = "deployment.secureboot";
 /// The action that sends a node its overlay, its secrets and its host certificate over SSH.
 pub const SYNC_ACTION: &str = "os-sync";
 /// The families of the secrets that a node may receive in its overlay.
@@ -148,6 +150,9 @@ pub struct BootNode {
     /// When its present state times out, in milliseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline_ms: Option<u64>,
+    /// Whether it boots through shim and GRUB instead of iPXE.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub secure_boot: bool,
 }
 
 /// The nodes whose names have the same hash.
@@ -170,6 +175,20 @@ pub struct BootNodes {
     pub buckets: Vec<BootBucket>,
     /// Whether more differ.
     pub more: bool,
+    /// All reservations of temporary addresses.
+    #[serde(default)]
+    pub leases: Vec<TemporaryLease>,
+}
+
+/// An address of a pool that is reserved for a machine which no node has.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct TemporaryLease {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The MAC address of the machine; none if something else uses the address.
+    pub hwaddr: Option<[u8; 6]>,
+    /// When the reservation ends, in milliseconds since 1970.
+    pub until_ms: u64,
 }
 
 /// What a node boots, and the values for its templates.

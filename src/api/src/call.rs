@@ -204,6 +204,7 @@ calls! {
         ExpireDeployment { node: NodeName },
         TrustHostKeys { nodes: String },
         ReportInstallation { node: NodeName, ticket: TokenText, report: crate::InstallerReport },
+        LeaseAddress { hwaddr: [u8; 6], address: std::net::Ipv4Addr, declined: bool },
         RegisterBootServer { addresses: Vec<std::net::SocketAddr> },
         ForgetSightings,
         ReportSightings { sightings: Vec<crate::Sighting> },

@@ -13,6 +13,8 @@ use crate::responses::schema;
 
 /// The template that every profile has: the iPXE script.
 pub const BOOT_SCRIPT: &str = "boot.ipxe";
+/// The template that takes its place with Secure Boot.
+pub const GRUB_SCRIPT: &str = "boot.grub";
 /// The file of an image with its root file system.
 pub const IMAGE_FILE: &str = "collective-rootfs";
 /// The file of an image with its overlay.

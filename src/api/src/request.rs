@@ -814,6 +814,16 @@ pub enum Request {
         /// `done`, `running`, or an object with the key `failed`, `progress`, `fetched` or `host-key`.
         report: InstallerReport,
     },
+    /// For the boot service: reserves a temporary address for an unknown machine, for an hour. Needs quorum.
+    LeaseAddress {
+        /// The six bytes of its MAC address.
+        hwaddr: [u8; 6],
+        /// The IPv4 address.
+        address: std::net::Ipv4Addr,
+        /// Whether the machine has found the address in use, so that nobody gets it.
+        #[serde(default)]
+        declined: bool,
+    },
     /// For the boot service: publishes its HTTP addresses to the other members. Needs quorum.
     RegisterBootServer {
         /// The addresses, with their port.

@@ -309,6 +309,7 @@ table! {
     StartBoot { .. }                   => "start-boot",           Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     ExpireDeployment { .. }            => "expire-deployment",    Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
     ReportInstallation { .. }          => "report-installation",  Seat,         NODES,     Admin,  Site,   Any,    Writes,  Open,     Plan,    Brief;
+    LeaseAddress { .. }                => "lease-address",        Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     RegisterBootServer { .. }          => "register-boot-server", Seat,         SETTINGS,  Admin,  Whole,  Any,    Writes,  Open,     Plan,    Brief;
     // Discovery.
     Discover                           => "discover",             Nothing,      Daemon,    Admin,  Whole,  Any,    Reads,   Filtered, Never,   Brief;
@@ -492,6 +493,7 @@ macro_rules! fields {
             | BootVersion
             | BootNodes { .. }
             | BootSettings { .. }
+            | LeaseAddress { .. }
             | RegisterBootServer { .. }
             | Discover
             | Sightings

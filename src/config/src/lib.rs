@@ -240,6 +240,8 @@ keys! {
     boot: String, "COLLECTIVE_BOOT";
     /// Whether the boot service answers DHCP and TFTP, too.
     boot_dhcp: bool, "COLLECTIVE_BOOT_DHCP";
+    /// The ranges from which it gives unknown machines a temporary address.
+    boot_pool: String, "COLLECTIVE_BOOT_POOL";
 }
 
 impl Layer {
@@ -310,6 +312,8 @@ pub struct Config {
     pub boot: Option<String>,
     /// Whether the boot service answers DHCP and TFTP, too.
     pub boot_dhcp: bool,
+    /// The ranges from which it gives unknown machines a temporary address, with commas.
+    pub boot_pool: Option<String>,
 }
 
 impl From<Layer> for Config {
@@ -336,6 +340,7 @@ impl From<Layer> for Config {
             volunteer: layer.volunteer.unwrap_or(true),
             boot: layer.boot,
             boot_dhcp: layer.boot_dhcp.unwrap_or(true),
+            boot_pool: layer.boot_pool,
         }
     }
 }

@@ -70,7 +70,7 @@ impl Key {
         let (switch, port) = (switch.trim(), port.trim());
         let by_address = address::hardware_address(switch).or_else(|| Some(address::read(switch)?.to_string()));
         let switch = by_address.unwrap_or_else(|| switch.split('.').next().unwrap_or_default().to_lowercase());
-        (!switch.is_empty() && !port.is_empty()).then(|| Self::Port(switch, port.to_lowercase()))
+        (!switch.is_empty() && !port.is_empty()).then(|| Self::Port(switch, split_circuit_id(port).1.to_lowercase()))
     }
 
     /// Returns whether the key belongs to the machine itself.
@@ -87,6 +87,30 @@ impl Key {
             Self::Port(..) => "port",
         }
     }
+}
+
+/// Returns the switch, if it is named, and the port in a circuit ID of DHCP option 82. Switches write `sw1:Ethernet4`,
+/// `Ethernet6:100` with a VLAN, or `ge-0/0/7.0:prov` with a logical unit and the name of a VLAN.
+pub fn split_circuit_id(text: &str) -> (Option<&str>, &str) {
+    const PORT_WORDS: [&str; 8] = ["ethernet", "eth", "et", "swp", "port", "port-channel", "portchannel", "bond"];
+
+    let is_port = |part: &str| {
+        let word = part.trim_end_matches(|sign: char| sign.is_ascii_digit());
+        part.contains('/') || PORT_WORDS.iter().any(|known| word.eq_ignore_ascii_case(known))
+    };
+    let (switch, rest) = match text.split_once(':') {
+        Some((first, rest)) if !is_port(first) && address::hardware_address(text).is_none() => (Some(first), rest),
+        Some((first, _)) if !is_port(first) => return (None, text),
+        _ => (None, text),
+    };
+    let mut parts = rest.split(':');
+    let mut length = parts.next().unwrap_or_default().len();
+    // A breakout cable has lanes, as in `xe-0/0/1:2`.
+    if let Some(lane) = parts.next().filter(|lane| rest.contains('/') && lane.trim_end_matches(".0").len() == 1) {
+        length += 1 + lane.len();
+    }
+    let port = &rest[..length];
+    (switch, if port.contains('/') { port.trim_end_matches(".0") } else { port })
 }
 
 fn alphanumeric(text: &str) -> String {

@@ -352,7 +352,7 @@ impl Rollout {
                 self.record(node, running, CHECK_INTERVAL);
             }
             Outcome::Failed(_) if matches!(step, Step::Run(Role::Optional, _)) => {
-                self.enter(node, running.step + 1, now)
+                self.enter(node, running.step + 1, now);
             }
             Outcome::Failed(failure) | Outcome::Unknown(failure) => self.on_failure(node, running, failure, now),
         }

@@ -11,7 +11,9 @@ mod status;
 use std::collections::BTreeSet;
 
 use collective_api::{DeploymentState, Phase};
-use collective_db::internal_keys::{BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY};
+use collective_db::internal_keys::{
+    BOOT_SERVER_PREFIX, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, LEASE_PREFIX, TRUSTED_HOST_KEY,
+};
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
 use collective_nodes::attributes::{Changed, GROUPS, Lineage, NODERANGE, Source, effective, values_of};
 use collective_types::name::{MemberName, NodeName};
@@ -21,7 +23,7 @@ use data_encoding::HEXLOWER;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::interfaces::interfaces_of;
+pub(crate) use self::interfaces::{interfaces_of, model_of};
 use crate::election::Expressions;
 use crate::ownership::candidates::ElectionSnapshot;
 use crate::queries::lookups::owner_of;
@@ -267,7 +269,7 @@ pub(crate) fn is_deployment_write(puts: &[Put]) -> bool {
     let records = [DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY];
     let is_record = |put: &Put| put.value.is_some() && records.contains(&&*put.attribute);
     if let [Put { entity: Entity::Settings, attribute, .. }] = puts {
-        return attribute.starts_with(BOOT_SERVER_PREFIX);
+        return attribute.starts_with(BOOT_SERVER_PREFIX) || attribute.starts_with(LEASE_PREFIX);
     }
     // A rename moves the records, too.
     puts.iter().any(is_record) && !puts.iter().any(|put| &*put.attribute == PRESENT)

@@ -10,7 +10,9 @@ use collective_nodes::identity::{self, IdentityIndex, Key, Match, POLICY, SERIAL
 use collective_nodes::schema::CONTROLLER;
 use collective_types::name::{MemberName, NodeName};
 
+use crate::queries::boot::model_of;
 use crate::queries::lookups::fold;
+use crate::queries::plans::leases::is_temporary;
 use crate::queries::stored_values::Stored;
 
 const CERTIFICATE: &str = "pubkeys.tls_hardwaremanager";
@@ -55,18 +57,14 @@ pub(crate) struct AdoptedValues {
 }
 
 impl AdoptedValues {
-    pub(crate) fn of(source: &impl Source, node: &NodeName, sighting: &Sighting) -> Self {
+    pub(crate) fn of(source: &Values, node: &NodeName, sighting: &Sighting) -> Self {
         let stored = if source.node_exists(node) { all_of(source, node) } else { BTreeMap::new() };
         let text = |attribute: &str| stored.get(attribute).map_or("", |value| value.text());
         let known = identity::keys_of(stored.iter().map(|(name, value)| (*name, value.text())));
         let is_known = |key: Option<Key>| key.is_none_or(|key| known.contains(&key));
         let mut identity = Vec::new();
         if !is_known(Key::mac(&sighting.hwaddr)) {
-            let port = Key::port(&sighting.switch, &sighting.switchport);
-            let mut networks = stored.keys().filter_map(|name| name.strip_suffix("switchport"));
-            let is_on_port = |prefix: &&str| matches!(&port, Some(Key::Port(_, port)) if text(&format!("{prefix}switchport")).eq_ignore_ascii_case(port));
-            let prefix = if sighting.kind.is_bmc() { "net.bmc." } else { networks.find(is_on_port).unwrap_or("net.") };
-            identity.push((format!("{prefix}hwaddr"), &sighting.hwaddr));
+            identity.push((hwaddr_attribute(source, node, sighting), &sighting.hwaddr));
         }
         // The UUID of a Redfish service is rarely that of its system.
         if !sighting.kind.is_bmc() && !is_known(Key::uuid(&sighting.uuid)) {
@@ -90,7 +88,9 @@ impl AdoptedValues {
             && let Some(endpoint) = sighting.endpoint()
         {
             let host = Endpoint::parse(text(CONTROLLER)).map(|stored| stored.host);
-            if host != sighting.address.map(Address::Ip) {
+            let moves = host.is_some() && !sighting.hwaddr.is_empty() && is_temporary(source, sighting.address);
+            // DHCP gives a BMC with a temporary address that of its node, once its MAC address is stored.
+            if host != sighting.address.map(Address::Ip) && !moves {
                 // A BMC that is recognized may have received another address by DHCP.
                 let is_recognized = sighting.keys().iter().any(|key| key.is_hardware() && known.contains(key));
                 if host.is_some() && !is_recognized {
@@ -100,12 +100,26 @@ impl AdoptedValues {
             }
             // A BMC that is in use keeps its protocol.
             let method = if sighting.kind == SightingKind::Redfish { "redfish" } else { "ipmi" };
-            if text(METHOD).is_empty() && adopted.values.contains_key(CONTROLLER) {
+            if text(METHOD).is_empty() && (moves || adopted.values.contains_key(CONTROLLER)) {
                 adopted.values.insert(METHOD.to_owned(), method.to_owned());
             }
         }
         adopted
     }
+}
+
+/// Returns the attribute for the MAC address of a machine: that of the interface on its switch port.
+fn hwaddr_attribute(values: &Values, node: &NodeName, sighting: &Sighting) -> String {
+    if sighting.kind.is_bmc() {
+        return "net.bmc.hwaddr".to_owned();
+    }
+    let seen = Key::port(&sighting.switch, &sighting.switchport);
+    let mut found = if values.node_exists(node) { model_of(values, node) } else { Vec::new() };
+    found.retain(|it| seen.is_some() && Key::port(&sighting.switch, &it.switchport) == seen);
+    found.retain(|it| !it.is_bmc() && !it.is_infiniband());
+    // A relay may name its switch by an address, so the number of the port alone must do.
+    let best = found.iter().min_by_key(|it| Key::port(&it.switch, &it.switchport) != seen);
+    best.map_or_else(|| "net.hwaddr".to_owned(), |interface| interface.attribute("hwaddr"))
 }
 
 /// Returns whether a stored pin may be that of a certificate. One in another hash function cannot be compared, and stays.

@@ -10,6 +10,7 @@ mod import;
 mod import_scope;
 mod indexes;
 mod jobs;
+pub(crate) mod leases;
 mod member_name;
 pub(crate) mod names;
 mod overridden;
@@ -196,6 +197,7 @@ impl Planner {
                 self.plan_token(name, rights, nodes.as_deref(), *ttl_ms)
             }
             Request::RevokeToken { name } => self.plan_token_revocation(name),
+            Request::LeaseAddress { hwaddr, address, declined } => self.plan_lease(*hwaddr, *address, *declined),
             Request::AddProfile { .. }
             | Request::StageProfile { .. }
             | Request::RemoveProfile { .. }
@@ -238,8 +240,9 @@ impl Planner {
             Target::Nodes(_) => count(owners.len(), "node"),
         };
         let overrides = notes_on_overrides(stored, &owners, &parsed, &changes);
+        let lost_leases = self.note_on_lost_leases(&changes);
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
-        plan.notes.extend(overrides);
+        plan.notes.extend(overrides.into_iter().chain(lost_leases));
         plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
         Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
     }

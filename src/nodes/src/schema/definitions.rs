@@ -44,6 +44,7 @@ pub const DEFINITIONS: &[Definition] = &[
     any("deployment.profile", "Deployment: last deployed profile"),
     any("deployment.sealedapikey", "Deployment: the node's API key, sealed to its TPM"),
     any("deployment.stagedprofile", "Deployment: profile that is installed and awaits its final boot"),
+    Definition { name: "deployment.secureboot", about: "Deployment: whether the node boots through a signed shim and GRUB", values: Values::Boolean },
     any("deployment.state", "Deployment: last state reported by the profile"),
     any("deployment.state_detail", "Deployment: details of the last reported state"),
     any("deployment.state_last_updated", "Deployment: time of the last state report"),

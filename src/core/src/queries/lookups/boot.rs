@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use collective_api::{
     BootBucket, BootNode, BootNodes, BootSettings, BootVersion, DEPLOYMENT_ID_CHARS, Deployments, ErrorCode,
     NODE_SECRETS, NodeSettings, OsProfile, ProfileKind, ProfileSettings, ProfileVersion, Profiles, Refusal,
-    SSH_AUTHORITY, Standing, TokenText, VersionRole, is_same_system,
+    SECURE_BOOT, SSH_AUTHORITY, Standing, TokenText, VersionRole, is_same_system,
 };
 use collective_db::internal_keys::{
     BOOT_SERVER_PREFIX, BOOT_STARTED, DEPLOYMENT, DEPLOYMENT_PROGRESS, LAST_BOOT, TRUSTED_HOST_KEY,
@@ -26,6 +26,7 @@ use super::snapshot::ReadSnapshot;
 use crate::election::Expressions;
 use crate::queries::boot::{BootData, candidates_of, interfaces_of, short_hash, value_of};
 use crate::queries::plans::deployments::invalid_ticket;
+use crate::queries::plans::leases::temporary_leases;
 use crate::view::CoreView;
 
 /// The nodes are spread over this many buckets, so that a change of one node resends only a few others.
@@ -195,7 +196,7 @@ impl ReadSnapshot {
             hash_values(node.as_str(), row.iter(), hasher);
             nodes.push(node);
         }
-        let mut found = BootNodes::default();
+        let mut found = BootNodes { leases: temporary_leases(&self.values).collect(), ..BootNodes::default() };
         let mut expressions = Expressions::default();
         let mut listed = 0;
         for (index, (hasher, nodes)) in buckets.into_iter().enumerate() {
@@ -235,6 +236,7 @@ impl ReadSnapshot {
             deployment: self.boot_data().record(node).map(|record| record.id),
             boot_id: short_hash(self.values.node_id(node).as_str().as_bytes())[..DEPLOYMENT_ID_CHARS].to_owned(),
             deadline_ms: self.boot_data().stored_deployment(node).and_then(|found| found.deadline_ms),
+            secure_boot: schema::boolean(&value_of(&self.values, node, SECURE_BOOT)) == Some(true),
         }
     }
 }

@@ -29,13 +29,27 @@ impl Planner {
         let mut known = KnownMachines::new(&self.values, &members, machines.iter().map(|machine| &machine.sighting));
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();
+        let shared = keys_of_several_nodes(machines);
         for Adoption { node, sighting, seen_by } in machines {
-            let sighting = sighting.clone().sanitized().ok_or_else(|| {
+            let mut sighting = sighting.clone().sanitized().ok_or_else(|| {
                 Refusal::new(ErrorCode::BadData, "a machine needs a MAC address or an IP address", "")
             })?;
+            // The sleds of a chassis may all report its UUID and serial number. Their MAC addresses tell them apart.
+            let is_of_other = |key: &Key| known.identities.holders(key).iter().any(|holder| holder != node);
+            let is_shared =
+                |key: Option<Key>| key.is_some_and(|key| shared.contains(&key) || (replace && is_of_other(&key)));
+            if !sighting.hwaddr.is_empty() && is_shared(Key::uuid(&sighting.uuid)) {
+                sighting.uuid.clear();
+            }
+            if !sighting.hwaddr.is_empty() && is_shared(Key::serial(&sighting.serial)) {
+                sighting.serial.clear();
+            }
             let mut keys = sighting.keys();
             keys.retain(Key::is_hardware);
-            refuse_known(&known.identities, node, &keys)?;
+            refuse_known(&known.identities, node, &keys).map_err(|refusal| Refusal {
+                message: format!("{}: {}", sighting.label(), refusal.message),
+                ..refusal
+            })?;
             // Without a key that this node has, only the address tells whether the BMC is another node's.
             if sighting.kind.is_bmc() && keys.iter().all(|key| known.identities.holders(key).is_empty()) {
                 let mut holders = known.at_address(&sighting, seen_by);
@@ -55,7 +69,16 @@ impl Planner {
                 return Err(Refusal { needs_flag: true, ..refusal });
             }
             values.extend(self.first_candidates(node, seen_by).map(|list| (CANDIDATES.to_owned(), list)));
-            nodes.entry(node).or_default().extend(values);
+            let adopted = nodes.entry(node).or_default();
+            for (name, value) in values {
+                match adopted.get_mut(&name) {
+                    // Any of several NICs may have the cable.
+                    Some(others) if name.ends_with("hwaddr") && !others.contains(&value) => {
+                        *others += &format!(",{value}");
+                    }
+                    _ => drop(adopted.insert(name, value)),
+                }
+            }
         }
         let mut draft = Draft::new(&self.values);
         for (node, values) in &nodes {
@@ -116,6 +139,20 @@ impl Planner {
         }
         Ok(owner)
     }
+}
+
+/// Returns the keys that machines have in common which are adopted as different nodes.
+fn keys_of_several_nodes(machines: &[Adoption]) -> BTreeSet<Key> {
+    let mut first_nodes = BTreeMap::new();
+    let mut shared = BTreeSet::new();
+    for Adoption { node, sighting, .. } in machines {
+        for key in sighting.keys() {
+            if *first_nodes.entry(key.clone()).or_insert(node) != node {
+                shared.insert(key);
+            }
+        }
+    }
+    shared
 }
 
 fn set(name: &str, value: &str) -> Result<Assignment, Refusal> {

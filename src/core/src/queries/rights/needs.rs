@@ -240,6 +240,7 @@ fn is_for_boot_service(request: &Request) -> bool {
                 | Request::StartBoot { .. }
                 | Request::ReportInstallation { .. }
                 | Request::ExpireDeployment { .. }
+                | Request::LeaseAddress { .. }
                 | Request::RegisterBootServer { .. }
                 | Request::ReportSightings { .. }
         ),

@@ -150,6 +150,7 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "start-boot" => "OS boot",
         "report-installation" => "OS report",
         "expire-deployment" => "OS deployment timeout",
+        "lease-address" => "Temporary address",
         "register-boot-server" => "Boot server registration",
         _ => return None,
     })

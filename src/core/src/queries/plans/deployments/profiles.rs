@@ -95,7 +95,8 @@ impl Deployer<'_> {
             let hint = "wait for it, or cancel it: collective deploy NODES --cancel";
             return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
         }
-        let deployed = select(values.nodes(), |node| even_deployed && value_of(values, node, PROFILE) == name);
+        let deployed =
+            select(values.nodes(), |node| even_deployed && stored_name(&value_of(values, node, PROFILE)) == name);
         if !deployed.is_empty() {
             let message = format!("profile {name} is in use by {}", some_of(&deployed));
             let hint = format!("deploy another profile, or: collective attrib NODES {PROFILE}=");
