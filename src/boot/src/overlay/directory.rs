@@ -30,7 +30,22 @@ impl Overlay {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(unreadable(&path, &error)),
         }
+        reader.overlay.protect_hidden_files();
         Ok(reader.overlay)
+    }
+
+    /// Makes the files private that are in a directory which not everyone may enter.
+    fn protect_hidden_files(&mut self) {
+        let mut closed: Vec<String> = Vec::new();
+        for (path, entry) in &mut self.entries {
+            if !matches!(entry.content, Content::Directory { .. }) {
+                if closed.iter().any(|dir| path.starts_with(dir)) {
+                    entry.mode &= !0o007;
+                }
+            } else if entry.mode & 0o001 == 0 {
+                closed.push(format!("{path}/"));
+            }
+        }
     }
 
     /// Applies lines of the form `MODE USER:GROUP PATH`.
