@@ -55,6 +55,12 @@ groups:
         annotations:
           summary: "{{ $labels.monitor }} says {{ $labels.state }} for {{ $value }} machines"
           action: Run `collective node list -l --state {{ $labels.monitor }}={{ $labels.state }}`
+      - alert: CollectiveAddressPoolFull
+        expr: max by (job) (collective_boot_full_pools) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: A new machine got no temporary address
+          action: Run `collective discover`, and enlarge boot_pool
       - alert: CollectiveMachinesInDoubt
         expr: max by (job, monitor, state) (collective_machines{state=~"warning|unknown|no_ping|untrusted"} and on (job, instance) collective_writable == 1) > 0
         for: 10m

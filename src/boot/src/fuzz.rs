@@ -11,6 +11,7 @@ use crate::http::{nodes, reports, wire};
 /// Parses a DHCP packet, and answers it as a server and as a proxy.
 pub fn dhcp(bytes: &[u8]) {
     let Some(request) = dhcp::Request::parse(bytes) else { return };
+    let _ = (request.origin(), request.sighting(), request.answer_from_pool(example_link(), Ipv4Addr::LOCALHOST));
     let node = example_node();
     for address in [None, node.interfaces[0].address] {
         for is_proxy_port in [false, true] {
@@ -24,7 +25,7 @@ pub fn dhcp(bytes: &[u8]) {
 
 /// Parses a TFTP packet.
 pub fn tftp(bytes: &[u8]) {
-    drop(tftpd::Packet::deserialize(bytes));
+    drop(tftpd::Packet::deserialize(crate::tftp::without_padding(bytes)));
 }
 
 /// Parses an HTTP request with its range and parameters, and the same bytes as a report.
@@ -38,7 +39,14 @@ pub fn http(bytes: &[u8]) {
 
 pub(crate) fn example_link() -> Link {
     let network = "10.0.0.0/24".parse().expect("a network");
-    Link { network, server: Ipv4Addr::new(10, 0, 0, 1), http_port: 7_463, is_proxy_port: false, is_current: true }
+    Link {
+        network,
+        server: Ipv4Addr::new(10, 0, 0, 1),
+        http_port: 7_463,
+        is_proxy_port: false,
+        is_current: true,
+        has_files: true,
+    }
 }
 
 pub(crate) fn example_node() -> BootNode {
@@ -60,5 +68,6 @@ pub(crate) fn example_node() -> BootNode {
         deployment: None,
         boot_id: String::new(),
         deadline_ms: None,
+        secure_boot: false,
     }
 }

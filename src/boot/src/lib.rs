@@ -15,7 +15,9 @@ mod metrics;
 mod networks;
 pub mod overlay;
 mod peers;
+mod pool;
 pub mod profile;
+mod recent;
 mod replicate;
 mod sightings;
 mod store;
@@ -36,10 +38,13 @@ use collective_api::Profiles;
 use collective_types::name::MemberName;
 
 use self::daemon::Daemon;
-pub use self::http::client::{fetch, status, upload};
+pub use self::http::client::{fetch, status, status_of_node, upload};
+pub use self::http::status::{NodeStatus, Offer};
 use self::metrics::Counters;
 use self::networks::LocalAddress;
 pub use self::networks::Network;
+pub use self::pool::Pool;
+pub use self::recent::{ASSIGNED, RecentRequest};
 use self::store::Store;
 pub use self::store::{FileStatus, Status, hash};
 use self::table::Table;
@@ -56,6 +61,8 @@ pub struct Options {
     pub networks: Vec<Network>,
     /// Whether DHCP and TFTP are served, too.
     pub dhcp: bool,
+    /// The addresses for unknown machines.
+    pub pools: Vec<Pool>,
     /// The address of the HTTP server.
     pub listen: SocketAddrV4,
     /// The directory of profile files.
@@ -86,6 +93,8 @@ struct Service {
     cd_image: Mutex<Option<Arc<iso::Template>>>,
     sightings: sightings::Pending,
     peers: peers::Peers,
+    leases: pool::Leases,
+    recent: recent::Recent,
 }
 
 /// The profiles and boot services that a member knows.
@@ -126,6 +135,8 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         cd_image: Mutex::default(),
         sightings: sightings::Pending::default(),
         peers: peers::Peers::default(),
+        leases: pool::Leases::default(),
+        recent: recent::Recent::default(),
         addresses: RwLock::new(networks::local_addresses(&options.networks)?),
         options,
     });
@@ -134,6 +145,9 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         dhcp = Some(dhcp::server::Listeners::start(&service)?);
         tftp::start(&service)?;
         loaders::warn_about_missing();
+        if !service.options.pools.is_empty() {
+            service.spawn("pool", |service| pool::run(service))?;
+        }
     }
     service.spawn("follow", |service| follow::run(service))?;
     service.spawn("replicate", |service| replicate::run(service))?;

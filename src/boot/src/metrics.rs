@@ -50,6 +50,7 @@ pub(crate) fn text(service: &Service) -> String {
     for (name, help, value) in [
         ("boot_quorum", "Whether the member answers and has quorum", usize::from(service.is_current())),
         ("boot_address_conflicts", "MAC and IP addresses that are assigned to more than one node", conflicts),
+        ("boot_full_pools", "Networks in which a machine got no temporary address", service.leases.full().len()),
         ("boot_incomplete_profiles", "Profiles whose files are not all on this member", incomplete),
     ] {
         registry.register(name, help, gauge(value));

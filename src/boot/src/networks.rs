@@ -1,19 +1,26 @@
 //! The configured boot networks, and this machine's addresses in them.
 
-use std::io;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::str::FromStr;
+use std::{fmt, io};
 
 /// An IPv4 network.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Network {
     first: Ipv4Addr,
     pub(crate) netmask: Ipv4Addr,
 }
 
 impl Network {
-    pub(crate) fn contains(self, address: Ipv4Addr) -> bool {
+    /// Returns whether an address is in it.
+    pub fn contains(self, address: Ipv4Addr) -> bool {
         address & self.netmask == self.first
+    }
+}
+
+impl fmt::Display for Network {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.first, self.netmask.to_bits().count_ones())
     }
 }
 

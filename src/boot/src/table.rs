@@ -102,14 +102,25 @@ impl Table {
         self.deployments.get(id)
     }
 
-    /// Returns the interface that has a MAC address in a network, if this member serves its node.
-    pub(crate) fn lease(&self, hwaddr: [u8; 6], network: Network) -> Option<(&BootNode, &BootInterface)> {
-        let node = self.by_hwaddr(hwaddr).filter(|node| node.served)?;
-        let is_own = |address| self.owner(Key::Address(address)).is_some_and(|owner| Arc::ptr_eq(owner, node));
+    pub(crate) fn has_address(&self, address: Ipv4Addr) -> bool {
+        self.owner(Key::Address(address)).is_some()
+    }
+
+    /// Returns the interface that has a MAC address in a network, or why this member does not serve one.
+    pub(crate) fn lease(&self, hwaddr: [u8; 6], network: Network) -> Result<(&BootNode, &BootInterface), &'static str> {
+        let node = self.by_hwaddr(hwaddr).ok_or("no node has this MAC address")?;
+        if !node.served {
+            return Err("this member is not a candidate of the node");
+        }
         let interfaces = node.interfaces.iter().filter(|interface| interface.hwaddrs.contains(&hwaddr));
-        let usable =
-            interfaces.filter(|it| it.address.is_none_or(|address| network.contains(address) && is_own(address)));
-        Some((node, usable.max_by_key(|interface| interface.address.is_some())?))
+        let usable = interfaces.filter(|interface| interface.address.is_none_or(|address| network.contains(address)));
+        // A BMC may share the MAC address of its host.
+        let best = usable.min_by_key(|it| (it.address.is_none(), !it.bootable, it.vlan.is_some()));
+        let interface = best.ok_or("the request came from another network than that of its address")?;
+        match interface.address.and_then(|address| self.owner(Key::Address(address))) {
+            Some(owner) if !Arc::ptr_eq(owner, node) => Err("another node had its address first"),
+            _ => Ok((node, interface)),
+        }
     }
 
     /// Returns the node that an HTTP client is.

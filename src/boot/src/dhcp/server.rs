@@ -8,12 +8,13 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use smoltcp::wire::DHCP_SERVER_PORT;
+use smoltcp::wire::{DHCP_SERVER_PORT, DhcpMessageType as Kind};
 use socket2::{Domain, Socket, Type};
 
 use super::{Link, Reply, Request};
 use crate::metrics::Outcome;
 use crate::networks::{Network, network_of, source_toward};
+use crate::recent::ASSIGNED;
 use crate::{Service, about, read};
 
 const PROXY_PORT: u16 = 4_011;
@@ -114,16 +115,17 @@ impl Listener {
         }
         let Some(request) = Request::parse(bytes) else { return Some(Outcome::Malformed) };
         let networks = self.networks(service, &request, sender);
-        let Some((mut reply, is_ready)) = self.answer(service, &request, &networks) else {
-            if !networks.is_empty() && read(&service.table).by_hwaddr(request.hwaddr()).is_none() {
-                service.sightings.add(request.hwaddr(), || request.sighting());
-            }
-            return Some(Outcome::Ignored);
+        let is_known = read(&service.table).by_hwaddr(request.hwaddr()).is_some();
+        let answer = if is_known {
+            self.answer_node(service, &request, &networks)
+        } else {
+            self.answer_stranger(service, &request, &networks)
         };
+        let Some((mut reply, link)) = answer else { return Some(Outcome::Ignored) };
         if self.role == Role::Proxy {
             reply.to = sender;
         }
-        let is_sent = if is_ready || !request.is_discover() {
+        let is_sent = if link.is_ready() || !request.is_for_all() {
             self.socket.send_to(&reply.bytes, reply.to).is_ok()
         } else {
             self.late.try_send((Instant::now() + LATE_BY, Arc::clone(&self.socket), reply)).is_ok()
@@ -144,25 +146,78 @@ impl Listener {
         Vec::from_iter(local.or_else(|| source_toward(origin)).map(|server| (network, server)))
     }
 
-    /// Returns the reply, and whether this member is ready to boot the node.
-    fn answer(
+    fn link(&self, service: &Service, (network, server): (Network, Ipv4Addr)) -> Link {
+        let (http_port, is_proxy_port) = (service.listen.port(), self.role == Role::Proxy);
+        Link { network, server, http_port, is_proxy_port, is_current: service.is_current(), has_files: true }
+    }
+
+    /// Answers the NIC of a node, and remembers the outcome.
+    fn answer_node(
         &self,
         service: &Service,
         request: &Request<'_>,
         networks: &[(Network, Ipv4Addr)],
-    ) -> Option<(Reply, bool)> {
+    ) -> Option<(Reply, Link)> {
         let table = read(&service.table);
-        networks.iter().find_map(|&(network, server)| {
-            let (node, interface) = table.lease(request.hwaddr(), network)?;
-            let link = Link {
-                network,
-                server,
-                http_port: service.listen.port(),
-                is_proxy_port: self.role == Role::Proxy,
-                is_current: service.is_current(),
-            };
-            let lacks_files = node.profile.as_ref().is_some_and(|name| read(&service.incomplete).contains(name));
-            Some((request.answer(link, node, interface)?, link.is_current && !lacks_files))
-        })
+        let note = |outcome, address| service.recent.add(request.hwaddr(), name_of(request.kind()), outcome, address);
+        let leases = networks.iter().map(|place| Ok((table.lease(request.hwaddr(), place.0)?, *place)));
+        let best = leases.min_by_key(|lease| lease.as_ref().map_or(2, |((_, it), _)| u8::from(it.address.is_none())));
+        let ((node, interface), place) = match best.unwrap_or(Err("the request came from no boot network")) {
+            Ok(lease) => lease,
+            Err(reason) => {
+                note(reason, None);
+                return None;
+            }
+        };
+        if let (Kind::Decline, Some(address)) = (request.kind(), interface.address) {
+            eprintln!("{} declines its address {address}, because another machine uses it", node.node);
+            note("another machine uses", Some(address));
+        }
+        let has_files = node.profile.as_ref().is_none_or(|name| !read(&service.incomplete).contains(name));
+        let link = Link { has_files, ..self.link(service, place) };
+        let reply = request.answer(link, node, interface)?;
+        match (reply.kind, interface.address) {
+            (Kind::Nak, address) => note("refused; its address is", address),
+            (_, None) => note("only a boot file", None),
+            (Kind::Offer, address) => note("offered", address),
+            (_, address) => note(ASSIGNED, address),
+        }
+        Some((reply, link))
+    }
+
+    /// Records a machine that no node has, and answers it if its network has a pool.
+    fn answer_stranger(
+        &self,
+        service: &Service,
+        request: &Request<'_>,
+        networks: &[(Network, Ipv4Addr)],
+    ) -> Option<(Reply, Link)> {
+        if !networks.is_empty() {
+            service.sightings.add(request.hwaddr(), || request.sighting());
+        }
+        let has_pool = |network| service.options.pools.iter().any(|pool| pool.is_in(network));
+        let place = networks.iter().find(|(network, _)| has_pool(*network) && self.role != Role::Proxy)?;
+        if request.kind() == Kind::Decline {
+            service.leases.decline(request.hwaddr());
+            return None;
+        }
+        let address = service.leases.address_for(request.hwaddr(), place.0)?;
+        // A node may have been given that address since.
+        if read(&service.table).has_address(address) {
+            service.leases.decline(request.hwaddr());
+            return None;
+        }
+        let link = self.link(service, *place);
+        Some((request.answer_from_pool(link, address)?, link))
+    }
+}
+
+const fn name_of(kind: Kind) -> &'static str {
+    match kind {
+        Kind::Discover => "DHCPDISCOVER",
+        Kind::Request => "DHCPREQUEST",
+        Kind::Decline => "DHCPDECLINE",
+        Kind::Inform => "DHCPINFORM",
+        _ => "DHCP",
     }
 }

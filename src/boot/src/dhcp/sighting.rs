@@ -1,14 +1,12 @@
 //! Extracts what a DHCP request reveals about an unknown machine.
 
 use collective_api::{Sighting, SightingKind};
+use collective_nodes::identity::split_circuit_id;
+use collective_nodes::schema::address::hardware_address;
 use data_encoding::HEXLOWER;
 
-use super::{HTTP_CLIENT, PXE_CLIENT, Request, code};
+use super::{HTTP_CLIENT, PXE_CLIENT, Request, code, subcode};
 use crate::table::hwaddr_text;
-
-/// The sub-options of the relay agent information (RFC 3046).
-const CIRCUIT_ID: u8 = 1;
-const REMOTE_ID: u8 = 2;
 
 impl Request<'_> {
     /// Describes the sender.
@@ -36,37 +34,27 @@ impl Request<'_> {
         }
     }
 
-    /// Returns the switch and port that a relay added. Without a remote ID, the switch is the first part of a circuit ID
-    /// such as `sw3:Ethernet9`, or else the relay's address.
+    /// Returns the switch and port that a relay added. The switch is its name if the relay gives one, or else an address.
     fn switch_port(&self) -> Option<(String, String)> {
-        let information = self.option(code::RELAY_AGENT)?;
-        let port = match sub_option(information, CIRCUIT_ID)? {
+        let circuit = match self.sub_option(code::RELAY_AGENT, subcode::CIRCUIT_ID)? {
             // The default of many switches: type, length, VLAN, module and port.
             [0, 4, _, _, module, port] => format!("{module}/{port}"),
             other => text_of(other),
         };
-        let switch = match sub_option(information, REMOTE_ID) {
-            Some([0, 6, mac @ ..]) if mac.len() == 6 => HEXLOWER.encode(mac),
-            Some([1, length, name @ ..]) if usize::from(*length) == name.len() => text_of(name),
-            Some(other) => text_of(other),
-            None => match port.split_once(':') {
-                Some((switch, port)) if !switch.contains('/') => return Some((switch.to_owned(), port.to_owned())),
-                _ => self.packet.relay_agent_ip().to_string(),
-            },
+        let (named, port) = split_circuit_id(&circuit);
+        let remote = self.sub_option(code::RELAY_AGENT, subcode::REMOTE_ID).map(|remote| match remote {
+            [0, 6, mac @ ..] if mac.len() == 6 => HEXLOWER.encode(mac),
+            [1, length, name @ ..] if usize::from(*length) == name.len() => text_of(name),
+            other => text_of(other),
+        });
+        let switch = match (remote, named) {
+            (Some(remote), Some(named)) if hardware_address(&remote).is_some() => named.to_owned(),
+            (Some(remote), _) => remote,
+            (None, Some(named)) => named.to_owned(),
+            (None, None) => self.packet.relay_agent_ip().to_string(),
         };
-        Some((switch, port))
+        Some((switch, port.to_owned()))
     }
-}
-
-fn sub_option(mut information: &[u8], wanted: u8) -> Option<&[u8]> {
-    while let [code, length, rest @ ..] = information {
-        let (data, rest) = rest.split_at_checked((*length).into())?;
-        if *code == wanted {
-            return Some(data);
-        }
-        information = rest;
-    }
-    None
 }
 
 /// Returns printable bytes as text, and others in hexadecimal.

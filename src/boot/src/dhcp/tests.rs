@@ -104,6 +104,61 @@ fn replies_go_back_through_the_relay_and_renewals_to_the_client() {
 }
 
 #[test]
+fn only_a_member_that_can_boot_the_node_asks_ipxe_to_prefer_its_offer() {
+    let request = packet(Kind::Discover, &[(93, &[0, 0]), (77, b"iPXE")]);
+    let options = |link, address| answer_with(&request, link, address).expect("an offer").option(175);
+    assert_eq!(options(example_link(), Some(ADDRESS)), Some(vec![1, 1, 1, 176, 1, 1]));
+    assert_eq!(options(example_link(), None), Some(vec![1, 1, 1]), "a proxy leaves the address to another server");
+    for link in [Link { is_current: false, ..example_link() }, Link { has_files: false, ..example_link() }] {
+        assert_eq!([options(link, Some(ADDRESS)), options(link, None)], [None, None]);
+    }
+}
+
+#[test]
+fn an_ipxe_that_lacks_a_feature_gets_the_loader_and_secure_boot_gets_the_shim() {
+    let file = |features: &[u8]| {
+        let offer = answer(&packet(Kind::Discover, &[(93, &[0, 0]), (77, b"iPXE"), (175, features)]));
+        offer.expect("an offer").file().to_owned()
+    };
+    assert!(file(&[19, 1, 1, 24, 1, 1]).starts_with("http://"));
+    assert_eq!([file(&[19, 1, 1]), file(&[24, 1, 1])], ["undionly.kpxe"; 2]);
+    let node = BootNode { secure_boot: true, ..example_node() };
+    let request = packet(Kind::Discover, &[(93, &[0, 7])]);
+    let offer = Request::parse(&request).expect("valid").answer(example_link(), &node, &node.interfaces[0]);
+    assert_eq!(offer.expect("an offer").file(), "shimx64.efi");
+}
+
+#[test]
+fn a_relay_may_select_the_network_and_stand_in_for_the_server() {
+    let relayed = |kind, options: &[(u8, &[u8])]| {
+        let mut bytes = packet(kind, options);
+        bytes[24..28].copy_from_slice(&[10, 255, 0, 7]);
+        bytes
+    };
+    let information = (82, &[5, 4, 10, 0, 0, 0, 11, 4, 10, 0, 0, 254][..]);
+    for option in [information, (118, &[10, 0, 0, 0])] {
+        let origin = Request::parse(&relayed(Kind::Discover, &[option])).expect("valid").origin();
+        assert_eq!(origin, Some(Ipv4Addr::new(10, 0, 0, 0)));
+    }
+    let request = |last| relayed(Kind::Request, &[(50, &[10, 0, 0, last]), (54, &[10, 0, 0, 254]), information]);
+    let ack = answer(&request(101)).expect("an answer");
+    assert_eq!((ack.kind(), ack.option(54)), (Kind::Ack, Some(vec![10, 0, 0, 254])));
+    assert_eq!(ack.to.to_string(), "10.255.0.7:67");
+    // Every member gets that request, so one that is behind must not refuse the address that another has offered.
+    assert!(answer_with(&request(102), Link { is_current: false, ..example_link() }, Some(ADDRESS)).is_none());
+}
+
+#[test]
+fn an_inform_gets_the_settings_without_a_lease() {
+    let mut inform = packet(Kind::Inform, &[]);
+    inform[12..16].copy_from_slice(&ADDRESS.octets());
+    let ack = answer(&inform).expect("an answer");
+    assert_eq!((ack.kind(), ack.option(51), &ack.bytes[16..20]), (Kind::Ack, None, &[0; 4][..]));
+    assert_eq!((ack.option(6), ack.to), (Some(vec![10, 0, 0, 53]), SocketAddrV4::new(ADDRESS, 68)));
+    assert!(answer(&packet(Kind::Decline, &[])).is_none());
+}
+
+#[test]
 fn a_proxy_assigns_no_address_and_answers_only_firmware() {
     let firmware: &[(u8, &[u8])] = &[(60, b"PXEClient:Arch:00007"), (93, &[0, 7])];
     let link = example_link();
@@ -149,14 +204,14 @@ fn the_node_that_had_an_address_first_keeps_it() {
         node.interfaces[0].since_ms = since_ms;
         BootBucket { index, digest: 1, nodes: vec![node] }
     };
-    let has_lease = |table: &Table, last| table.lease([2, 0, 0, 0, 0, last], example_link().network).is_some();
+    let has_lease = |table: &Table, last| table.lease([2, 0, 0, 0, 0, last], example_link().network).is_ok();
     let mut table = Table::default();
     assert!(table.update(vec![bucket(0, "web1", 1, 1_000)]).is_empty());
     assert_eq!(table.update(vec![bucket(1, "test1", 2, 2_000)]), ["test1 and web1 both have 10.0.0.101"]);
     assert_eq!((has_lease(&table, 1), has_lease(&table, 2), table.conflicts()), (true, false, 1));
     table.update(vec![BootBucket { index: 0, digest: 2, nodes: Vec::new() }]);
     assert_eq!((has_lease(&table, 1), has_lease(&table, 2), table.conflicts()), (false, true, 0));
-    assert!(table.lease([2, 0, 0, 0, 0, 2], "10.9.0.0/24".parse().expect("a network")).is_none());
+    assert!(table.lease([2, 0, 0, 0, 0, 2], "10.9.0.0/24".parse().expect("a network")).is_err());
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: None }).is_some());
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: Some(HWADDR) }).is_none());
 }
@@ -182,7 +237,12 @@ fn a_sighting_has_the_firmware_and_uuid_of_a_pxe_client_and_the_address_of_other
 
 #[test]
 fn a_sighting_has_the_switch_port_that_a_relay_added() {
-    let cases: [(&[u8], [&str; 2]); 6] = [
+    let cases: [(&[u8], [&str; 2]); 11] = [
+        (b"\x01\x0dsw1:Ethernet4\x02\x1102:00:00:00:00:ff", ["sw1", "Ethernet4"]),
+        (b"\x01\x0dEthernet6:100\x02\x03sw3", ["sw3", "Ethernet6"]),
+        (b"\x01\x0fge-0/0/7.0:prov", ["10.0.0.254", "ge-0/0/7"]),
+        (b"\x01\x14sw1:xe-0/0/1:2.0:100", ["sw1", "xe-0/0/1:2"]),
+        (b"\x01\x10sw1:swp1:vlan100", ["sw1", "swp1"]),
         (b"\x01\x04swp9\x02\x03sw3", ["sw3", "swp9"]),
         (b"\x01\x07sw3:et9", ["sw3", "et9"]),
         (b"\x01\x04eth1", ["10.0.0.254", "eth1"]),
