@@ -3,24 +3,27 @@
 //! | route | answers | to |
 //! |---|---|---|
 //! | `GET /boot` | the iPXE script | the boot networks |
+//! | `GET /boot/grub/MAC` | the GRUB script, for Secure Boot | the boot networks |
 //! | `GET /self/[KEY/]FILE` | a template of the node's profile, or its overlay | the boot networks |
 //! | `POST /self/[KEY/]state`, `hostkey` | a report of an installer or OS | the boot networks |
 //! | `POST /self/MAC/ticket` | a ticket for a diskless boot that began without one | the boot networks |
-//! | `GET /loaders/NAME` | iPXE, for UEFI HTTP boot | anyone |
-//! | `GET /media/NODE.iso` | a CD image that leads to `/boot` without DHCP | anyone |
+//! | `GET /loaders/NAME` | a loader, for UEFI HTTP boot | anyone |
+//! | `GET /media/NODE.iso` | a CD image that leads to `/boot` without DHCP, also over HTTPS | anyone |
 //! | `GET /files/SHA256` | a file of a profile | anyone who knows the hash |
 //! | `PUT /files/SHA256` | the upload of `collective os add` | this machine |
 //! | `GET /status`, `/metrics` | which files are here; counters | anyone |
 
-mod boot;
+pub(crate) mod boot;
 pub(crate) mod client;
 mod media;
 pub(crate) mod nodes;
 pub(crate) mod reports;
+pub(crate) mod status;
+mod tls;
 pub(crate) mod wire;
 
 use std::collections::HashMap;
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufRead, BufReader, Read};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread::sleep;
@@ -33,7 +36,7 @@ use self::wire::{Request, Response, Timed, read_head};
 use crate::metrics::{self, Outcome};
 use crate::networks::network_of;
 use crate::replicate::used_file;
-use crate::{Service, follow, loaders, lock, read};
+use crate::{Service, follow, loaders, lock};
 
 const CONNECTIONS_MAX: usize = 4_096;
 const CONNECTIONS_PER_ADDRESS_MAX: usize = 128;
@@ -101,16 +104,31 @@ pub(crate) fn accept(service: &Arc<Service>, listener: &TcpListener) {
 fn serve(service: &Service, stream: TcpStream, slot: &Slot) -> io::Result<()> {
     stream.set_read_timeout(Some(REQUEST_WITHIN))?;
     stream.set_write_timeout(Some(UNREAD_MAX))?;
+    // The head of a response must not wait for the acknowledgement of the last one.
+    stream.set_nodelay(true)?;
+    if tls::begins_handshake(&stream)? {
+        return tls::serve(service, &stream);
+    }
     let server = stream.local_addr()?;
-    let mut reader = BufReader::with_capacity(1_024, Timed { stream, deadline: Some(Instant::now() + REQUEST_WITHIN) });
-    let Some(request) = read_head(&mut reader).ok().and_then(|head| Request::parse(&head)) else {
-        service.counters.count("http", Outcome::Malformed);
-        return Response::line(400, "malformed request").send(&reader.get_ref().stream, None);
-    };
-    let response = route(service, &request, &mut reader, slot.client, server);
-    let is_error = matches!(response, Response::Text(400.., _));
-    service.counters.count("http", if is_error { Outcome::Rejected } else { Outcome::Answered });
-    response.send(&reader.get_ref().stream, Some(&request))
+    let mut reader = BufReader::with_capacity(1_024, Timed { stream, deadline: None });
+    loop {
+        reader.get_mut().deadline = Some(Instant::now() + REQUEST_WITHIN);
+        if reader.fill_buf()?.is_empty() {
+            return Ok(());
+        }
+        let Some(request) = read_head(&mut reader).ok().and_then(|head| Request::parse(&head)) else {
+            service.counters.count("http", Outcome::Malformed);
+            return Response::line(400, "malformed request").send(&reader.get_ref().stream, None, None);
+        };
+        let response = route(service, &request, &mut reader, slot.client, server);
+        let is_error = matches!(response, Response::Text(400.., _));
+        service.counters.count("http", if is_error { Outcome::Rejected } else { Outcome::Answered });
+        let stream = &reader.get_ref().stream;
+        response.send(stream, Some(stream), Some(&request))?;
+        if !request.keeps_alive {
+            return Ok(());
+        }
+    }
 }
 
 fn route(
@@ -131,6 +149,7 @@ fn route(
         ("GET", ["boot"]) => {
             service.daemon.admit(|| boot::answer(&from_node(None), request.parameter("retry").is_some()))
         }
+        ("GET", ["boot", "grub", hwaddr]) => service.daemon.admit(|| boot::answer_grub(&from_node(Some(hwaddr)))),
         ("GET" | "HEAD", ["self", key @ .., name]) if key.len() < 2 => {
             service.daemon.admit(|| from_node(key.first().copied()).template(name))
         }
@@ -159,7 +178,7 @@ fn route(
             body.get_mut().deadline = None;
             upload(service, hash, body)
         }
-        ("GET", ["status"]) => status(service),
+        ("GET", ["status"]) => status::answer(service, request.parameter("node")),
         ("GET", ["metrics"]) => Response::Text(200, metrics::text(service)),
         _ => not_found(),
     }
@@ -175,13 +194,4 @@ fn upload(service: &Service, hash: &str, body: impl Read) -> Response {
         Ok(()) => Response::line(200, "stored"),
         Err(error) => Response::line(500, error),
     }
-}
-
-fn status(service: &Service) -> Response {
-    let Some(catalog) = read(&service.catalog).clone() else {
-        return Response::line(503, "the daemon does not answer");
-    };
-    let mut status = service.store.status(catalog.member.to_string(), catalog.profiles.files());
-    status.has_quorum = service.is_current();
-    Response::line(200, serde_json::to_string(&status).unwrap_or_default())
 }

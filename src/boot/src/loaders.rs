@@ -1,4 +1,4 @@
-//! Finds the iPXE loaders of the distribution's package. Only these fixed names are served, so no path can escape.
+//! Finds the boot loaders: those of the distribution's packages, and the files in the site's own directory.
 
 use std::fs::File;
 use std::path::Path;
@@ -7,25 +7,60 @@ pub(crate) const BIOS: &str = "undionly.kpxe";
 pub(crate) const UEFI_X86_64: &str = "ipxe.efi";
 pub(crate) const UEFI_ARM64: &str = "ipxe-arm64.efi";
 pub(crate) const CD_IMAGE: &str = "ipxe.iso";
+pub(crate) const SHIM_X86_64: &str = "shimx64.efi";
+pub(crate) const SHIM_ARM64: &str = "shimaa64.efi";
 
-/// A loader in this directory replaces that of the package, for example a signed one.
+/// A file in this directory is served by its name, and replaces that of a package.
 const OWN_DIR: &str = "/etc/collective/loaders";
 
+type Loader = (&'static str, &'static [&'static str]);
+
 /// The name of each loader, and its paths in the Debian and RHEL families.
-const LOADERS: [(&str, [&str; 2]); 4] = [
-    (BIOS, ["/usr/lib/ipxe/undionly.kpxe", "/usr/share/ipxe/undionly.kpxe"]),
-    (UEFI_X86_64, ["/usr/lib/ipxe/snponly.efi", "/usr/share/ipxe/ipxe-snponly-x86_64.efi"]),
-    (UEFI_ARM64, ["/usr/lib/ipxe/ipxe-arm64.efi", "/usr/share/ipxe/arm64-efi/snponly.efi"]),
-    (CD_IMAGE, ["/usr/lib/ipxe/ipxe.iso", "/usr/share/ipxe/ipxe.iso"]),
+const IPXE: [Loader; 4] = [
+    (BIOS, &["/usr/lib/ipxe/undionly.kpxe", "/usr/share/ipxe/undionly.kpxe"]),
+    (UEFI_X86_64, &["/usr/lib/ipxe/snponly.efi", "/usr/share/ipxe/ipxe-snponly-x86_64.efi"]),
+    (UEFI_ARM64, &["/usr/lib/ipxe/ipxe-arm64.efi", "/usr/share/ipxe/arm64-efi/snponly.efi"]),
+    (CD_IMAGE, &["/usr/lib/ipxe/ipxe.iso", "/usr/share/ipxe/ipxe.iso"]),
+];
+/// The loaders for Secure Boot. A shim fetches GRUB by these names.
+const SIGNED: [Loader; 4] = [
+    (SHIM_X86_64, &["/usr/lib/shim/shimx64.efi.signed"]),
+    (SHIM_ARM64, &["/usr/lib/shim/shimaa64.efi.signed"]),
+    ("grubx64.efi", &["/usr/lib/grub/x86_64-efi-signed/grubnetx64.efi.signed"]),
+    ("grubaa64.efi", &["/usr/lib/grub/arm64-efi-signed/grubnetaa64.efi.signed"]),
 ];
 
 pub(crate) fn open(name: &str) -> Option<File> {
-    let (name, packaged) = LOADERS.iter().find(|(known, _)| *known == name)?;
-    File::open(Path::new(OWN_DIR).join(name)).ok().or_else(|| packaged.iter().find_map(|path| File::open(path).ok()))
+    // No name may lead out of the directory.
+    if name.starts_with('.') || name.contains('/') {
+        return None;
+    }
+    let own = Path::new(OWN_DIR).join(name);
+    let packaged = IPXE.iter().chain(&SIGNED).filter(|(known, _)| *known == name).flat_map(|(_, paths)| *paths);
+    let mut paths = [own.as_path()].into_iter().chain(packaged.map(Path::new));
+    File::open(paths.find(|path| path.is_file())?).ok()
+}
+
+/// Returns whether this machine has a shim with its GRUB.
+pub(crate) fn has_signed() -> bool {
+    let has = |name| open(name).is_some();
+    (has(SHIM_X86_64) && has("grubx64.efi")) || (has(SHIM_ARM64) && has("grubaa64.efi"))
 }
 
 pub(crate) fn warn_about_missing() {
-    for (name, _) in LOADERS.iter().filter(|(name, _)| open(name).is_none()) {
+    for (name, _) in IPXE.iter().filter(|(name, _)| open(name).is_none()) {
         eprintln!("boot loader {name} not found; install the iPXE package, or copy the file to {OWN_DIR}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_name_leads_out_of_the_directory() {
+        for name in ["/etc/passwd", "../../passwd", "..", ""] {
+            assert!(open(name).is_none(), "{name}");
+        }
     }
 }

@@ -84,7 +84,7 @@ impl Peers {
         // Requests that arrive together share one query.
         let mut known = lock(&known);
         if known.as_ref().is_none_or(|(asked, _)| asked.elapsed() > STATUS_VALID_FOR) {
-            let status = status_within(server.address, STATUS_WITHIN).ok();
+            let status = status_within(server.address, "", STATUS_WITHIN).ok();
             *known = Some((Instant::now(), status));
         }
         let Some((_, Some(status))) = &*known else { return false };

@@ -43,6 +43,18 @@ pub struct Status {
     /// Whether it replicates the files of staged versions, which release 0.4 does not.
     #[serde(default)]
     pub knows_versions: bool,
+    /// Its boot networks; none from release 0.4.
+    #[serde(default)]
+    pub networks: Vec<String>,
+    /// The networks in which it has found no free temporary address lately.
+    #[serde(default)]
+    pub full_pools: Vec<String>,
+    /// Whether it has the loaders for Secure Boot.
+    #[serde(default)]
+    pub has_signed_loaders: bool,
+    /// What it does for the node in the request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<crate::NodeStatus>,
     files: BTreeMap<String, FileStatus>,
 }
 

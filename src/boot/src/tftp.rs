@@ -1,22 +1,24 @@
-//! A read-only TFTP server (RFC 1350) for the iPXE loaders, with the options `blksize` and `tsize` (RFC 2348, 2349).
+//! A read-only TFTP server (RFC 1350) for the boot loaders, with the options `blksize` and `tsize` (RFC 2348, 2349).
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, Cursor, Read};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use collective_api::BootClient;
 use tftpd::{ErrorCode, OptionType, Packet, TransferOption};
 
+use crate::http::boot::grub_config;
 use crate::metrics::Outcome;
 use crate::networks::network_of;
-use crate::{Service, about, loaders};
+use crate::{Service, about, loaders, read};
 
 const PORT: u16 = 69;
 /// The block size without the option.
 const BLOCK_BYTES: usize = 512;
-/// The largest block that fits an Ethernet frame.
-const BLOCK_BYTES_MAX: u64 = 1_468;
+/// The MTU of Ethernet, and the size of the headers of a block. Firmware cannot reassemble fragments.
+const MTU_MAX: u64 = 1_500;
+const HEADERS_BYTES: u64 = 32;
 const RESEND_AFTER: Duration = Duration::from_secs(1);
 const SENDS_MAX: usize = 5;
 /// Further requests are dropped, and the firmware repeats them.
@@ -43,46 +45,75 @@ fn on_request(
     client: SocketAddr,
     transfers: &Arc<()>,
 ) -> Outcome {
-    if !matches!(client, SocketAddr::V4(client) if network_of(&service.options.networks, *client.ip()).is_some()) {
-        return Outcome::Ignored;
-    }
+    let address = match client {
+        SocketAddr::V4(client) if network_of(&service.options.networks, *client.ip()).is_some() => *client.ip(),
+        _ => return Outcome::Ignored,
+    };
     let refuse = |code, message: &str| {
         if let Ok(packet) = (Packet::Error { code, msg: message.to_owned() }).serialize() {
             let _ = socket.send_to(&packet, client);
         }
         Outcome::Rejected
     };
-    let (name, options) = match Packet::deserialize(bytes) {
+    let (name, options) = match Packet::deserialize(without_padding(bytes)) {
         Ok(Packet::Rrq { filename, mode, options }) if mode.eq_ignore_ascii_case("octet") => (filename, options),
         Ok(Packet::Rrq { .. }) => return refuse(ErrorCode::IllegalOperation, "only octet mode is supported"),
         Ok(Packet::Wrq { .. }) => return refuse(ErrorCode::AccessViolation, "this server is read-only"),
         _ => return Outcome::Malformed,
     };
-    let Some(file) = loaders::open(name.trim_start_matches('/')) else {
+    let Some(file) = open(service, &name, address) else {
         return refuse(ErrorCode::FileNotFound, "no such loader");
     };
     if Arc::strong_count(transfers) > TRANSFERS_MAX {
         return Outcome::Rejected;
     }
+    let node = read(&service.table).identify(BootClient { address, hwaddr: None }).cloned();
+    let interface = node.iter().flat_map(|node| &node.interfaces).find(|interface| interface.address == Some(address));
+    let mtu = interface.and_then(|interface| interface.mtu).map_or(MTU_MAX, u64::from);
     let running = Arc::clone(transfers);
     // Firmware aborts a first transfer once it knows the size, so a failure is not worth a log line.
-    let spawned = service.spawn("tftp", move |_| drop((transfer(file, client, &options), running)));
+    let spawned = service.spawn("tftp", move |_| drop((transfer(file, client, &options, mtu), running)));
     if spawned.is_ok() { Outcome::Answered } else { Outcome::Rejected }
 }
 
-fn transfer(mut file: File, client: SocketAddr, options: &[TransferOption]) -> io::Result<()> {
+/// Removes the zeros with which some firmware fills up a request.
+pub(crate) fn without_padding(mut bytes: &[u8]) -> &[u8] {
+    while bytes.ends_with(&[0, 0]) {
+        bytes = &bytes[..bytes.len() - 1];
+    }
+    bytes
+}
+
+/// A file with its size.
+type Content = (Box<dyn Read + Send>, u64);
+
+fn open(service: &Service, name: &str, client: Ipv4Addr) -> Option<Content> {
+    // Each distribution's GRUB looks in another directory.
+    if name.rsplit('/').next() == Some("grub.cfg") {
+        let text = grub_config(service, client);
+        let size = text.len() as u64;
+        return Some((Box::new(Cursor::new(text)), size));
+    }
+    let file = loaders::open(name.trim_start_matches('/'))?;
+    let size = file.metadata().ok()?.len();
+    Some((Box::new(file), size))
+}
+
+fn transfer((mut file, size): Content, client: SocketAddr, options: &[TransferOption], mtu: u64) -> io::Result<()> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     socket.connect(client)?;
     socket.set_read_timeout(Some(RESEND_AFTER))?;
+    let mtu = mtu.min(MTU_MAX).min(rustix::net::sockopt::ip_mtu(&socket)?.into());
+    let block_bytes_max = mtu.saturating_sub(HEADERS_BYTES).max(BLOCK_BYTES as u64);
     let mut block_bytes = BLOCK_BYTES;
     let mut accepted = Vec::new();
     for asked in options {
         let value = match asked.option {
             OptionType::BlockSize if asked.value >= 8 => {
-                block_bytes = asked.value.min(BLOCK_BYTES_MAX) as usize;
+                block_bytes = asked.value.min(block_bytes_max) as usize;
                 block_bytes as u64
             }
-            OptionType::TransferSize => file.metadata()?.len(),
+            OptionType::TransferSize => size,
             _ => continue,
         };
         accepted.push(TransferOption { option: asked.option, value });
@@ -126,15 +157,20 @@ fn send_until_acknowledged(socket: &UdpSocket, packet: &Packet, block: u16) -> i
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Seek, Write};
-
     use super::*;
+
+    const BLOCK_BYTES_MAX: u64 = 1_388;
+
+    #[test]
+    fn a_padded_request_is_read() {
+        let padded = without_padding(b"\0\x01ipxe.efi\0octet\0\0");
+        assert!(matches!(Packet::deserialize(padded), Ok(Packet::Rrq { .. })));
+    }
 
     #[test]
     fn a_transfer_negotiates_its_options_survives_a_lost_block_and_ends_with_a_short_one() {
         let content: Vec<u8> = (0..2 * BLOCK_BYTES_MAX).map(|at| at as u8).collect();
-        let mut file = tempfile::tempfile().expect("writable");
-        file.write_all(&content).and_then(|()| file.rewind()).expect("writable");
+        let file: Content = (Box::new(Cursor::new(content.clone())), content.len() as u64);
         let client = UdpSocket::bind("127.0.0.1:0").expect("a free port");
         let address = client.local_addr().expect("bound");
         let options = |block, size| {
@@ -143,7 +179,7 @@ mod tests {
                 TransferOption { option: OptionType::TransferSize, value: size },
             ]
         };
-        let server = std::thread::spawn(move || transfer(file, address, &options(65_464, 0)));
+        let server = std::thread::spawn(move || transfer(file, address, &options(65_464, 0), 1_420));
         let mut received = Vec::<u8>::new();
         let mut is_lost = true;
         loop {

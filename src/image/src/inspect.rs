@@ -82,7 +82,7 @@ fn newest_kernel(root: &Root) -> Option<(String, PathBuf)> {
     releases.into_iter().find_map(|release| {
         let in_modules = format!("{}/vmlinuz", modules_dir(root, &release));
         let kernel = root.find([format!("boot/vmlinuz-{release}"), in_modules, format!("boot/Image-{release}")])?;
-        Some((release, kernel))
+        (kernel.metadata().ok()?.len() > 0).then_some((release, kernel))
     })
 }
 
@@ -116,6 +116,9 @@ fn notes(root: &Root, has_selinux: bool) -> Vec<String> {
             "! the image contains /etc/munge/munge.key, which the whole boot network can read; move it to an overlay"
                 .to_owned(),
         );
+    }
+    if root.text("etc/shadow").contains(":$") {
+        notes.push("! the image contains password hashes, which the whole boot network can read".to_owned());
     }
     if has_selinux {
         notes.push("! SELinux is only permissive while this image runs from memory".to_owned());

@@ -49,6 +49,8 @@ pub struct Image {
     pub rootfs: PathBuf,
     /// The template of its iPXE script.
     pub boot_script: String,
+    /// The template of its GRUB script, for Secure Boot.
+    pub grub_script: String,
     /// What the user should know about it.
     pub notes: Vec<String>,
     _work_dir: WorkDir,
@@ -114,13 +116,15 @@ fn build_in(work_dir: WorkDir, options: Options<'_>) -> Result<Image, Error> {
     squashfs::write(root.path(), system.has_zstd, &rootfs, options.progress)?;
     // Files in memory have no SELinux labels, and an enforcing policy would keep the OS from starting.
     let arguments = if system.has_selinux { " enforcing=0" } else { "" };
-    let boot_script = include_str!("stage/boot.ipxe").replace(" @ARGUMENTS@", arguments);
+    let [boot_script, grub_script] = [include_str!("stage/boot.ipxe"), include_str!("stage/boot.grub")]
+        .map(|it| it.replace(" @ARGUMENTS@", arguments));
     Ok(Image {
         release: system.release,
         kernel,
         first_stage,
         rootfs,
         boot_script,
+        grub_script,
         notes: system.notes,
         _work_dir: work_dir,
     })

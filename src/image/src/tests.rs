@@ -15,7 +15,7 @@ use super::*;
 fn tar_of(entries: &[&str]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
     entries.iter().for_each(|entry| append(&mut builder, entry));
-    builder.into_inner().unwrap()
+    builder.into_inner().expect("no error")
 }
 
 fn append(builder: &mut Builder<Vec<u8>>, entry: &str) {
@@ -35,17 +35,17 @@ fn append(builder: &mut Builder<Vec<u8>>, entry: &str) {
     header.set_gid(8);
     header.set_size(text.len() as u64);
     header.set_cksum();
-    builder.append(&header, text.as_bytes()).unwrap();
+    builder.append(&header, text.as_bytes()).expect("no error");
 }
 
 fn apply(dir: &TempDir, kind: Kind, tar: &[u8]) -> Result<(), Error> {
-    fs::create_dir_all(dir.path().join("root")).unwrap();
-    fs::write(dir.path().join("tar"), tar).unwrap();
+    fs::create_dir_all(dir.path().join("root")).expect("no error");
+    fs::write(dir.path().join("tar"), tar).expect("no error");
     unpack(&dir.path().join("tar"), kind, &Root::new(dir.path().join("root")), &|_| {})
 }
 
 fn output_of(script: &str, argument: &Path) -> String {
-    let output = Command::new("sh").args(["-ec", script, "sh"]).arg(argument).output().unwrap();
+    let output = Command::new("sh").args(["-ec", script, "sh"]).arg(argument).output().expect("no error");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
@@ -64,10 +64,10 @@ fn can_build() -> bool {
 
 /// Returns a directory with a root file system in `root`, and an empty `tmp`.
 fn workplace() -> TempDir {
-    let dir = tempdir().unwrap();
+    let dir = tempdir().expect("no error");
     test_support::write_root_file_system(&dir.path().join("root"));
-    fs::copy(dir.path().join("root/usr/bin/busybox"), dir.path().join("busybox")).unwrap();
-    fs::create_dir(dir.path().join("tmp")).unwrap();
+    fs::copy(dir.path().join("root/usr/bin/busybox"), dir.path().join("busybox")).expect("no error");
+    fs::create_dir(dir.path().join("tmp")).expect("no error");
     dir
 }
 
@@ -82,26 +82,27 @@ fn import(dir: &TempDir, source: &str) -> Result<Image, Error> {
 }
 
 fn error_of(dir: &TempDir, source: &str) -> String {
-    let error = import(dir, source).unwrap_err().to_string();
-    assert_eq!(fs::read_dir(dir.path().join("tmp")).unwrap().count(), 0, "a failed import leaves nothing");
+    let error = import(dir, source).expect_err("it is refused").to_string();
+    assert_eq!(fs::read_dir(dir.path().join("tmp")).expect("no error").count(), 0, "a failed import leaves nothing");
     error
 }
 
 #[test]
 fn a_whiteout_deletes_only_the_files_of_lower_layers() {
-    let dir = tempdir().unwrap();
-    apply(&dir, Kind::Layer, &tar_of(&["a/old=", "a/sub/old=", "b/gone=", "b/kept=", "c/d/gone=", "e/f="])).unwrap();
+    let dir = tempdir().expect("no error");
+    apply(&dir, Kind::Layer, &tar_of(&["a/old=", "a/sub/old=", "b/gone=", "b/kept=", "c/d/gone=", "e/f="]))
+        .expect("no error");
     let upper = ["a/sub/new=", "a/.wh..wh..opq=", "a/later=", "b/.wh.gone=", ".wh.c=", "e=now a file", "g=", ".wh.g="];
-    apply(&dir, Kind::Layer, &tar_of(&upper)).unwrap();
+    apply(&dir, Kind::Layer, &tar_of(&upper)).expect("no error");
     assert_eq!(files_in(&dir.path().join("root")), "a/later a/sub/new b/kept e g");
 }
 
 #[test]
 fn no_entry_reaches_a_file_outside_of_the_root() {
-    let dir = tempdir().unwrap();
+    let dir = tempdir().expect("no error");
     let outside = dir.path().join("outside");
-    fs::create_dir(&outside).unwrap();
-    fs::write(outside.join("file"), "untouched").unwrap();
+    fs::create_dir(&outside).expect("no error");
+    fs::write(outside.join("file"), "untouched").expect("no error");
     let absolute = format!("link->{}", outside.display());
     let to_file = format!("link->{}/file", outside.display());
     for entries in [
@@ -117,9 +118,9 @@ fn no_entry_reaches_a_file_outside_of_the_root() {
     ] {
         // Each is either refused or kept inside.
         let _ = apply(&dir, Kind::Layer, &tar_of(entries));
-        assert_eq!(fs::read_to_string(outside.join("file")).unwrap(), "untouched", "{entries:?}");
-        assert_eq!(fs::metadata(outside.join("file")).unwrap().nlink(), 1, "{entries:?}");
-        fs::remove_dir_all(dir.path().join("root")).unwrap();
+        assert_eq!(fs::read_to_string(outside.join("file")).expect("no error"), "untouched", "{entries:?}");
+        assert_eq!(fs::metadata(outside.join("file")).expect("no error").nlink(), 1, "{entries:?}");
+        fs::remove_dir_all(dir.path().join("root")).expect("no error");
     }
 }
 
@@ -131,16 +132,16 @@ fn owners_modes_and_capabilities_are_preserved() {
     // The bits of CAP_DAC_OVERRIDE and CAP_FOWNER make a line feed.
     let capabilities = [[1, 0, 0, 2], [b'\n', 0, 0, 0], [0; 4], [0; 4], [0; 4]].concat();
     let mut builder = Builder::new(Vec::new());
-    builder.append_pax_extensions([("SCHILY.xattr.security.capability", &capabilities[..])]).unwrap();
+    builder.append_pax_extensions([("SCHILY.xattr.security.capability", &capabilities[..])]).expect("no error");
     append(&mut builder, "tool=text");
     append(&mut builder, "other=text");
-    let dir = tempdir().unwrap();
-    apply(&dir, Kind::Whole, &builder.into_inner().unwrap()).unwrap();
+    let dir = tempdir().expect("no error");
+    apply(&dir, Kind::Whole, &builder.into_inner().expect("no error")).expect("no error");
 
-    let metadata = fs::metadata(dir.path().join("root/tool")).unwrap();
+    let metadata = fs::metadata(dir.path().join("root/tool")).expect("no error");
     assert_eq!((metadata.uid(), metadata.gid(), metadata.mode() & 0o7777), (7, 8, 0o4755));
     let mut value = [0; 20];
-    rustix::fs::getxattr(dir.path().join("root/tool"), "security.capability", &mut value).unwrap();
+    rustix::fs::getxattr(dir.path().join("root/tool"), "security.capability", &mut value).expect("no error");
     assert_eq!(value[..], capabilities);
     assert!(rustix::fs::getxattr(dir.path().join("root/other"), "security.capability", &mut value).is_err());
 }
@@ -152,8 +153,8 @@ fn an_image_has_the_newest_kernel_and_the_network_drivers_with_their_firmware() 
     }
     let dir = workplace();
     output_of("cd $1; mkdir etc/ssh; touch etc/ssh/ssh_host_rsa_key etc/ssh/sshd_config", &dir.path().join("root"));
-    let image = import(&dir, "@root").unwrap();
-    assert_eq!((&*image.release, &*fs::read_to_string(&image.kernel).unwrap()), ("6.10", "new kernel"));
+    let image = import(&dir, "@root").expect("no error");
+    assert_eq!((&*image.release, &*fs::read_to_string(&image.kernel).expect("no error")), ("6.10", "new kernel"));
     let first_stage = output_of("gzip -dc $1", &image.first_stage);
     for name in ["ethernet/nic.ko\0", "lib/helper.ko\0", "lib/firmware/nic/blob.bin.xz\0"] {
         assert!(first_stage.contains(name), "{name}");
@@ -162,7 +163,7 @@ fn an_image_has_the_newest_kernel_and_the_network_drivers_with_their_firmware() 
     let listing = output_of("unsquashfs -l $1", &image.rootfs);
     assert!(listing.contains("sshd_config") && !listing.contains("ssh_host"), "{listing}");
     drop(image);
-    assert_eq!(fs::read_dir(dir.path().join("tmp")).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(dir.path().join("tmp")).expect("no error").count(), 0);
 }
 
 #[test]
@@ -179,8 +180,8 @@ fn an_incomplete_image_is_refused_with_the_missing_package() {
     }
     // A link must not make a program of this machine count as the image's.
     let dir = workplace();
-    fs::remove_file(dir.path().join("root/usr/sbin/sshd")).unwrap();
-    symlink("/bin/sh", dir.path().join("root/usr/sbin/sshd")).unwrap();
+    fs::remove_file(dir.path().join("root/usr/sbin/sshd")).expect("no error");
+    symlink("/bin/sh", dir.path().join("root/usr/sbin/sshd")).expect("no error");
     assert!(error_of(&dir, "@root").contains("sshd"));
 }
 
@@ -195,7 +196,8 @@ fn a_tar_file_gives_the_same_image_in_any_compression_and_none_if_it_is_truncate
          head -c -9 b >cut.gz; echo text >text; : >empty",
         dir.path(),
     );
-    let [plain, compressed] = ["@a.tar", "@b"].map(|source| fs::read(&import(&dir, source).unwrap().rootfs).unwrap());
+    let [plain, compressed] =
+        ["@a.tar", "@b"].map(|source| fs::read(&import(&dir, source).expect("no error").rootfs).expect("no error"));
     assert!(plain == compressed);
     for source in ["@cut", "@endless", "@cut.gz", "@text", "@empty"] {
         assert!(error_of(&dir, source).contains("truncated"), "{source}");
@@ -209,27 +211,28 @@ fn an_oci_layout_is_verified_and_its_tag_selects_the_image() {
     }
     let dir = workplace();
     let blobs = dir.path().join("layout/blobs/sha256");
-    fs::create_dir_all(&blobs).unwrap();
+    fs::create_dir_all(&blobs).expect("no error");
     let store = |bytes: &[u8]| {
         let hash = HEXLOWER.encode(digest(&SHA256, bytes).as_ref());
-        fs::write(blobs.join(&hash), bytes).unwrap();
+        fs::write(blobs.join(&hash), bytes).expect("no error");
         serde_json::json!({ "digest": format!("sha256:{hash}") })
     };
     output_of("cd $1; tar -C root -czf base .", dir.path());
-    let base = store(&fs::read(dir.path().join("base")).unwrap());
+    let base = store(&fs::read(dir.path().join("base")).expect("no error"));
     let upper = store(&tar_of(&["usr/sbin/.wh.sshd="]));
     let manifests = [("good", vec![&base]), ("bare", vec![&base, &upper])].map(|(tag, layers)| {
         let mut manifest = store(serde_json::json!({ "layers": layers }).to_string().as_bytes());
         manifest["annotations"] = serde_json::json!({ "org.opencontainers.image.ref.name": tag });
         manifest
     });
-    fs::write(dir.path().join("layout/index.json"), serde_json::json!({ "manifests": manifests }).to_string()).unwrap();
+    fs::write(dir.path().join("layout/index.json"), serde_json::json!({ "manifests": manifests }).to_string())
+        .expect("no error");
     output_of("cd $1; touch layout/oci-layout; tar -C layout -cf archive .", dir.path());
 
-    import(&dir, "oci:@layout:good").unwrap();
-    import(&dir, "oci-archive:@archive:good").unwrap();
+    import(&dir, "oci:@layout:good").expect("no error");
+    import(&dir, "oci-archive:@archive:good").expect("no error");
     assert!(error_of(&dir, "oci:@layout:bare").contains("sshd"));
     assert!(error_of(&dir, "@layout").contains("its tags: good, bare"));
-    fs::write(blobs.join(&base["digest"].as_str().unwrap()[7..]), tar_of(&[])).unwrap();
+    fs::write(blobs.join(&base["digest"].as_str().expect("no error")[7..]), tar_of(&[])).expect("no error");
     assert!(error_of(&dir, "oci:@layout:good").contains("another SHA-256 hash"));
 }

@@ -1,19 +1,23 @@
-//! `GET /boot`: the iPXE script that tells a node what to boot.
+//! `GET /boot`: the script that tells iPXE, or GRUB with Secure Boot, what to boot.
 //!
 //! An installer's script cannot be served from this process's own data. The daemon hands out its template only for a
 //! ticket whose start a majority has stored, and only after a read barrier has shown that the deployment is still armed.
 
+use std::net::Ipv4Addr;
+
 use collective_api::{
-    BOOT_SCRIPT, BootNode, BootSettings, ErrorCode, OsProfile, ProfileKind, Refusal, TokenText, call,
+    BOOT_SCRIPT, BootNode, BootSettings, ErrorCode, GRUB_SCRIPT, OsProfile, ProfileKind, Refusal, TokenText, call,
 };
 use data_encoding::HEXLOWER;
 use ring::rand::{SystemRandom, generate};
 
 use super::nodes::NodeRequest;
 use super::wire::Response;
+use crate::networks::network_of;
+use crate::peers::{SERVERS_MAX, Server, servers_for};
 use crate::replicate::is_complete;
 use crate::table::hwaddr_text;
-use crate::{follow, read, templates};
+use crate::{Service, follow, read, templates};
 
 /// How often a node that has something to boot tries all members before it gives up.
 const ROUNDS: usize = 4;
@@ -41,7 +45,7 @@ impl From<Refusal> for NoScript {
 
 /// Answers a node. `is_retry` says that a script of [`try_others`] has sent it here, and goes on if this fails.
 pub(super) fn answer(request: &NodeRequest<'_>, is_retry: bool) -> Response {
-    let lines = match script(request) {
+    let lines = match script(request, BOOT_SCRIPT) {
         Ok(script) => return Response::Text(200, script),
         Err(NoScript::NextDevice(reason)) if is_retry => format!("{}exit\n", echo(&reason)),
         // UEFI goes on to the next device only after a failure.
@@ -52,7 +56,50 @@ pub(super) fn answer(request: &NodeRequest<'_>, is_retry: bool) -> Response {
     Response::Text(200, format!("#!ipxe\n{lines}"))
 }
 
-fn script(request: &NodeRequest<'_>) -> Result<String, NoScript> {
+/// Answers a GRUB that runs [`grub_config`].
+pub(super) fn answer_grub(request: &NodeRequest<'_>) -> Response {
+    match script(request, GRUB_SCRIPT) {
+        Ok(script) => Response::Text(200, grub_variables(request) + &script),
+        Err(NoScript::NextDevice(reason)) => Response::Text(200, format!("{}exit\n", echo(&reason))),
+        Err(NoScript::TryOthers(reason, _)) => Response::line(503, reason),
+    }
+}
+
+/// Returns the configuration that GRUB loads first. It asks each member until one answers, and like DHCP decides nothing.
+pub(crate) fn grub_config(service: &Service, client: Ipv4Addr) -> String {
+    let mut servers = servers_for(service, client);
+    let me = read(&service.catalog).as_ref().map(|catalog| catalog.member.clone());
+    servers.sort_by_key(|server| Some(&server.member) != me.as_ref());
+    let ask = |server: &Server| format!("source (http,{})/boot/grub/$net_default_mac\n", server.address);
+    let round: String = servers.iter().take(SERVERS_MAX).map(ask).collect();
+    vec![round; ROUNDS].join(&format!("sleep {SECONDS_BETWEEN_ROUNDS}\n")) + "exit\n"
+}
+
+/// Returns the settings of the network, which GRUB does not offer as variables.
+fn grub_variables(request: &NodeRequest<'_>) -> String {
+    let (client, table) = (request.client, read(&request.service.table));
+    let interface = table.identify(client).and_then(|node| node.interfaces.iter().find(|it| it.is_client(client)));
+    let network = network_of(&request.service.options.networks, client.address);
+    let netmask = interface.and_then(|it| it.netmask).or(network.map(|network| network.netmask));
+    let [netmask, gateway] =
+        [netmask, interface.and_then(|it| it.gateway)].map(|it| it.unwrap_or(Ipv4Addr::UNSPECIFIED));
+    format!("set mac=$net_default_mac\nset address={}\nset netmask={netmask}\nset gateway={gateway}\n", client.address)
+}
+
+/// Returns the script with this name, and remembers the outcome.
+fn script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoScript> {
+    let script = find_script(request, name);
+    if let Some(hwaddr) = request.client.hwaddr.filter(|it| read(&request.service.table).by_hwaddr(*it).is_some()) {
+        let outcome = match &script {
+            Ok(_) => format!("got {name}"),
+            Err(NoScript::NextDevice(reason) | NoScript::TryOthers(reason, _)) => reason.clone(),
+        };
+        request.service.recent.add(hwaddr, "GET /boot", outcome, None);
+    }
+    script
+}
+
+fn find_script(request: &NodeRequest<'_>, name: &str) -> Result<String, NoScript> {
     let service = request.service;
     let Some(node) = request.find(|table| table.identify(request.client)) else {
         return match request.client.hwaddr {
@@ -84,14 +131,14 @@ fn script(request: &NodeRequest<'_>) -> Result<String, NoScript> {
         ProfileKind::Diskless => {
             // The node boots whether or not that can be recorded. It can ask for a ticket later.
             let ticket = if settings.stale { None } else { start_boot(request, &node, Some(profile.version())).ok() };
-            render(request, &node, &settings, profile, ticket.as_deref())
+            render(request, &node, &settings, profile, ticket.as_deref(), name)
         }
         ProfileKind::Install if settings.stale => Err(without_quorum(ROUNDS)),
-        ProfileKind::Install => start_installer(request, &node),
+        ProfileKind::Install => start_installer(request, &node, name),
     }
 }
 
-fn start_installer(request: &NodeRequest<'_>, node: &BootNode) -> Result<String, NoScript> {
+fn start_installer(request: &NodeRequest<'_>, node: &BootNode, name: &str) -> Result<String, NoScript> {
     let service = request.service;
     // The ticket needs the ID of the deployment, which may be newer than the table.
     follow::update(service)?;
@@ -110,7 +157,7 @@ fn start_installer(request: &NodeRequest<'_>, node: &BootNode) -> Result<String,
     let settings = request.settings(node, Some(&ticket.0))?;
     let profile =
         settings.profile.as_ref().ok_or_else(|| NoScript::NextDevice("the profile was removed".to_owned()))?;
-    let script = render(request, node, &settings, profile, Some(&ticket.0))?;
+    let script = render(request, node, &settings, profile, Some(&ticket.0), name)?;
     service.counters.installers.inc();
     Ok(script)
 }
@@ -141,6 +188,7 @@ fn render(
     settings: &BootSettings,
     profile: &OsProfile,
     ticket: Option<&str>,
+    name: &str,
 ) -> Result<String, NoScript> {
     let candidates = request.servers(Some(&settings.candidates));
     let first = match request.me() {
@@ -148,11 +196,9 @@ fn render(
         _ => None,
     };
     let input = request.input(node, settings, profile, ticket, first);
-    let wanted =
-        profile.templates.iter().filter(|(name, _)| profile.kind == ProfileKind::Install || *name == BOOT_SCRIPT);
+    let wanted = profile.templates.iter().filter(|(other, _)| profile.kind == ProfileKind::Install || *other == name);
     let rendered = templates::render_all(wanted, &input, request.service.options.render);
-    let script =
-        rendered.and_then(|mut all| all.remove(BOOT_SCRIPT).ok_or(format!("the profile has no {BOOT_SCRIPT}")));
+    let script = rendered.and_then(|mut all| all.remove(name).ok_or(format!("the profile has no {name}")));
     script.map_err(|error| {
         request.abort(node, ticket, &error);
         NoScript::NextDevice(error)
@@ -176,7 +222,7 @@ pub(super) fn chain_command(url: &str) -> String {
     format!("chain --autofree --timeout {CHAIN_TIMEOUT_MS} {url}/boot?retry&mac=${{netX/mac:hexhyp}} && exit 1")
 }
 
-/// Returns a command that prints a text, without the characters that mean something to iPXE.
+/// Returns a command that prints a text, without the characters that mean something to iPXE or GRUB.
 fn echo(text: &str) -> String {
     format!("echo Collective: {}\n", text.replace(|c: char| !c.is_ascii_alphanumeric() && !" .,:-_/".contains(c), " "))
 }

@@ -21,11 +21,19 @@ const TEXT_BYTES_MAX: u64 = 4 << 20;
 /// # Errors
 /// It does not answer.
 pub fn status(address: SocketAddr) -> io::Result<Status> {
-    status_within(address, IDLE_MAX)
+    status_within(address, "", IDLE_MAX)
 }
 
-pub(crate) fn status_within(address: SocketAddr, idle_max: Duration) -> io::Result<Status> {
-    let (_, body) = response(request(address, "GET /status", "", idle_max)?)?;
+/// Like [`status`], with what the service does for a node.
+///
+/// # Errors
+/// It does not answer.
+pub fn status_of_node(address: SocketAddr, node: &str) -> io::Result<Status> {
+    status_within(address, &format!("?node={node}"), IDLE_MAX)
+}
+
+pub(crate) fn status_within(address: SocketAddr, query: &str, idle_max: Duration) -> io::Result<Status> {
+    let (_, body) = response(request(address, &format!("GET /status{query}"), "", idle_max)?)?;
     Ok(serde_json::from_reader(body.take(TEXT_BYTES_MAX))?)
 }
 

@@ -15,8 +15,8 @@ use crate::peers::{SERVERS_MAX, servers_for};
 use crate::table::hwaddr_text;
 use crate::{Service, follow, loaders, lock, read};
 
-/// Among how many network cards the script looks for the node's MAC address.
-const CARDS_MAX: usize = 8;
+/// Among how many network cards the script looks for the node's MAC address. It is one line, and so has no loops.
+const CARDS_MAX: usize = 20;
 
 pub(super) fn answer(service: &Service, name: &str) -> Response {
     let find = || read(&service.table).by_name(name).cloned();
@@ -50,9 +50,10 @@ fn script(service: &Service, node: &BootNode) -> Option<String> {
         let address = interface.address?;
         Some((interface, address, network_of(&service.options.networks, address)?))
     })?;
-    let mut commands =
-        vec![format!("set m {}", hwaddr_text(*interface.hwaddrs.first()?, ":")), "set c net0".to_owned()];
-    commands.extend((1..CARDS_MAX).map(|card| format!("iseq ${{net{card}/mac}} ${{m}} && set c net{card}")));
+    let mut commands = vec![format!("set m {}", hwaddr_text(*interface.hwaddrs.first()?, ":"))];
+    commands.extend((0..CARDS_MAX).map(|card| format!("iseq ${{net{card}/mac}} ${{m}} && set c net{card}")));
+    commands.push("isset ${c} || echo No NIC has the MAC address ${m}".to_owned());
+    commands.extend(interface.vlan.map(|id| format!("vcreate --tag {id} ${{c}} ; set c ${{c}}-{id} ; set vlan {id}")));
     let settings: [(_, Option<Ipv4Addr>); 4] = [
         ("ip", Some(address)),
         ("netmask", Some(interface.netmask.unwrap_or(network.netmask))),

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use collective_api::{
-    BOOT_SCRIPT, BootClient, BootNode, BootSettings, DEPLOYMENT_ID_CHARS, ErrorCode, InstallerReport, OVERLAY_FILE,
-    OsProfile, ProfileKind, Refusal, TokenText, call,
+    BOOT_SCRIPT, BootClient, BootNode, BootSettings, DEPLOYMENT_ID_CHARS, ErrorCode, GRUB_SCRIPT, InstallerReport,
+    OVERLAY_FILE, OsProfile, ProfileKind, Refusal, TokenText, call,
 };
 use collective_types::name::MemberName;
 use data_encoding::HEXLOWER_PERMISSIVE;
@@ -87,7 +87,7 @@ impl<'a> NodeRequest<'a> {
             Err(refusal) => return refused(&refusal),
         };
         let Some(profile) = &settings.profile else { return Response::line(404, "the node has no profile to boot") };
-        if profile.kind == ProfileKind::Install && (!has_ticket || name == BOOT_SCRIPT) {
+        if profile.kind == ProfileKind::Install && (!has_ticket || [BOOT_SCRIPT, GRUB_SCRIPT].contains(&name)) {
             return Response::line(
                 403,
                 "installer templates require a deployment ticket, and the boot script is served only at /boot",

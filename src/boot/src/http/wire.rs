@@ -1,4 +1,4 @@
-//! HTTP/1.1 with one request for each connection. Files are sent with sendfile(2), so a download needs no buffer.
+//! HTTP/1.1. Files are sent with sendfile(2), so a download needs no buffer.
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -21,6 +21,8 @@ pub(crate) struct Request {
     query: String,
     pub(super) body_bytes: u64,
     pub(crate) range: Option<String>,
+    /// Whether the connection stays open for another request.
+    pub(super) keeps_alive: bool,
 }
 
 impl Request {
@@ -39,11 +41,18 @@ impl Request {
         }
         let target = parsed.path?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let body_bytes = header("content-length").map_or(Some(0), |text| text.parse().ok())?;
+        // Members read a response until the connection ends. Firmware sends its GET after a HEAD without looking.
+        let is_reused = match header("connection") {
+            Some(wish) => wish.eq_ignore_ascii_case("keep-alive"),
+            None => parsed.version == Some(1) && (path.starts_with("/loaders/") || path.starts_with("/media/")),
+        };
         Some(Self {
+            keeps_alive: is_reused && body_bytes == 0,
             method: parsed.method?.to_owned(),
             path: path.strip_prefix('/')?.to_owned(),
             query: query.to_owned(),
-            body_bytes: header("content-length").map_or(Some(0), |text| text.parse().ok())?,
+            body_bytes,
             range: header("range"),
         })
     }
@@ -92,8 +101,15 @@ impl Response {
         Self::Text(status, format!("{text}\n"))
     }
 
-    /// Sends the response; without its body for a `HEAD` request.
-    pub(super) fn send(self, mut stream: &TcpStream, request: Option<&Request>) -> io::Result<()> {
+    /// Sends the response; without its body for a `HEAD` request. A file needs the `socket` of an unencrypted stream.
+    pub(super) fn send(
+        self,
+        mut stream: impl Write,
+        socket: Option<&TcpStream>,
+        request: Option<&Request>,
+    ) -> io::Result<()> {
+        let keeps_alive = request.is_some_and(|request| request.keeps_alive);
+        let head = |status, bytes, headers: &str| head(status, bytes, keeps_alive, headers);
         let has_body = request.is_none_or(|request| request.method != "HEAD");
         let size = match &self {
             Self::File(file) => file.metadata()?.len(),
@@ -115,7 +131,7 @@ impl Response {
         let headers = format!("Content-Type: application/octet-stream\r\nAccept-Ranges: bytes\r\n{header}");
         stream.write_all(head(status, range.end - range.start, &headers).as_bytes())?;
         match self {
-            Self::File(file) if has_body => send_file(stream, &file, range),
+            Self::File(file) if has_body => send_file(socket.ok_or(io::ErrorKind::Unsupported)?, &file, range),
             Self::Image(template, script) if has_body => {
                 template.write(&script, range.start as usize..range.end as usize, stream)
             }
@@ -124,11 +140,12 @@ impl Response {
     }
 }
 
-fn head(status: u16, bytes: u64, headers: &str) -> String {
+fn head(status: u16, bytes: u64, keeps_alive: bool, headers: &str) -> String {
+    let connection = if keeps_alive { "keep-alive" } else { "close" };
     let reason = if status < 400 { "OK" } else { "Error" };
     // A cached script could start an installer twice.
     format!(
-        "HTTP/1.1 {status} {reason}\r\nContent-Length: {bytes}\r\nCache-Control: no-store\r\nConnection: close\r\n{headers}\r\n"
+        "HTTP/1.1 {status} {reason}\r\nContent-Length: {bytes}\r\nCache-Control: no-store\r\nConnection: {connection}\r\n{headers}\r\n"
     )
 }
 

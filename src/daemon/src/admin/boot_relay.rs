@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, Uri, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use collective_api::{Done, ErrorCode, Profiles, Refusal, Request};
 use hyper_util::rt::TokioIo;
@@ -20,9 +20,14 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(2);
 const STATUS_WITHIN: Duration = Duration::from_secs(10);
 const TRANSFER_WITHIN: Duration = Duration::from_secs(3_600);
 
-/// `GET /v1/boot-services/{address}/status`.
-pub(super) async fn status(State(api): State<Api>, caller: Caller, Path(address): Path<SocketAddr>) -> HttpResponse {
-    let request = hyper::Request::get("/status").body(Body::empty());
+/// `GET /v1/boot-services/{address}/status[?node=NAME]`.
+pub(super) async fn status(
+    State(api): State<Api>,
+    caller: Caller,
+    Path(address): Path<SocketAddr>,
+    uri: Uri,
+) -> HttpResponse {
+    let request = hyper::Request::get(format!("/status?{}", uri.query().unwrap_or_default())).body(Body::empty());
     relay(&api, &caller, address, request).await.unwrap_or_else(answer)
 }
 

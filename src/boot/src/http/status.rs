@@ -1,0 +1,80 @@
+//! `GET /status[?node=NAME]`: what this service has, and what it does for one node.
+
+use std::net::Ipv4Addr;
+
+use collective_api::BootNode;
+use serde::{Deserialize, Serialize};
+
+use super::wire::Response;
+use crate::networks::network_of;
+use crate::recent::RecentRequest;
+use crate::table::hwaddr_text;
+use crate::{Service, follow, loaders, read};
+
+/// What a service does for a node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct NodeStatus {
+    /// What DHCP would offer each of its MAC addresses.
+    pub offers: Vec<Offer>,
+    /// Its last requests.
+    pub requests: Vec<RecentRequest>,
+}
+
+/// What DHCP would offer a NIC.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Offer {
+    /// Its MAC address.
+    pub hwaddr: String,
+    /// The IP address.
+    pub address: Option<Ipv4Addr>,
+    /// The offer in words, or why there is none.
+    pub description: String,
+}
+
+pub(super) fn answer(service: &Service, node: Option<&str>) -> Response {
+    if node.is_some() && service.is_current() {
+        // The table may be some milliseconds behind. After a failure, the status says that there is no quorum.
+        let _ = follow::update(service);
+    }
+    let Some(catalog) = read(&service.catalog).clone() else {
+        return Response::line(503, "the daemon does not answer");
+    };
+    let mut status = service.store.status(catalog.member.to_string(), catalog.profiles.files());
+    status.has_quorum = service.is_current();
+    status.has_signed_loaders = loaders::has_signed();
+    status.networks = service.options.networks.iter().map(ToString::to_string).collect();
+    status.full_pools = service.leases.full().iter().map(ToString::to_string).collect();
+    let node = node.and_then(|name| read(&service.table).by_name(name).cloned());
+    status.node = node.map(|node| NodeStatus { offers: offers(service, &node), requests: service.recent.of(&node) });
+    Response::line(200, serde_json::to_string(&status).unwrap_or_default())
+}
+
+fn offers(service: &Service, node: &BootNode) -> Vec<Offer> {
+    let table = read(&service.table);
+    let networks = &service.options.networks;
+    let mut offers = Vec::new();
+    for interface in &node.interfaces {
+        for hwaddr in &interface.hwaddrs {
+            let network = interface.address.map_or(networks.first().copied(), |address| network_of(networks, address));
+            let mut address = None;
+            let description = match network.map(|network| table.lease(*hwaddr, network)) {
+                _ if !service.options.dhcp => "nothing: boot_dhcp is off".to_owned(),
+                None => "nothing: its address is in no boot network".to_owned(),
+                Some(Err(reason)) => format!("nothing: {reason}"),
+                Some(Ok((owner, _))) if owner.node != node.node => format!("nothing: {} had it first", owner.node),
+                Some(Ok((_, chosen))) => {
+                    address = chosen.address;
+                    match (address, chosen.bootable) {
+                        (Some(address), true) => format!("{address} and a boot file"),
+                        (Some(address), false) => format!("{address}, without a boot file"),
+                        (None, true) => "only a boot file; another DHCP server must assign the address".to_owned(),
+                        (None, false) => "nothing: it has no address".to_owned(),
+                    }
+                }
+            };
+            offers.push(Offer { hwaddr: hwaddr_text(*hwaddr, ":"), address, description });
+        }
+    }
+    offers.dedup();
+    offers
+}
