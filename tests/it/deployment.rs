@@ -2,6 +2,7 @@
 //! `tests/boot/lab.py` boots virtual machines through DHCP and TFTP.
 
 mod images;
+mod interfaces;
 mod states;
 mod tickets;
 

@@ -17,7 +17,7 @@ use collective_types::time::millis;
 use serde_json::json;
 
 use super::os::availability::{Availability, poll_servers};
-use super::os::preview::check_templates;
+use super::os::preview::check_nodes;
 use super::os::progress::ProgressLine;
 use super::run::{Order, RolloutOptions, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
@@ -74,6 +74,9 @@ pub(crate) struct DeployArgs {
     /// Boot from virtual media instead of PXE, for networks without DHCP; HOST is a member as the BMCs reach it
     #[arg(long, value_name = "HOST", num_args = 0..=1, require_equals = true, value_parser = host, requires = "profile", conflicts_with_all = ["prepare", "cancel"])]
     media: Option<Option<String>>,
+    /// Serve the virtual media over HTTPS, for BMCs that accept nothing else
+    #[arg(long, requires = "media")]
+    https: bool,
     /// Confluent's option for a network boot, which is the default
     #[arg(short, long, hide = true)]
     network: bool,
@@ -96,6 +99,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         wait,
         install_timeout,
         media,
+        https,
         network,
         noderange,
         profile,
@@ -127,9 +131,12 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let is_image_to_disk = stored_name != profile;
     let is_installer =
         is_image_to_disk || profiles.profiles.iter().any(|it| it.name == profile && it.kind == ProfileKind::Install);
-    check_templates(cx, &profile, &noderange)?;
+    check_nodes(cx, &profile, &noderange)?;
     if is_installer && (run_options.dry_run || (is_interactive(cx) && !run_options.yes)) {
         run_options.erases = Some(erased_disks(cx, &noderange, is_image_to_disk)?);
+    } else if is_image_to_disk {
+        let erases = erased_disks(cx, &noderange, true)?;
+        cx.note(&erases)?;
     }
     if prepare {
         if run_options.dry_run {
@@ -146,8 +153,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     }
     let first =
         Order::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
-    let media_url =
-        media.map(|host| format!("http://{}:{}/media", host.unwrap_or_else(|| server.ip().to_string()), server.port()));
+    let scheme = if https { "https" } else { "http" };
+    let media_url = media
+        .map(|host| format!("{scheme}://{}:{}/media", host.unwrap_or_else(|| server.ip().to_string()), server.port()));
     // Plain batches pace the reboots. Whoever wants more than that needs the results of the installers.
     let is_paced = run_options.is_paced() || rollout.is_set();
     let awaits_installers = rollout.is_set() || install_timeout.is_some() || (wait && is_paced);

@@ -6,12 +6,15 @@ mod scan;
 
 use std::net::IpAddr;
 
+use std::collections::BTreeSet;
+
 use clap::{Args, Subcommand};
 use collective_api::{Discovered, Done, ErrorCode, Request, Response, Sighting, SightingKind, call};
 use collective_inventory::hardware_address;
 use collective_types::count::count;
 use collective_types::name::MemberName;
 
+use crate::commands::os::availability::poll_servers;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::membership::query_members;
@@ -102,7 +105,19 @@ fn discovered(cx: &mut Context<'_, '_>) -> Result<Discovered, Failure> {
     Ok(found)
 }
 
+fn note_full_pools(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    let Some(profiles) = cx.call_optional(call::Profiles, ANSWER_TIMEOUT) else { return Ok(()) };
+    let statuses = poll_servers(cx, &profiles).into_values().flatten();
+    let networks: BTreeSet<_> = statuses.flat_map(|(_, status)| status.full_pools).collect();
+    networks.iter().try_for_each(|network| {
+        cx.note(&format!(
+            "! the address pool of {network} is full; enlarge boot_pool, or adopt machines and wait for an hour"
+        ))
+    })
+}
+
 fn print(cx: &mut Context<'_, '_>, found: Discovered, if_none: &str) -> Result<u8, Failure> {
+    note_full_pools(cx)?;
     if found.malformed > 0 {
         cx.note(&format!("skipped: {}", count(found.malformed as usize, "malformed response")))?;
     }

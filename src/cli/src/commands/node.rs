@@ -1,4 +1,4 @@
-//! `collective node`: the subcommands that list, find, define, remove, rename, import and export nodes.
+//! `collective node`: the subcommands that list, show, find, define, remove, rename, import and export nodes.
 
 mod define;
 mod find;
@@ -6,6 +6,7 @@ pub(super) mod import;
 mod list;
 mod remove;
 mod rename;
+mod show;
 
 use clap::Subcommand;
 
@@ -16,6 +17,8 @@ use crate::context::{Context, Failure};
 pub(crate) enum NodeAction {
     /// List nodes
     List(list::ListArgs),
+    /// Show a node with its interfaces, what it would be offered at boot, and its last requests
+    Show(show::ShowArgs),
     /// Find nodes by name, IP address, MAC address, serial number or any other value, ignoring case
     Find(find::FindArgs),
     /// Create nodes
@@ -36,6 +39,7 @@ pub(crate) enum NodeAction {
 pub(crate) fn run(cx: &mut Context<'_, '_>, action: NodeAction) -> Result<u8, Failure> {
     match action {
         NodeAction::List(args) => list::run(cx, args),
+        NodeAction::Show(args) => show::run(cx, args),
         NodeAction::Find(args) => find::run(cx, args),
         NodeAction::Define(args) => define::run(cx, args),
         NodeAction::Remove(args) => remove::run(cx, args),

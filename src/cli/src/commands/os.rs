@@ -3,6 +3,7 @@
 mod add;
 mod authority;
 pub(crate) mod availability;
+mod bootable;
 mod import;
 mod overlay;
 pub(crate) mod preview;
@@ -33,6 +34,9 @@ pub(crate) enum OsAction {
         /// The IPv4 networks of the nodes, such as 10.0.0.0/24
         #[arg(required = true, value_name = "NETWORK")]
         networks: Vec<String>,
+        /// Give unknown BMCs and NICs a temporary address from this range, such as 10.0.0.200-10.0.0.250
+        #[arg(long, value_name = "RANGE")]
+        pool: Vec<String>,
     },
     /// Make a bootable profile from a container image or a root file system
     Import(import::ImportArgs),
@@ -49,7 +53,7 @@ pub(crate) enum OsAction {
     /// Return to the previous version of a profile
     Rollback(rollback::RollbackArgs),
     /// Send running nodes their overlay, secrets and host certificate
-    Sync(sync::SyncArgs),
+    Sync(Box<sync::SyncArgs>),
     /// Print the public key of the SSH certificate authority, or rotate it
     Ca(authority::CaArgs),
     /// Do the work of the action os-sync for one node
@@ -68,14 +72,14 @@ pub(crate) enum OsAction {
 /// Runs a subcommand.
 pub(crate) fn run(cx: &mut Context<'_, '_>, action: OsAction) -> Result<u8, Failure> {
     match action {
-        OsAction::Enable { networks } => serve::enable(cx, &networks),
+        OsAction::Enable { networks, pool } => serve::enable(cx, &networks, &pool),
         OsAction::Add(args) => add::run(cx, args),
         OsAction::Import(args) => import::run(cx, &args),
         OsAction::Overlay(args) => overlay::run(cx, &args),
         OsAction::Show(args) => show::show(cx, &args),
         OsAction::Render(args) => show::render(cx, &args),
         OsAction::Rollback(args) => rollback::run(cx, args),
-        OsAction::Sync(args) => sync::run(cx, args),
+        OsAction::Sync(args) => sync::run(cx, *args),
         OsAction::Ca(args) => authority::run(cx, &args),
         OsAction::Push(args) => push::run(cx, &args),
         OsAction::List => list(cx),

@@ -5,11 +5,13 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use collective_api::{Adoption, DiscoveredMachine, Done, ErrorCode, Response, call};
+use collective_boot::ASSIGNED;
 use collective_inventory::hardware_address;
 use collective_nodes::noderange;
 
 use crate::commands::hardware::{BmcpasswordArgs, Identities, bmcpassword, store_identities};
 use crate::commands::node::import::{note_undo, summary};
+use crate::commands::os::availability::poll_node;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, one_node, refuse};
 use crate::hints::shell_word;
 use crate::polling::pause;
@@ -19,6 +21,8 @@ use crate::timeouts::MANY_TIMEOUT;
 
 /// How long the members may take to agree on the managers of adopted nodes.
 const MANAGED_WITHIN: Duration = Duration::from_secs(15);
+/// Two temporary leases.
+const MOVED_WITHIN: Duration = Duration::from_secs(120);
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug, Args)]
@@ -57,6 +61,11 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
         if !skipped.is_empty() {
             cx.note(&format!("! skipped the machines that match {skipped}; `collective discover` shows why"))?;
         }
+        for machine in found.iter().filter(|machine| machine.node.is_none()) {
+            if let Some(problem) = &machine.problem {
+                cx.note(&format!("! skipped {}: {problem}", machine.sighting.label()))?;
+            }
+        }
         found.iter().filter_map(DiscoveredMachine::pending_adoption).collect()
     } else {
         args.addresses.iter().map(|address| select(&found, address, args.node.as_deref())).collect::<Result<_, _>>()?
@@ -88,8 +97,39 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &AdoptArgs) -> Result<u8, Fail
     if args.dry_run || args.no_inventory || bmcs.is_empty() {
         return Ok(0);
     }
+    wait_for_final_addresses(cx, &machines)?;
     let Identities { verified, mismatches } = read_inventory(cx, fold(&bmcs))?;
     if args.new_password { change_passwords(cx, &bmcs, &verified) } else { Ok(u8::from(!mismatches.is_empty())) }
+}
+
+/// Waits until each BMC with a temporary address has renewed its lease, and so received the address of its node.
+fn wait_for_final_addresses(cx: &mut Context<'_, '_>, machines: &[Adoption]) -> Result<(), Failure> {
+    let Some(profiles) = cx.call_optional(call::Profiles, ANSWER_TIMEOUT) else { return Ok(()) };
+    let began = Instant::now();
+    let mut has_told = false;
+    for Adoption { node, sighting, .. } in machines.iter().filter(|machine| machine.sighting.kind.is_bmc()) {
+        loop {
+            let statuses = poll_node(cx, &profiles, Some(node.as_str())).into_values().flatten();
+            let seen: Vec<_> = statuses.filter_map(|(_, status)| status.node).collect();
+            let mut offers = seen.iter().flat_map(|it| &it.offers).filter(|offer| offer.hwaddr == sighting.hwaddr);
+            let moves = offers.any(|offer| offer.address.is_some_and(|new| Some(new.into()) != sighting.address));
+            let mut requests = seen.iter().flat_map(|it| &it.requests);
+            if !moves || requests.any(|it| it.hwaddr == sighting.hwaddr && it.outcome == ASSIGNED) {
+                break;
+            }
+            if began.elapsed() > MOVED_WITHIN {
+                cx.note(&format!(
+                    "! the BMC of {node} has not asked for its address; see: collective node show {node}"
+                ))?;
+                break;
+            }
+            if !std::mem::replace(&mut has_told, true) {
+                cx.note("waiting until the BMCs have their final addresses")?;
+            }
+            pause(Duration::from_millis(500))?;
+        }
+    }
+    Ok(())
 }
 
 /// Changes the passwords of the verified BMCs. Another login to the others could lock an account, or change the password

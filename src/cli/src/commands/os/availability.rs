@@ -17,11 +17,16 @@ pub(crate) type Servers = BTreeMap<MemberName, Option<(SocketAddr, Status)>>;
 
 /// Asks all boot services at once.
 pub(crate) fn poll_servers(cx: &Context<'_, '_>, profiles: &Profiles) -> Servers {
+    poll_node(cx, profiles, None)
+}
+
+/// Asks all boot services at once, also about a node.
+pub(crate) fn poll_node(cx: &Context<'_, '_>, profiles: &Profiles, node: Option<&str>) -> Servers {
     let services = &BootServices::of(cx);
     std::thread::scope(|scope| {
         let servers = profiles.servers.iter();
         let polls: Vec<_> =
-            servers.map(|(member, at)| (member, scope.spawn(move || poll(services, member, at)))).collect();
+            servers.map(|(member, at)| (member, scope.spawn(move || poll(services, member, at, node)))).collect();
         polls.into_iter().map(|(member, poll)| (member.clone(), poll.join().ok().flatten())).collect()
     })
 }
@@ -31,8 +36,10 @@ pub(super) fn poll(
     services: &BootServices,
     member: &MemberName,
     addresses: &[SocketAddr],
+    node: Option<&str>,
 ) -> Option<(SocketAddr, Status)> {
-    let mut answers = addresses.iter().filter_map(|address| Some((*address, services.status(*address).ok()?)));
+    let ask = |address| node.map_or_else(|| services.status(address), |node| services.status_of_node(address, node));
+    let mut answers = addresses.iter().filter_map(|address| Some((*address, ask(*address).ok()?)));
     // Members may share an address, such as that of a container bridge.
     answers.find(|(_, status)| status.member == member.as_str())
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use clap::Args;
 use collective_api::{ErrorCode, Response};
-use collective_boot::{Network, Options};
+use collective_boot::{Network, Options, Pool};
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{DaemonArgs, RUNTIME_DIR};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -42,15 +42,30 @@ fn parse_networks(text: &str) -> Result<Vec<Network>, String> {
     text.split(',').map(str::parse).collect()
 }
 
+fn parse_pools(text: &str, networks: &[Network]) -> Result<Vec<Pool>, String> {
+    let parse = |range: &str| match range.parse::<Pool>()? {
+        pool if networks.iter().any(|network| pool.is_in(*network)) => Ok(pool),
+        _ => Err(format!("the pool {} is not among the hosts of one boot network", range.trim())),
+    };
+    text.split(',').map(parse).collect()
+}
+
 /// Sets `boot` in this machine's configuration, and restarts the service.
-pub(super) fn enable(cx: &mut Context<'_, '_>, networks: &[String]) -> Result<u8, Failure> {
+pub(super) fn enable(cx: &mut Context<'_, '_>, networks: &[String], pools: &[String]) -> Result<u8, Failure> {
     if cx.is_remote() {
         return Err(refuse(ErrorCode::Usage, "this command configures the local machine", "run it on each member"));
     }
     let networks = networks.join(", ");
-    parse_networks(&networks).map_err(|why| refuse(ErrorCode::BadData, why, "for example: 10.0.0.0/24"))?;
+    let invalid = |why| refuse(ErrorCode::BadData, why, "nothing was changed");
+    let parsed = parse_networks(&networks).map_err(invalid)?;
+    let mut text = format!("boot = {networks:?}\n");
+    if !pools.is_empty() {
+        let pools = pools.join(", ");
+        parse_pools(&pools, &parsed).map_err(invalid)?;
+        text += &format!("boot_pool = {pools:?}\n");
+    }
     // The service has a user of its own.
-    fs::write(BOOT_CONFIG, format!("boot = {networks:?}\n"))
+    fs::write(BOOT_CONFIG, text)
         .and_then(|()| fs::set_permissions(BOOT_CONFIG, Permissions::from_mode(0o644)))
         .map_err(|error| refuse(ErrorCode::Permission, format!("cannot write {BOOT_CONFIG}: {error}"), "use sudo"))?;
     if !Command::new("systemctl").args(["restart", UNIT]).status().is_ok_and(|status| status.success()) {
@@ -76,10 +91,13 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: ServeArgs) -> Result<u8, Failu
     let (config, _) = loaded.map_err(|error| misconfigured(error.to_string()))?;
     let networks = config.boot.ok_or_else(|| misconfigured("no boot network is configured".to_owned()))?;
     let networks = parse_networks(&networks).map_err(misconfigured)?;
+    let pools = config.boot_pool.map(|text| parse_pools(&text, &networks)).transpose();
+    let pools = pools.map_err(|why| refuse(ErrorCode::Configuration, why, "correct boot_pool"))?.unwrap_or_default();
     let is_default_socket = cx.socket() == Path::new(RUNTIME_DIR).join(ADMIN_SOCKET);
     let options = Options {
         socket: if is_default_socket { config.runtime_dir.join(ADMIN_SOCKET) } else { cx.socket().to_owned() },
         networks,
+        pools,
         dhcp: config.boot_dhcp,
         listen: args.listen,
         state_dir: args.state_dir,

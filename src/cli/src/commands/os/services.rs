@@ -26,6 +26,14 @@ impl BootServices {
         }
     }
 
+    /// Like [`Self::status`], with what the service does for a node.
+    pub(super) fn status_of_node(&self, address: SocketAddr, node: &str) -> io::Result<Status> {
+        match &self.relay {
+            Some(dialer) => Ok(serde_json::from_slice(&relay(dialer, address, &format!("status?node={node}"), None)?)?),
+            None => collective_boot::status_of_node(address, node),
+        }
+    }
+
     /// Returns a small file of a profile.
     pub(super) fn fetch(&self, address: SocketAddr, file: &ProfileFile) -> io::Result<Vec<u8>> {
         match &self.relay {

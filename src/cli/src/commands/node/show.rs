@@ -1,0 +1,174 @@
+//! `collective node show`: prints a node as the product understands it, with what it would be offered at boot.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use collective_api::{Deployments, ErrorCode, NodeSettings, call};
+use collective_boot::{Offer, RecentRequest};
+use collective_nodes::interfaces::{Interface, IpSettings, Method, interfaces};
+use collective_nodes::schema::CONTROLLER;
+use collective_types::name::MemberName;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::commands::os::availability::poll_node;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::{age, fold_for_people, table};
+use crate::noderanges::manager_of;
+
+#[derive(Debug, Args)]
+pub(crate) struct ShowArgs {
+    /// The node
+    node: String,
+}
+
+/// One interface, as it is printed.
+#[derive(Serialize)]
+struct InterfaceRow {
+    name: String,
+    hwaddrs: Vec<String>,
+    addresses: Vec<String>,
+    details: Vec<String>,
+}
+
+/// What the boot services of the node's candidates say about it.
+#[derive(Default)]
+struct Boot {
+    /// The members that would make each offer to a MAC address.
+    offers: BTreeMap<Offer, Vec<MemberName>>,
+    requests: Vec<(MemberName, RecentRequest)>,
+    silent: Vec<MemberName>,
+}
+
+pub(super) fn run(cx: &mut Context<'_, '_>, args: ShowArgs) -> Result<u8, Failure> {
+    let request = call::ProfileSettings { profile: None, version: None, nodes: Some(args.node.clone()) };
+    let Ok([NodeSettings { node, settings, .. }]) = <[_; 1]>::try_from(cx.call(request, ANSWER_TIMEOUT)?.nodes) else {
+        return Err(refuse(ErrorCode::Usage, format!("{} is not one node", args.node), "collective node list"));
+    };
+    let manager = manager_of(cx, &node)?.0.manager;
+    let deployments = cx.call(call::Deployments { nodes: Some(node.to_string()) }, ANSWER_TIMEOUT)?;
+    let mut problems = Vec::new();
+    let attributes = settings.attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+    let found = interfaces(node.as_str(), attributes, &mut problems);
+    if !found.iter().any(|it| it.is_bootable() && it.ethernet_addresses().next().is_some()) {
+        problems.push("no bootable interface has an Ethernet address, so DHCP cannot recognize the node".to_owned());
+    }
+    let rows: Vec<_> = found.iter().map(InterfaceRow::of).collect();
+    let boot = ask_boot_services(cx, node.as_str(), &settings.candidates)?;
+    problems.extend(boot.silent.iter().map(|member| format!("the boot service of {member} does not respond")));
+
+    let bmc = settings.attributes.get(CONTROLLER);
+    let facts = [
+        ("Node", node.to_string()),
+        ("Groups", settings.groups.join(", ")),
+        ("Manager", manager.iter().map(ToString::to_string).collect()),
+        ("Candidates", fold_for_people(settings.candidates.iter().map(MemberName::as_str))),
+        ("BMC", bmc.cloned().unwrap_or_default()),
+        ("Deployment", describe_deployment(&deployments)),
+    ];
+    let mut sections = vec![table(None, facts.map(|(name, value)| vec![name.to_owned(), or_dash(value)]).into())];
+    let mut add = |header: &[&str], rows: Vec<Vec<String>>| {
+        if !rows.is_empty() {
+            sections.push(table(cx.header.then_some(header), rows));
+        }
+    };
+    add(&["INTERFACE", "MAC", "ADDRESS", "DETAILS"], rows.iter().map(InterfaceRow::cells).collect());
+    add(&["MAC", "DHCP OFFER", "FROM"], boot.offer_rows());
+    add(&["AGE", "MEMBER", "MAC", "REQUEST", "OUTCOME"], boot.request_rows());
+
+    let offers = boot.offers.iter().map(|(offer, members)| json!({ "members": members, "offer": offer }));
+    let requests = boot.requests.iter().map(|(member, request)| json!({ "member": member, "request": request }));
+    let document = json!({
+        "schema": "collective.node-show/1", "node": node, "groups": settings.groups, "manager": manager,
+        "candidates": settings.candidates, "bmc": bmc, "deployment": deployments.nodes.first(), "interfaces": rows,
+        "offers": Vec::from_iter(offers), "requests": Vec::from_iter(requests), "problems": problems,
+    });
+    cx.print_document(&document, &sections.join("\n"))?;
+    problems.iter().try_for_each(|problem| cx.note(&format!("! {problem}")))?;
+    Ok(0)
+}
+
+fn ask_boot_services(cx: &mut Context<'_, '_>, node: &str, candidates: &[MemberName]) -> Result<Boot, Failure> {
+    let mut profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
+    profiles.servers.retain(|member, _| candidates.contains(member));
+    if profiles.servers.is_empty() {
+        cx.note("no candidate of this node runs a boot service; to start one: collective os enable NETWORK")?;
+    }
+    let mut boot = Boot::default();
+    for (member, answer) in poll_node(cx, &profiles, Some(node)) {
+        let Some((_, status)) = answer else {
+            boot.silent.push(member);
+            continue;
+        };
+        let found = status.node.unwrap_or_default();
+        found.offers.into_iter().for_each(|offer| boot.offers.entry(offer).or_default().push(member.clone()));
+        boot.requests.extend(found.requests.into_iter().map(|request| (member.clone(), request)));
+    }
+    boot.requests.sort_by_key(|(_, request)| std::cmp::Reverse(request.age_ms));
+    Ok(boot)
+}
+
+impl Boot {
+    fn offer_rows(&self) -> Vec<Vec<String>> {
+        let row = |(offer, members): (&Offer, &Vec<MemberName>)| {
+            vec![
+                offer.hwaddr.clone(),
+                offer.description.clone(),
+                fold_for_people(members.iter().map(MemberName::as_str)),
+            ]
+        };
+        self.offers.iter().map(row).collect()
+    }
+
+    fn request_rows(&self) -> Vec<Vec<String>> {
+        let row = |(member, it): &(MemberName, RecentRequest)| {
+            let outcome = it.address.map_or_else(|| it.outcome.clone(), |address| format!("{} {address}", it.outcome));
+            vec![age(it.age_ms), member.to_string(), it.hwaddr.clone(), it.request.clone(), outcome]
+        };
+        self.requests.iter().map(row).collect()
+    }
+}
+
+fn describe_deployment(found: &Deployments) -> String {
+    let Some(deployment) = found.nodes.first() else { return String::new() };
+    let separator = if deployment.detail.is_empty() { "" } else { ": " };
+    format!("{}, {}{separator}{}", deployment.profile, deployment.phase().word(), deployment.detail)
+}
+
+impl InterfaceRow {
+    fn of(interface: &Interface) -> Self {
+        let prefix_of = |name: &str| if name.is_empty() { "net".to_owned() } else { format!("net.{name}") };
+        let mut details = Vec::new();
+        details.extend(interface.port_of.as_deref().map(|owner| format!("port of {}", prefix_of(owner))));
+        details.extend(interface.bond_mode.as_ref().map(|mode| format!("{mode} bond")));
+        details.extend(interface.vlan.map(|id| format!("VLAN {id}")));
+        details.extend(interface.mtu.map(|mtu| format!("MTU {mtu}")));
+        details.extend(interface.ipv4.gateway.map(|gateway| format!("gateway {gateway}")));
+        if !interface.switchport.is_empty() {
+            details.push(format!("on {} {}", interface.switch, interface.switchport));
+        }
+        Self {
+            name: prefix_of(&interface.name),
+            hwaddrs: interface.hwaddrs.clone(),
+            addresses: [interface.ipv4, interface.ipv6].into_iter().filter_map(describe_address).collect(),
+            details,
+        }
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let (hwaddrs, addresses) = (or_dash(self.hwaddrs.join(",")), or_dash(self.addresses.join(", ")));
+        vec![self.name.clone(), hwaddrs, addresses, self.details.join(", ")]
+    }
+}
+
+fn describe_address(settings: IpSettings) -> Option<String> {
+    if settings.method == Method::Dhcp {
+        return Some("from another DHCP server".to_owned());
+    }
+    let address = settings.static_address()?;
+    Some(settings.prefix.map_or_else(|| address.to_string(), |prefix| format!("{address}/{prefix}")))
+}
+
+fn or_dash(text: String) -> String {
+    if text.is_empty() { "-".to_owned() } else { text }
+}

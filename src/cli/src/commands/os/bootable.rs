@@ -1,0 +1,65 @@
+//! Checks before a deployment that the boot services could boot each node.
+
+use collective_api::{ErrorCode, GRUB_SCRIPT, NodeSettings, OsProfile, SECURE_BOOT, call};
+use collective_boot::{Network, Status};
+use collective_nodes::interfaces::{Method, interfaces};
+use collective_nodes::schema::boolean;
+
+use super::availability::poll_servers;
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::fold_for_people;
+use crate::render::shortened;
+
+/// Refuses a deployment if a node is known to be unable to boot the profile. A service that is down may know more.
+pub(super) fn check(cx: &mut Context<'_, '_>, profile: &OsProfile, nodes: &[NodeSettings]) -> Result<(), Failure> {
+    let profiles = cx.call(call::Profiles, ANSWER_TIMEOUT)?;
+    let servers = poll_servers(cx, &profiles);
+    let mut obstacles = Vec::new();
+    for node in nodes {
+        let own = node.settings.candidates.iter().filter_map(|member| servers.get(member));
+        let statuses: Vec<_> = own.filter_map(|answer| Some(&answer.as_ref()?.1)).collect();
+        obstacles.extend(obstacle(profile, node, &statuses).map(|why| (&node.node, why)));
+    }
+    let Some((first, why)) = obstacles.first() else { return Ok(()) };
+    let all = shortened(&fold_for_people(obstacles.iter().map(|(node, _)| node.as_str())));
+    let which = if obstacles.len() > 1 { format!("; for {first}") } else { String::new() };
+    let message = format!("nothing was deployed: {all} cannot boot{which}: {why}");
+    Err(refuse(ErrorCode::BadData, message, format!("collective node show {first}")))
+}
+
+fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> Option<String> {
+    let attributes = &node.settings.attributes;
+    let is_secure = attributes.get(SECURE_BOOT).is_some_and(|value| boolean(value) == Some(true));
+    if is_secure && !profile.templates.contains_key(GRUB_SCRIPT) {
+        return Some(format!("Secure Boot needs a {GRUB_SCRIPT} in the profile"));
+    }
+    // A service of release 0.4 names no networks.
+    if services.is_empty() || services.iter().any(|status| status.networks.is_empty()) {
+        return None;
+    }
+    if is_secure && !services.iter().any(|status| status.has_signed_loaders) {
+        return Some(
+            "no member has a signed shim and GRUB (packages shim-signed and grub-efi-amd64-signed)".to_owned(),
+        );
+    }
+    let networks: Vec<Network> =
+        services.iter().flat_map(|status| &status.networks).filter_map(|text| text.parse().ok()).collect();
+    let mut found = interfaces(node.node.as_str(), attributes.iter().map(|(a, b)| (&**a, &**b)), &mut Vec::new());
+    found.retain(|it| {
+        it.is_bootable() && !it.is_infiniband() && it.port_of.is_none() && it.ipv4.method != Method::Disabled
+    });
+    // If any interface has a MAC address, only those can be recognized.
+    if found.iter().any(|interface| !interface.hwaddrs.is_empty()) {
+        found.retain(|interface| !interface.hwaddrs.is_empty());
+    }
+    let mut outside = None;
+    for interface in &found {
+        match interface.ipv4.static_address() {
+            Some(std::net::IpAddr::V4(address)) if !networks.iter().any(|network| network.contains(address)) => {
+                outside.get_or_insert(address);
+            }
+            _ => return None,
+        }
+    }
+    outside.map(|address| format!("its address {address} is in no boot network of its candidates"))
+}
