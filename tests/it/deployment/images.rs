@@ -157,6 +157,13 @@ fn deploy_touches_no_node_unless_the_overlay_renders_for_all() {
     ok(&rack.site, "attrib n1 deployment.storage=m2");
     assert!(refuses(&rack.site, "deploy n1 compute --disk", 65).contains("device"));
     assert!(rack.machines.calls().is_empty() && ok(&rack.site, "deploy").is_empty());
+
+    // A node would get a new overlay at its next boot, without any deployment.
+    ok(&rack.site, "attrib n2 deployment.profile=compute/disk");
+    let overlay = rack.site.home().join("overlay");
+    fs::write(overlay.join("motd.j2"), "{{ node.name | uper }}").expect("our directory");
+    assert!(refuses(&rack.site, &format!("os overlay compute {}", overlay.display()), 65).contains("for n2"));
+    refuses(&rack.site, "os remove compute", 107);
 }
 
 #[test]
@@ -190,6 +197,12 @@ fn a_rotation_keeps_the_old_authority_until_it_is_retired() {
     assert_ne!(second, first);
     refuses(&site, "os ca rotate", 107);
     assert_eq!(ok(&site, "os ca"), second);
+    site.ok(&["attrib", "n1", "pubkeys.ssh=ssh-ed25519 AAAA"]);
+    fs::create_dir(site.home().join("bin")).expect("our directory");
+    script(&site.home().join("bin/ssh"), "exit 255");
+    let output = site.run(&["os", "ca", "retire"]);
+    assert!(output.code == 107 && output.stderr.contains("n1 may trust only"), "{output:?}");
+    script(&site.home().join("bin/ssh"), &format!("grep -qF '{}'", second.trim()));
     ok(&site, "os ca retire");
     ok(&site, "os ca rotate");
 }

@@ -5,12 +5,16 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use clap::{Args, ValueEnum};
-use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, Request, SSH_AUTHORITY, Target, Wait, call};
+use collective_api::{ErrorCode, OLD_SSH_AUTHORITY, Request, SSH_AUTHORITY, SYNC_ACTION, Target, Wait, call};
 use collective_nodes::attributes::EVERYTHING;
-use collective_types::name::GroupName;
+use collective_nodes::noderange::fold;
+use collective_types::name::{GroupName, NodeName};
 use serde_json::json;
 
+use crate::commands::run::{Order, Run, RunOptions, trouble};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::fold_for_people;
+use crate::noderanges::nodes_of;
 use crate::timeouts::WRITE_TIMEOUT;
 
 #[derive(Debug, Args)]
@@ -18,12 +22,14 @@ use crate::timeouts::WRITE_TIMEOUT;
 To rotate the authority:
 
   collective os ca rotate      members log in with the new and the old one
-  collective os sync NODES     these nodes trust only the new one
-  collective os ca retire      the old one is deleted")]
+  collective os ca retire      all nodes get the new one, and the old one is deleted")]
 pub(crate) struct CaArgs {
     /// What to do
     #[arg(value_enum, default_value_t = CaAction::Show)]
     action: CaAction,
+    /// Retire the old authority even if some nodes did not get the new one
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -32,7 +38,7 @@ enum CaAction {
     Show,
     /// Replace it with a new one
     Rotate,
-    /// Delete the one before the last rotation
+    /// Give all nodes the new one, and delete the one before the last rotation
     Retire,
 }
 
@@ -55,16 +61,20 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
             let assignments = [format!("{OLD_SSH_AUTHORITY}={old}"), format!("{SSH_AUTHORITY}={}", generate_key()?)];
             if !set_unless_present(cx, OLD_SSH_AUTHORITY, &assignments)? {
                 let message = "the last rotation is not finished, and nodes may trust only the authority before it";
-                return Err(refuse(
-                    ErrorCode::NeedsForce,
-                    message,
-                    "collective os sync NODES, then: collective os ca retire",
-                ));
+                return Err(refuse(ErrorCode::NeedsForce, message, "collective os ca retire"));
             }
             cx.print_change(&collective_api::Response::done("SSH certificate authority rotated"))?;
-            cx.note("to finish: collective os sync NODES, then: collective os ca retire")?;
+            cx.note("to finish: collective os ca retire")?;
+        }
+        CaAction::Retire if read_common_secret(cx, OLD_SSH_AUTHORITY)?.is_none() => {
+            cx.print_change(&collective_api::Response::unchanged("no rotation is in progress"))?;
         }
         CaAction::Retire => {
+            let failed = sync_all(cx)?;
+            if !failed.is_empty() && !args.force {
+                let message = format!("the old authority stays, because {failed} may trust only that one");
+                return Err(refuse(ErrorCode::NeedsForce, message, "fix these nodes, or lock them out with --force"));
+            }
             let clear = vec![OLD_SSH_AUTHORITY.to_owned()];
             let (assignments, wait) = (Vec::new(), Wait::Majority);
             let request =
@@ -74,6 +84,22 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &CaArgs) -> Result<u8, Failure
         }
     }
     Ok(0)
+}
+
+/// Sends the authority to all nodes that have a host key. Returns those on which that has failed.
+fn sync_all(cx: &mut Context<'_, '_>) -> Result<String, Failure> {
+    let nodes = nodes_of(cx, "pubkeys.ssh=~.")?;
+    if nodes.is_empty() {
+        return Ok(String::new());
+    }
+    let order = Order::new(&fold(nodes.iter().map(NodeName::as_str)), SYNC_ACTION, ["all"]);
+    let mut options = RunOptions::default();
+    options.yes = true;
+    let mut run = Run::allow(cx, options, &order)?.expect("only a dry run is not allowed");
+    let ran = run.ask(cx, &order)?;
+    run.finish(cx, &ran)?;
+    let failed = ran.results.iter().filter(|result| trouble(result).is_some());
+    Ok(fold_for_people(failed.map(|result| result.node.as_str())))
 }
 
 /// Generates the authority of all nodes, unless there is one. A blank value turns this off.

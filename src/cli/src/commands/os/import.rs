@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use collective_api::{BOOT_SCRIPT, ErrorCode, IMAGE_FILE, OVERLAY_FILE, OsProfile, ProfileKind, call};
+use collective_api::{BOOT_SCRIPT, ErrorCode, GRUB_SCRIPT, IMAGE_FILE, OVERLAY_FILE, OsProfile, ProfileKind, call};
 use collective_boot::profile::Source;
 use collective_image::{Error, Options};
 
@@ -12,6 +12,7 @@ use super::overlay;
 use super::progress::ProgressLine;
 use super::publish::{Publisher, temporary_dir};
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::format::fold_for_people;
 use crate::timeouts::MANY_TIMEOUT;
 
 #[derive(Debug, Args)]
@@ -48,12 +49,22 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         templates: [(BOOT_SCRIPT.to_owned(), String::new())].into(),
     };
     let publisher = Publisher::prepare(cx, &profile.name, true)?;
+    require_upgraded_members(cx)?;
     // A wrong name or a profile in use shows before the slow work.
     cx.call(
         call::Preview { question: Box::new(call::StageProfile { profile: profile.clone() }.into()) },
         MANY_TIMEOUT,
     )?;
-    let new_overlay = args.overlay.as_deref().map(|dir| overlay::pack(cx, dir)).transpose()?;
+    let old = cx.call(call::Profiles, ANSWER_TIMEOUT)?.profiles.into_iter().find(|old| old.name == args.name);
+    if old.as_ref().is_some_and(|old| old.kind == ProfileKind::Install) {
+        let hint = format!("choose another name, or first: collective os remove {}", args.name);
+        return Err(refuse(ErrorCode::Exists, format!("profile {} is an installer", args.name), hint));
+    }
+    if let (Some(old), None) = (&old, &args.overlay) {
+        // The new version needs the file of the overlay, which a restore does not bring back.
+        overlay::load(cx, old)?;
+    }
+    let new_overlay = args.overlay.as_deref().map(|dir| overlay::pack(cx, &args.name, dir)).transpose()?;
 
     let line = ProgressLine::new(cx);
     let image = collective_image::build(Options {
@@ -88,8 +99,21 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
             .insert(name.clone(), Source::default().verify(path).map_err(|why| refuse(ErrorCode::Failure, why, ""))?);
     }
     profile.templates.insert(BOOT_SCRIPT.to_owned(), image.boot_script.clone());
+    profile.templates.insert(GRUB_SCRIPT.to_owned(), image.grub_script.clone());
     let mib = profile.files.values().map(|file| file.bytes).sum::<u64>().div_ceil(1 << 20);
     cx.note(&format!("version {}: kernel {}, {mib} MiB", profile.version(), image.release))?;
     image.notes.iter().try_for_each(|note| cx.note(note))?;
     publisher.publish(cx, &profile, &paths, !args.no_wait)
+}
+
+/// A member of release 0.4 can neither serve an image nor deliver its secrets.
+fn require_upgraded_members(cx: &mut Context<'_, '_>) -> Result<(), Failure> {
+    let members = cx.call(call::Status, ANSWER_TIMEOUT)?.members;
+    let old = members.iter().filter(|member| member.version.as_deref().is_some_and(|it| it.starts_with("0.4.")));
+    match fold_for_people(old.map(|member| member.name.as_str())).as_str() {
+        "" => Ok(()),
+        old => {
+            Err(refuse(ErrorCode::VersionMismatch, "images need release 0.5 on all members", format!("upgrade {old}")))
+        }
+    }
 }

@@ -12,10 +12,12 @@ use ring::rand::{SystemRandom, generate};
 use tempfile::{NamedTempFile, TempPath};
 
 use super::authority::{create_common_secret, read_common_secret};
+use super::preview::{check_overlay, nodes_of_image, stored_profile};
 use super::publish::Publisher;
 use super::services::BootServices;
 use crate::commands::export::node_template::check_syntax;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::hints::shell_word;
 use crate::render::shortened;
 
 #[derive(Debug, Args)]
@@ -37,12 +39,12 @@ pub(crate) struct OverlayArgs {
 
 pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Failure> {
     let publisher = Publisher::prepare(cx, &args.profile, true)?;
-    let mut profile = super::preview::stored_profile(cx, &args.profile, None)?;
+    let mut profile = stored_profile(cx, &args.profile, None)?;
     if !profile.is_image() {
         let message = format!("profile {} is not an image, so it has no overlay", args.profile);
         return Err(refuse(ErrorCode::Usage, message, "to make one: collective os import NAME SOURCE"));
     }
-    let packed = pack(cx, &args.dir)?;
+    let packed = pack(cx, &args.profile, &args.dir)?;
     let mut paths = std::collections::BTreeMap::new();
     profile.files.remove(OVERLAY_FILE);
     if let Some(path) = &packed {
@@ -51,12 +53,15 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &OverlayArgs) -> Result<u8, Fa
         paths.insert(OVERLAY_FILE.to_owned(), path.to_path_buf());
     }
     let code = publisher.publish(cx, &profile, &paths, !args.no_wait)?;
-    cx.note(&format!("to update running nodes: collective os sync deployment.profile={}", args.profile))?;
+    let nodes = nodes_of_image(cx, &args.profile)?;
+    if !nodes.is_empty() {
+        cx.note(&format!("to update running nodes: collective os sync {}", shell_word(&nodes)))?;
+    }
     Ok(code)
 }
 
 /// Reads and checks a directory, and writes the stored form of its overlay to a file; none if it is empty.
-pub(super) fn pack(cx: &mut Context<'_, '_>, dir: &Path) -> Result<Option<TempPath>, Failure> {
+pub(super) fn pack(cx: &mut Context<'_, '_>, image: &str, dir: &Path) -> Result<Option<TempPath>, Failure> {
     let invalid =
         |why: String| refuse(ErrorCode::BadData, why, "nothing was changed; see collective os overlay --help");
     let overlay = Overlay::from_directory(dir).map_err(invalid)?;
@@ -66,6 +71,7 @@ pub(super) fn pack(cx: &mut Context<'_, '_>, dir: &Path) -> Result<Option<TempPa
     for are_private in [false, true] {
         check_syntax(&overlay.templates(are_private)).map_err(invalid)?;
     }
+    check_overlay(cx, image, &overlay)?;
     let mut key = String::new();
     if overlay.has_private_files() {
         let random = generate::<[u8; 32]>(&SystemRandom::new());
@@ -93,7 +99,11 @@ pub(super) fn load(cx: &mut Context<'_, '_>, profile: &OsProfile) -> Result<Over
     let Some(stored) = copies.find(|stored| collective_boot::hash(&stored[..]).is_ok_and(|found| found == *file))
     else {
         let message = format!("no reachable boot service has the overlay of {}", profile.name);
-        return Err(refuse(ErrorCode::TryAgain, message, "collective os list"));
+        return Err(refuse(
+            ErrorCode::TryAgain,
+            message,
+            "collective os list; if it is lost, store it again with `os overlay` or --overlay",
+        ));
     };
     Overlay::from_reader(&stored[..]).map_err(|why| refuse(ErrorCode::BadData, why, ""))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use collective_api::{BootNode, ErrorCode, NodeSettings, OsProfile, ProfileKind, call};
+use collective_api::{BootNode, DISK_SUFFIX, ErrorCode, NodeSettings, OsProfile, ProfileKind, call};
 use collective_boot::overlay::{self, Host, Overlay, Target};
 use collective_boot::templates::{Links, TemplateInput};
 use collective_nodes::secrets::HIDDEN;
@@ -11,6 +11,7 @@ use super::overlay::{load, unseal};
 use crate::commands::export::node_template::check_all;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::fold_for_people;
+use crate::noderanges::nodes_of;
 use crate::render::shortened;
 use crate::timeouts::MANY_TIMEOUT;
 
@@ -40,6 +41,11 @@ pub(super) struct Preview {
 
 impl Preview {
     pub(super) fn load(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<Self, Failure> {
+        let preview = Self::without_overlay(cx, name, nodes)?;
+        Ok(Self { overlay: load(cx, &preview.profile)?, ..preview })
+    }
+
+    fn without_overlay(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<Self, Failure> {
         let request =
             call::ProfileSettings { profile: Some(name.to_owned()), version: None, nodes: Some(nodes.to_owned()) };
         let found = cx.call(request, MANY_TIMEOUT)?;
@@ -51,7 +57,7 @@ impl Preview {
             servers.push("http://SERVER".to_owned());
         }
         let member = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member.to_string();
-        Ok(Self { overlay: load(cx, &profile)?, profile, nodes: found.nodes, hosts: Vec::new(), member, servers })
+        Ok(Self { overlay: Overlay::default(), profile, nodes: found.nodes, hosts: Vec::new(), member, servers })
     }
 
     /// Reads the addresses of all nodes.
@@ -101,14 +107,38 @@ impl Preview {
     }
 }
 
-/// Refuses a deployment unless every template of the profile renders for every node.
-pub(crate) fn check_templates(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<(), Failure> {
+/// Refuses a deployment unless every node can boot, and every template of the profile renders for it.
+pub(crate) fn check_nodes(cx: &mut Context<'_, '_>, name: &str, nodes: &str) -> Result<(), Failure> {
     let mut preview = match Preview::load(cx, name, nodes) {
         // A member of release 0.4 hands out no templates.
-        Err(Failure::Refused(refusal)) if refusal.is_unknown_request() => return Ok(()),
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch => return Ok(()),
         preview => preview?,
     };
+    super::bootable::check(cx, &preview.profile, &preview.nodes)?;
     preview.try_unseal(cx)?;
+    check_templates(&preview, "nothing was deployed")
+}
+
+/// Returns the nodes that boot an image, from the network or from their disks.
+pub(super) fn nodes_of_image(cx: &mut Context<'_, '_>, name: &str) -> Result<String, Failure> {
+    let nodes = nodes_of(cx, &format!("deployment.profile={name},deployment.profile={name}{DISK_SUFFIX}"))?;
+    Ok(fold_for_people(nodes.iter().map(|node| node.as_str())))
+}
+
+/// Refuses a new overlay unless it renders for the nodes of its image, which would get it at their next boot.
+pub(super) fn check_overlay(cx: &mut Context<'_, '_>, name: &str, overlay: &Overlay) -> Result<(), Failure> {
+    let nodes = nodes_of_image(cx, name)?;
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    match Preview::without_overlay(cx, name, &nodes) {
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => Ok(()),
+        preview => check_templates(&Preview { overlay: overlay.clone(), ..preview? }, "nothing was changed"),
+    }
+}
+
+fn check_templates(preview: &Preview, consequence: &str) -> Result<(), Failure> {
+    let name = &preview.profile.name;
     let inputs = preview.nodes.iter().map(|node| preview.input(node)).collect();
     let mut errors = check_all(preview.profile.templates.clone(), inputs)?;
     for are_private in [false, true] {
@@ -126,5 +156,5 @@ pub(crate) fn check_templates(cx: &mut Context<'_, '_>, name: &str, nodes: &str)
     } else {
         format!("set the attribute, or correct the template; to test: collective os render {name} {node}")
     };
-    Err(refuse(ErrorCode::BadData, format!("nothing was deployed: {error}, for {}", shortened(&same)), hint))
+    Err(refuse(ErrorCode::BadData, format!("{consequence}: {error}, for {}", shortened(&same)), hint))
 }

@@ -58,7 +58,9 @@ impl Publisher {
         let is_new = cx.call(call::Profiles, ANSWER_TIMEOUT)?.profiles.iter().all(|old| old.name != profile.name);
         let is_staged = match cx.call(call::StageProfile { profile: profile.clone() }, MANY_TIMEOUT) {
             // A member of release 0.4 accepts only the files of a current version.
-            Err(Failure::Refused(refusal)) if refusal.is_unknown_request() && !profile.is_image() => false,
+            Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::VersionMismatch && !profile.is_image() => {
+                false
+            }
             staged => staged.map(|_| true)?,
         };
         if !is_staged {
@@ -92,7 +94,9 @@ fn own_service(cx: &mut Context<'_, '_>) -> Result<SocketAddr, Failure> {
     let me = cx.call(call::BootVersion, ANSWER_TIMEOUT)?.member;
     loop {
         let servers = cx.call(call::Profiles, ANSWER_TIMEOUT)?.servers;
-        if let Some((address, _)) = servers.get(&me).and_then(|addresses| poll(&BootServices::of(cx), &me, addresses)) {
+        if let Some((address, _)) =
+            servers.get(&me).and_then(|addresses| poll(&BootServices::of(cx), &me, addresses, None))
+        {
             return Ok(address);
         }
         if began.elapsed() > SERVICE_WITHIN {

@@ -82,7 +82,9 @@ pub(super) fn run(cx: &mut Context<'_, '_>, args: &PushArgs) -> Result<u8, Failu
             "its secrets are withheld, because the collective did not start its boot; reboot it, or add --trust";
         return Err(refuse(ErrorCode::Failure, message, ""));
     }
-    cx.print_text(if is_trusted { "synced\n" } else { "synced, without a host certificate\n" })?;
+    let what =
+        if is_image { "synced" } else { "synced only SSH, because its last deployment is no image that it runs" };
+    cx.print_text(&format!("{what}{}\n", if is_trusted { "" } else { "; no host certificate" }))?;
     Ok(0)
 }
 
