@@ -60,6 +60,24 @@ class IpmiBmc(Bmc):
         return bool({"power 1", "reset 1"} & set((self.home / "calls").read_text().splitlines()))
 
 
+class FactoryBmc(IpmiBmc):
+    """A BMC that asks for its address by DHCP, on a port of a switch that adds option 82."""
+
+    def __init__(self, lab: Lab, number: int) -> None:
+        Bmc.__init__(self, lab, f"bmc{number}", "169.254.0.1")
+        self.ip("address flush dev eth0")
+        self.spawn("sim", *write_ipmi_settings(self.home, "0.0.0.0"))
+        script = self.home / "on-lease"
+        script.write_text('#!/bin/sh\nip -4 address flush dev eth0\n[ -z "$ip" ] || ip address add "$ip/$mask" dev eth0\n')
+        script.chmod(0o755)
+        port = f"swp{number}".encode()
+        option = bytes([1, len(port)]) + port + b"\x02\x03oob"
+        self.spawn("dhcp", "busybox", "udhcpc", "-f", "-i", "eth0", "-A", "3", "-s", script, "-x", f"82:{option.hex()}")
+
+    def address(self) -> str:
+        return "".join(self.run("ip", "-4", "-br", "address", "show", "eth0").split()[2:]).split("/")[0]
+
+
 class RedfishBmc(Bmc):
     """The emulator of sushy-tools, with one system."""
 

@@ -7,6 +7,7 @@ failover  the serving member is killed between the script and the download
 relay     the machine is behind isc-dhcp-relay
 discovery five commands lead from a delivery list without MAC addresses of NICs to the installer, behind the relay
 scan      a scan of 4,096 addresses finds ipmi_sim and sushy-tools within 60 s, and sends no credentials
+pool      twenty BMCs without addresses get new passwords and power control in four commands; a full pool is reported
 proxy     dnsmasq assigns the address, and the members act as proxy DHCP servers
 media     the machine boots the CD image of `deploy --media`, and nobody answers DHCP
 media-uefi  the same with OVMF; it needs an ipxe.iso of 2021 or later in /etc/collective/loaders
@@ -28,7 +29,7 @@ from functools import partial
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from bmcs import PASSWORD, RMCP_IPMI, USER, IpmiBmc, RedfishBmc
+from bmcs import PASSWORD, RMCP_IPMI, USER, FactoryBmc, IpmiBmc, RedfishBmc
 from mirror import serve_mirror
 from network import NETWORK, Failure, Host, Lab, Member, stop, until
 
@@ -225,6 +226,30 @@ def scan(lab: Lab) -> None:
     member.collective("power", "n[0-1]")
 
 
+def pool(lab: Lab) -> None:
+    first, second, third = lab.start_members(3, pool="10.88.9.1-10.88.9.20")
+    bmcs = [FactoryBmc(lab, number) for number in range(1, 21)]
+    until("all BMCs have addresses", lambda: all(bmc.address() for bmc in bmcs))
+    if len({bmc.address() for bmc in bmcs}) != len(bmcs):
+        raise Failure("two BMCs have the same address")
+    late = FactoryBmc(lab, 21)
+    until("the pool is full", lambda: first.metric("boot_full_pools"))
+    rows = "".join(f"n{number},10.88.8.{number},oob,swp{number},{USER},{PASSWORD}\n" for number in range(1, 21))
+    (lab.dir / "delivery.csv").write_text("Name,BMC,net.bmc.switch,net.bmc.switchport,BMC user,BMC password\n" + rows)
+
+    first.collective("node", "import", lab.dir / "delivery.csv")
+    second.collective("discover", "scan", "10.88.9.0/27")
+    third.collective("discover", "adopt", "--new-password")
+    first.collective("power", "n[1-20]", "reset")
+
+    if [bmc.address() for bmc in bmcs] != [f"10.88.8.{number}" for number in range(1, 21)]:
+        raise Failure("the BMCs do not have their final addresses")
+    if not all(bmc.has_started_machine() for bmc in bmcs) or PASSWORD in first.collective("attrib", "n1", "--reveal"):
+        raise Failure("a BMC has missed the command, or has its factory password")
+    if late.address():
+        raise Failure("a BMC got an address that is reserved for another one")
+
+
 def proxy(lab: Lab) -> None:
     members = lab.start_members(3)
     options = "-k -C /dev/null --port=0 --user=root --pid-file= --leasefile-ro --log-facility=- --no-ping"
@@ -309,6 +334,7 @@ SCENARIOS: dict[str, tuple[Callable[[Lab], None], list[str | Path]]] = {
     "relay": (relay, ["dhcrelay", "ethtool"]),
     "discovery": (discovery, ["dhcrelay", "ethtool", "ipmi_sim"]),
     "scan": (scan, ["ipmi_sim", "sushy-emulator", "openssl", "tcpdump"]),
+    "pool": (pool, ["ipmi_sim", "busybox"]),
     "proxy": (proxy, ["dnsmasq", OVMF, Path("/usr/lib/ipxe")]),
     "media": (lambda lab: media(lab, is_uefi=False), ["nft", Path("/usr/lib/ipxe/ipxe.iso")]),
     "media-uefi": (lambda lab: media(lab, is_uefi=True), ["nft", OVMF, Path("/etc/collective/loaders/ipxe.iso")]),

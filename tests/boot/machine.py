@@ -1,13 +1,15 @@
 #!/usr/bin/env python3
-"""A server with a BMC: QEMU, powered by ipmi_sim. Run it in a network namespace with the tap device tap0.
+"""A server with a BMC: QEMU, powered by ipmi_sim. Run it in a network namespace with the tap devices tap0 and tap1.
 
 usage: machine.py DIR BMC_ADDRESS MAC
 
-It tries the network first, and then its disk. It has UEFI while DIR/uefi exists. DIR/console.log has the serial console
-of the current boot, and DIR/calls what the BMC was told.
+It tries the network first, and then its disk. While these files exist in DIR, it has UEFI (uefi), Secure Boot under Microsoft's
+keys (secure-boot), or a second NIC with the MAC address in the file (second-nic). DIR/console.log has the serial console of
+the current boot, and DIR/calls what the BMC was told.
 """
 
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -16,6 +18,8 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 from bmcs import write_ipmi_settings
+
+OVMF = "/usr/share/OVMF/OVMF"
 
 
 def start(home: Path, mac: str) -> subprocess.Popen[bytes]:
@@ -28,6 +32,15 @@ def start(home: Path, mac: str) -> subprocess.Popen[bytes]:
     # Without the card's ROM, which is iPXE already, the firmware has to load it.
     if (home / "uefi").exists():
         options += ",romfile= -bios /usr/share/ovmf/OVMF.fd"
+    if (home / "secure-boot").exists():
+        shutil.copy(f"{OVMF}_VARS_4M.ms.fd", home / "variables")
+        options += (
+            ",romfile= -machine q35,smm=on -global driver=cfi.pflash01,property=secure,value=on "
+            f"-drive if=pflash,format=raw,readonly=on,file={OVMF}_CODE_4M.ms.fd -drive if=pflash,format=raw,file={home}/variables"
+        )
+    if (home / "second-nic").exists():
+        second = (home / "second-nic").read_text().strip()
+        options += f" -netdev tap,id=m,ifname=tap1,script=no,downscript=no -device virtio-net-pci,netdev=m,mac={second}"
     return subprocess.Popen(["qemu-system-x86_64", *options.split()])
 
 

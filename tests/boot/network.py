@@ -68,8 +68,8 @@ class Lab:
                 print(f"--- {log.name}\n{log.read_text(errors='replace')[-1500:]}")
         shutil.rmtree(self.dir)
 
-    def start_members(self, count: int, networks: str = NETWORK) -> list["Member"]:
-        members = [Member(self, number, networks) for number in range(1, count + 1)]
+    def start_members(self, count: int, networks: str = NETWORK, pool: str = "") -> list["Member"]:
+        members = [Member(self, number, networks, pool) for number in range(1, count + 1)]
         for member in members[1:]:
             member.collective(
                 "join", members[0].address, "-i", members[0].collective("-q", "invite", member.name).strip()
@@ -124,7 +124,7 @@ class Host:
 class Member(Host):
     """A daemon and its boot service."""
 
-    def __init__(self, lab: Lab, number: int, networks: str) -> None:
+    def __init__(self, lab: Lab, number: int, networks: str, pool: str) -> None:
         super().__init__(lab, f"mgt{number}")
         self.address = f"10.88.0.{number}"
         self.url = f"http://{self.address}:7463"
@@ -136,6 +136,7 @@ class Member(Host):
         config.write_text(
             f'name = "{self.name}"\nlisten = "{self.address}:7461"\nprofile = "wan"\nboot = "{networks}"\n'
             f'state_dir = "{self.home}/state"\nruntime_dir = "{self.home}/run"\n'
+            + (f'boot_pool = "{pool}"\n' if pool else "")
         )
         self.daemon = self.spawn("daemon", BIN / "collectived", "--config", config)
         self.service = self.spawn(
