@@ -18,7 +18,7 @@ pub(crate) fn run(service: &Service) {
     let mut last_error = None;
     loop {
         let began = Instant::now();
-        let error = update(service).err().map(|refusal| refusal.message);
+        let error = update(service).and_then(|()| register(service)).err().map(|refusal| refusal.message);
         if error != last_error {
             eprintln!("{}", error.as_deref().unwrap_or("the daemon is reachable again"));
         }
@@ -78,7 +78,7 @@ fn read_changes(service: &Service, version: &mut String) -> Result<bool, Refusal
 }
 
 /// Publishes the addresses of the HTTP server if they have changed.
-pub(crate) fn register(service: &Service) {
+fn register(service: &Service) -> Result<(), Refusal> {
     let addresses: Vec<_> = if service.listen.ip().is_unspecified() {
         read(&service.addresses).iter().map(|local| SocketAddr::from((local.address, service.listen.port()))).collect()
     } else {
@@ -86,9 +86,7 @@ pub(crate) fn register(service: &Service) {
     };
     let is_published = |catalog: &Catalog| catalog.profiles.servers.get(&catalog.member) == Some(&addresses);
     if !service.is_current() || read(&service.catalog).as_ref().is_none_or(is_published) {
-        return;
+        return Ok(());
     }
-    if let Err(refusal) = service.daemon.call(call::RegisterBootServer { addresses }) {
-        eprintln!("cannot publish the addresses of this service: {refusal}");
-    }
+    service.daemon.call(call::RegisterBootServer { addresses }).map(drop)
 }

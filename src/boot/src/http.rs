@@ -149,7 +149,9 @@ fn route(
         ("GET", ["boot"]) => {
             service.daemon.admit(|| boot::answer(&from_node(None), request.parameter("retry").is_some()))
         }
-        ("GET", ["boot", "grub", hwaddr]) => service.daemon.admit(|| boot::answer_grub(&from_node(Some(hwaddr)))),
+        ("GET", ["boot", "grub", hwaddr]) => {
+            Response::Text(200, boot::grub_script(service, from_node(Some(hwaddr)).client, server))
+        }
         ("GET" | "HEAD", ["self", key @ .., name]) if key.len() < 2 => {
             service.daemon.admit(|| from_node(key.first().copied()).template(name))
         }

@@ -158,7 +158,6 @@ pub fn serve(options: Options) -> io::Result<std::convert::Infallible> {
         if let Some(listeners) = &mut dhcp {
             listeners.add_new_interfaces(&service);
         }
-        follow::register(&service);
         service.sightings.report(&service.daemon);
         thread::sleep(INTERFACES_EVERY);
         if let Ok(addresses) = networks::local_addresses(&service.options.networks) {

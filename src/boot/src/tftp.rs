@@ -1,17 +1,21 @@
-//! A read-only TFTP server (RFC 1350) for the boot loaders, with the options `blksize` and `tsize` (RFC 2348, 2349).
+//! A read-only TFTP server (RFC 1350) with the options `blksize` and `tsize` (RFC 2348, 2349). It serves the boot loaders,
+//! and all that a signed GRUB needs, because that may lack HTTP.
 
+use std::collections::HashSet;
 use std::io::{self, Cursor, Read};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use collective_api::BootClient;
 use tftpd::{ErrorCode, OptionType, Packet, TransferOption};
 
-use crate::http::boot::grub_config;
+use crate::http::boot::{grub_config, grub_script};
+use crate::http::nodes::parse_hwaddr;
 use crate::metrics::Outcome;
-use crate::networks::network_of;
-use crate::{Service, about, loaders, read};
+use crate::networks::{network_of, source_toward};
+use crate::replicate::used_file;
+use crate::{Service, about, loaders, lock, read};
 
 const PORT: u16 = 69;
 /// The block size without the option.
@@ -27,7 +31,7 @@ const TRANSFERS_MAX: usize = 1_024;
 pub(crate) fn start(service: &Arc<Service>) -> io::Result<()> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, PORT)).map_err(|error| about("UDP port 69", &error))?;
     service.spawn("tftp", move |service| {
-        let transfers = Arc::new(());
+        let transfers = Transfers::default();
         let mut buffer = [0; BLOCK_BYTES];
         loop {
             if let Ok((length, client)) = socket.recv_from(&mut buffer) {
@@ -37,43 +41,58 @@ pub(crate) fn start(service: &Arc<Service>) -> io::Result<()> {
     })
 }
 
-/// Starts a transfer, which holds a reference to `transfers` while it runs.
+/// The clients of the transfers in progress.
+type Transfers = Arc<Mutex<HashSet<SocketAddr>>>;
+
+/// Starts a transfer.
 fn on_request(
     service: &Arc<Service>,
     socket: &UdpSocket,
     bytes: &[u8],
     client: SocketAddr,
-    transfers: &Arc<()>,
+    transfers: &Transfers,
 ) -> Outcome {
     let address = match client {
         SocketAddr::V4(client) if network_of(&service.options.networks, *client.ip()).is_some() => *client.ip(),
         _ => return Outcome::Ignored,
     };
-    let refuse = |code, message: &str| {
-        if let Ok(packet) = (Packet::Error { code, msg: message.to_owned() }).serialize() {
-            let _ = socket.send_to(&packet, client);
-        }
-        Outcome::Rejected
-    };
     let (name, options) = match Packet::deserialize(without_padding(bytes)) {
         Ok(Packet::Rrq { filename, mode, options }) if mode.eq_ignore_ascii_case("octet") => (filename, options),
-        Ok(Packet::Rrq { .. }) => return refuse(ErrorCode::IllegalOperation, "only octet mode is supported"),
-        Ok(Packet::Wrq { .. }) => return refuse(ErrorCode::AccessViolation, "this server is read-only"),
+        Ok(Packet::Rrq { .. }) => {
+            return refuse(socket, client, ErrorCode::IllegalOperation, "only octet mode is supported");
+        }
+        Ok(Packet::Wrq { .. }) => {
+            return refuse(socket, client, ErrorCode::AccessViolation, "this server is read-only");
+        }
         _ => return Outcome::Malformed,
     };
-    let Some(file) = open(service, &name, address) else {
-        return refuse(ErrorCode::FileNotFound, "no such loader");
-    };
-    if Arc::strong_count(transfers) > TRANSFERS_MAX {
+    let mut clients = lock(transfers);
+    // A request that is repeated while its answer is prepared must not count as another boot.
+    if clients.len() >= TRANSFERS_MAX || !clients.insert(client) {
         return Outcome::Rejected;
     }
+    drop(clients);
     let node = read(&service.table).identify(BootClient { address, hwaddr: None }).cloned();
     let interface = node.iter().flat_map(|node| &node.interfaces).find(|interface| interface.address == Some(address));
     let mtu = interface.and_then(|interface| interface.mtu).map_or(MTU_MAX, u64::from);
     let running = Arc::clone(transfers);
-    // Firmware aborts a first transfer once it knows the size, so a failure is not worth a log line.
-    let spawned = service.spawn("tftp", move |_| drop((transfer(file, client, &options, mtu), running)));
-    if spawned.is_ok() { Outcome::Answered } else { Outcome::Rejected }
+    let spawned = service.spawn("tftp", move |service| {
+        // Firmware aborts a first transfer once it knows the size, so a failure is not worth a log line.
+        let _ = transfer(open(service, &name, address), client, &options, mtu);
+        lock(&running).remove(&client);
+    });
+    if spawned.is_err() {
+        lock(transfers).remove(&client);
+        return Outcome::Rejected;
+    }
+    Outcome::Answered
+}
+
+fn refuse(socket: &UdpSocket, client: SocketAddr, code: ErrorCode, message: &str) -> Outcome {
+    if let Ok(packet) = (Packet::Error { code, msg: message.to_owned() }).serialize() {
+        let _ = socket.send_to(&packet, client);
+    }
+    Outcome::Rejected
 }
 
 /// Removes the zeros with which some firmware fills up a request.
@@ -88,19 +107,29 @@ pub(crate) fn without_padding(mut bytes: &[u8]) -> &[u8] {
 type Content = (Box<dyn Read + Send>, u64);
 
 fn open(service: &Service, name: &str, client: Ipv4Addr) -> Option<Content> {
-    // Each distribution's GRUB looks in another directory.
-    if name.rsplit('/').next() == Some("grub.cfg") {
-        let text = grub_config(service, client);
-        let size = text.len() as u64;
-        return Some((Box::new(Cursor::new(text)), size));
-    }
-    let file = loaders::open(name.trim_start_matches('/'))?;
+    let of_text = |text: String| -> Content { (Box::new(Cursor::new(text.clone())), text.len() as u64) };
+    let file = match name.trim_start_matches('/').split('/').collect::<Vec<_>>()[..] {
+        // Each distribution's GRUB looks in another directory.
+        [.., "grub.cfg"] => return Some(of_text(grub_config(service, client))),
+        ["boot", "grub", hwaddr] => {
+            let server = (source_toward(client)?, service.listen.port()).into();
+            let client = BootClient { address: client, hwaddr: Some(parse_hwaddr(hwaddr)?) };
+            return Some(of_text(grub_script(service, client, server)));
+        }
+        ["files", hash, ..] => service.store.read(&used_file(service, hash)?)?,
+        [name] => loaders::open(name)?,
+        _ => return None,
+    };
     let size = file.metadata().ok()?.len();
     Some((Box::new(file), size))
 }
 
-fn transfer((mut file, size): Content, client: SocketAddr, options: &[TransferOption], mtu: u64) -> io::Result<()> {
+fn transfer(content: Option<Content>, client: SocketAddr, options: &[TransferOption], mtu: u64) -> io::Result<()> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
+    let Some((mut file, size)) = content else {
+        refuse(&socket, client, ErrorCode::FileNotFound, "no such file");
+        return Ok(());
+    };
     socket.connect(client)?;
     socket.set_read_timeout(Some(RESEND_AFTER))?;
     let mtu = mtu.min(MTU_MAX).min(rustix::net::sockopt::ip_mtu(&socket)?.into());
@@ -179,7 +208,7 @@ mod tests {
                 TransferOption { option: OptionType::TransferSize, value: size },
             ]
         };
-        let server = std::thread::spawn(move || transfer(file, address, &options(65_464, 0), 1_420));
+        let server = std::thread::spawn(move || transfer(Some(file), address, &options(65_464, 0), 1_420));
         let mut received = Vec::<u8>::new();
         let mut is_lost = true;
         loop {

@@ -3,10 +3,11 @@
 //! An installer's script cannot be served from this process's own data. The daemon hands out its template only for a
 //! ticket whose start a majority has stored, and only after a read barrier has shown that the deployment is still armed.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use collective_api::{
-    BOOT_SCRIPT, BootNode, BootSettings, ErrorCode, GRUB_SCRIPT, OsProfile, ProfileKind, Refusal, TokenText, call,
+    BOOT_SCRIPT, BootClient, BootNode, BootSettings, ErrorCode, GRUB_SCRIPT, OsProfile, ProfileKind, Refusal,
+    TokenText, call,
 };
 use data_encoding::HEXLOWER;
 use ring::rand::{SystemRandom, generate};
@@ -56,12 +57,13 @@ pub(super) fn answer(request: &NodeRequest<'_>, is_retry: bool) -> Response {
     Response::Text(200, format!("#!ipxe\n{lines}"))
 }
 
-/// Answers a GRUB that runs [`grub_config`].
-pub(super) fn answer_grub(request: &NodeRequest<'_>) -> Response {
-    match script(request, GRUB_SCRIPT) {
-        Ok(script) => Response::Text(200, grub_variables(request) + &script),
-        Err(NoScript::NextDevice(reason)) => Response::Text(200, format!("{}exit\n", echo(&reason))),
-        Err(NoScript::TryOthers(reason, _)) => Response::line(503, reason),
+/// Returns the script for a GRUB that runs [`grub_config`]. That goes on to the next member if the script returns.
+pub(crate) fn grub_script(service: &Service, client: BootClient, server: SocketAddr) -> String {
+    let request = NodeRequest { service, client, server, ticket: None };
+    match service.daemon.admit(|| script(&request, GRUB_SCRIPT)) {
+        Ok(script) => grub_variables(&request) + &script,
+        Err(NoScript::NextDevice(reason)) => echo(&reason) + "exit\n",
+        Err(NoScript::TryOthers(reason, _)) => echo(&reason),
     }
 }
 
@@ -70,7 +72,7 @@ pub(crate) fn grub_config(service: &Service, client: Ipv4Addr) -> String {
     let mut servers = servers_for(service, client);
     let me = read(&service.catalog).as_ref().map(|catalog| catalog.member.clone());
     servers.sort_by_key(|server| Some(&server.member) != me.as_ref());
-    let ask = |server: &Server| format!("source (http,{})/boot/grub/$net_default_mac\n", server.address);
+    let ask = |server: &Server| format!("source (tftp,{})/boot/grub/$net_default_mac\n", server.address.ip());
     let round: String = servers.iter().take(SERVERS_MAX).map(ask).collect();
     vec![round; ROUNDS].join(&format!("sleep {SECONDS_BETWEEN_ROUNDS}\n")) + "exit\n"
 }

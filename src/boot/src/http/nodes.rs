@@ -22,7 +22,7 @@ pub(super) struct NodeRequest<'a> {
     pub(super) service: &'a Service,
     pub(super) client: BootClient,
     /// The address at which the node reached this member.
-    server: SocketAddr,
+    pub(super) server: SocketAddr,
     pub(super) ticket: Option<&'a str>,
 }
 
