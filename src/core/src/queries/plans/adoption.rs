@@ -34,14 +34,16 @@ impl Planner {
             let mut sighting = sighting.clone().sanitized().ok_or_else(|| {
                 Refusal::new(ErrorCode::BadData, "a machine needs a MAC address or an IP address", "")
             })?;
-            // The sleds of a chassis may all report its UUID and serial number. Their MAC addresses tell them apart.
+            // The sleds of a chassis may all report its UUID and serial number. Their switch ports tell them apart.
+            let port = Key::port(&sighting.switch, &sighting.switchport);
+            let is_on_own_port = port.is_some_and(|port| known.identities.holders(&port).contains(node));
             let is_of_other = |key: &Key| known.identities.holders(key).iter().any(|holder| holder != node);
             let is_shared =
                 |key: Option<Key>| key.is_some_and(|key| shared.contains(&key) || (replace && is_of_other(&key)));
-            if !sighting.hwaddr.is_empty() && is_shared(Key::uuid(&sighting.uuid)) {
+            if is_on_own_port && is_shared(Key::uuid(&sighting.uuid)) {
                 sighting.uuid.clear();
             }
-            if !sighting.hwaddr.is_empty() && is_shared(Key::serial(&sighting.serial)) {
+            if is_on_own_port && is_shared(Key::serial(&sighting.serial)) {
                 sighting.serial.clear();
             }
             let mut keys = sighting.keys();
