@@ -84,8 +84,8 @@ impl Engine {
         environment.set_syntax(syntax.expect("the delimiters are the usual ones"));
         environment.set_undefined_behavior(UndefinedBehavior::SemiStrict);
         environment.set_auto_escape_callback(|_| AutoEscape::None);
-        // It would copy the variables, which may be secrets, into each error.
-        environment.set_debug(false);
+        // It makes errors name the undefined variable. They also get the values, so only `refusal_of` may describe them.
+        environment.set_debug(true);
         let skipped = Arc::new(Mutex::new(BTreeSet::new()));
         let seen = Arc::clone(&skipped);
         environment.add_filter("word", move |value: Value, about: Option<String>| match value.as_str() {
