@@ -178,7 +178,7 @@ fn a_node_is_installed_through_any_member_and_never_again_by_one_that_is_behind(
     sites[0].kill();
     sites[1].kill();
     sites[2].start();
-    assert_eq!(ok(&sites[2], "deploy n[1-3] -o json").matches("\"waiting\"").count(), 2, "it is behind");
+    assert_eq!(ok(&sites[2], "deploy n[1-3] -o json").matches("\"state\": \"waiting\"").count(), 2, "it is behind");
     check();
     assert!(services[2].boot(2).contains(&format!("{}/boot?retry", services[0].url)), "it names the others");
     wait_until("a diskless node boots without quorum", PATIENCE, || services[2].boot(5).contains("LIVE"));

@@ -97,8 +97,9 @@ fn alerts_fire_for_the_faults_that_they_name() {
     sites[0].ok(&["attrib", "n4", "-c", "collective.managercandidates"]);
     sites[2].kill();
     wait_until("it is missed", PATIENCE, || get(&sites[0], "/metrics").contains("collective_failure_tolerance 0"));
-    sites[0].ok(&["wait", "--managed"]);
-    assert_eq!(fired(&[&sites[0]], &["mgt3"]), ["CollectiveMemberSilent", "CollectiveQuorumAtRisk"]);
+    wait_until("the nodes have failed over, and only the member is missed", PATIENCE, || {
+        fired(&[&sites[0]], &["mgt3"]) == ["CollectiveMemberSilent", "CollectiveQuorumAtRisk"]
+    });
     sites[1].kill();
     wait_until("quorum is lost", PATIENCE, || get(&sites[0], "/metrics").contains("collective_quorum 0"));
     let fired = fired(&[&sites[0]], &["mgt2", "mgt3"]);
@@ -124,9 +125,10 @@ fn alerts_and_dashboard_use_metrics_that_there_are() {
     let found = names(&text);
     for file in ["alerts.yml", "dashboard.json"] {
         let wanted = packaged(file);
-        // These have series only with watched machines, and with more servers: `states.rs` and `tolerance.rs`.
-        let is_missing =
-            |name: &&str| !found.contains(name) && !["collective_machines", "collective_nodes_at_risk"].contains(name);
+        // These have series only with watched machines, more servers or a boot service: `states.rs`, `tolerance.rs` and
+        // `deployment/interfaces.rs`.
+        let elsewhere = ["collective_machines", "collective_nodes_at_risk", "collective_boot_full_pools"];
+        let is_missing = |name: &&str| !found.contains(name) && !elsewhere.contains(name);
         let missing: Vec<_> = names(&wanted).into_iter().filter(is_missing).collect();
         assert_eq!(missing, [""; 0], "{file}: {text}");
     }

@@ -49,7 +49,8 @@ fn no_value_adds_a_line_or_an_option() {
     let hosts = "10.7.0.5 ignore\n10.7.0.1 n1.lan n1\n10.9.0.1 n1-bmc\n10.7.0.2 n2\n10.7.0.3 n3\n10.7.0.4 n4\n";
     assert_eq!(export(&site, "hosts").1.split_once('\n').map(|(_, rest)| rest), Some(hosts));
     let dnsmasq = export(&site, "dnsmasq.conf").1;
-    assert!(dnsmasq.matches("dhcp-host=").count() == 3 && !dnsmasq.contains("ignore"), "{dnsmasq}");
+    // As in the built-in DHCP server, the valid part of n3's list counts.
+    assert!(dnsmasq.matches("dhcp-host=").count() == 4 && !dnsmasq.contains("ignore"), "{dnsmasq}");
 
     let fill = |template: &str| site.run_with(&["node", "export", "n2", "--template", "-"], template);
     assert_eq!(fill("{{ nodes[0].net.hostname }} {{ nodes[0].rack | default('-') }}").good(), "a evil=1 -");

@@ -38,6 +38,8 @@ impl Rack {
         ok(&site, "attrib n[1-3] location.rack=r7 custom.nodesecret.token=hush-token crypted.rootpassword=hush-root");
         let options = format!("--overlay {home}/overlay --busybox {home}/root/usr/bin/busybox");
         ok(&site, &format!("os import compute {home}/root {options}"));
+        // The end of each test searches the member's directory for secrets.
+        fs::remove_dir_all(site.home().join("overlay")).expect("our directory");
         Some(Self { site, service, machines })
     }
 
@@ -161,6 +163,7 @@ fn deploy_touches_no_node_unless_the_overlay_renders_for_all() {
     // A node would get a new overlay at its next boot, without any deployment.
     ok(&rack.site, "attrib n2 deployment.profile=compute/disk");
     let overlay = rack.site.home().join("overlay");
+    fs::create_dir(&overlay).expect("our directory");
     fs::write(overlay.join("motd.j2"), "{{ node.name | uper }}").expect("our directory");
     assert!(refuses(&rack.site, &format!("os overlay compute {}", overlay.display()), 65).contains("for n2"));
     refuses(&rack.site, "os remove compute", 107);

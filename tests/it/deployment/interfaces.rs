@@ -59,7 +59,8 @@ fn https_serves_only_virtual_media() {
 
 #[test]
 fn a_temporary_address_is_reserved_for_one_machine() {
-    let (site, _service) = one_member();
+    let (site, service) = one_member();
+    service.wait_for_metric("collective_boot_full_pools 0");
     let lease = |last: u8, declined: bool| {
         let body = format!(
             r#"{{"request":"lease-address","hwaddr":[2,0,0,0,9,{last}],"address":"127.0.0.200","declined":{declined}}}"#

@@ -114,7 +114,8 @@ fn a_version_that_a_member_cannot_store_does_not_become_current() {
     fs::remove_dir_all(&files).and_then(|()| fs::write(&files, "")).expect("our directory");
     let dir = sites[0].home().join("tiny");
     fs::write(dir.join("vmlinuz"), "new kernel").expect("our directory");
-    assert!(sites[0].refuses(&["os", "add", &dir.to_string_lossy()], 1).contains("still boot the old version"));
+    let output = sites[0].run(&["os", "add", &dir.to_string_lossy()]);
+    assert!(output.code == 1 && output.stderr.contains("still boot the old version"), "{output:?}");
     assert_eq!(ok(&sites[0], "os render tiny n1 boot.ipxe"), before);
     assert_eq!(services[0].get(1, before.split_whitespace().nth(3).expect("a path")).1, KERNEL);
 }

@@ -148,9 +148,6 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
         return if wait { follow(cx, Some(&nodes), agreed.len()) } else { Ok(0) };
     }
     let server = require_server(cx, &profiles, stored_name)?;
-    if let Response::Done(done) = &checked {
-        done.notes.iter().try_for_each(|note| cx.note(note))?;
-    }
     let first =
         Order::new(&noderange, "deploy", [profile.as_str()].into_iter().chain(media.as_ref().map(|_| "--media")));
     let scheme = if https { "https" } else { "http" };
@@ -164,6 +161,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeployArgs) -> Result<u8, Fail
     let Some(mut run) = Run::allow(cx, run_options, &Order::new(&noderange, "power", ["boot"]))? else { return Ok(0) };
     let agreed = run.nodes(cx, &noderange)?;
     run.hold_back();
+    if let Response::Done(done) = &checked {
+        done.notes.iter().try_for_each(|note| cx.note(note))?;
+    }
     let verb = if is_installer { "install" } else { "run" };
     let started =
         Response::done(format!("{} will {verb} {profile} at the next network boot", count(agreed.len(), "node")));

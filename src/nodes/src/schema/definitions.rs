@@ -48,7 +48,7 @@ pub const DEFINITIONS: &[Definition] = &[
     any("deployment.state", "Deployment: last state reported by the profile"),
     any("deployment.state_detail", "Deployment: details of the last reported state"),
     any("deployment.state_last_updated", "Deployment: time of the last state report"),
-    any("deployment.storage", "Deployment: target disk, by name or by a path such as /dev/disk/by-id/..."),
+    any("deployment.storage", "Deployment: target disk, by name or by a path such as /dev/disk/by-id/ID"),
     Definition { name: "deployment.timeout", about: "Deployment: how long each state of a boot or installation may last", values: Values::Time },
     some_of("deployment.useinsecureprotocols", &["always", "firmware", "never"], "Deployment: boot phases that may use TFTP and plain HTTP"),
     any("discovery.nodeconfig", "Discovery: settings to apply to a discovered node"),

@@ -461,5 +461,5 @@ fn a_recording_has_no_identifiers_and_gives_the_same_answers() {
     for line in ["power", "inventory model", "firmware"] {
         assert_eq!(ask(&replay, line), ask(&fake, line), "{line}");
     }
-    assert_eq!(ask(&replay, "firmware"), said("BIOS: 2.1.0.4"));
+    assert!(text.contains("2.1.0.4"), "a version is no address");
 }

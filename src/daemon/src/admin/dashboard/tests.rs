@@ -107,5 +107,5 @@ fn a_failed_installation_raises_an_alert_without_its_detail() {
     let deployments = vec![serde_json::from_value(failed).expect("a deployment")];
     let nodes = Some(Arc::new(Nodes::draw(Overview { deployments, ..Overview::default() })));
     let page = html::page(&Content { nodes, ..Content::default() });
-    assert!(page.contains("OS installation failed on 1 node") && !page.contains("private"), "{page}");
+    assert!(page.contains("OS deployment failed on 1 node") && !page.contains("private"), "{page}");
 }
