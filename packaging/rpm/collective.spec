@@ -2,7 +2,7 @@
 %global debug_package %{nil}
 %global __os_install_post %{nil}
 %global _build_id_links none
-%global _binary_payload w9.xzdio
+%global _binary_payload %{payload}
 
 Name: collective
 Version: %{version}
