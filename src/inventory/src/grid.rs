@@ -176,6 +176,7 @@ pub(super) fn read(mut tables: Vec<Table<'_>>, builder: &mut InventoryBuilder) -
     for (mut table, is_read) in tables.into_iter().zip(are_read) {
         if is_read {
             xcat::adjust(&mut table, builder);
+            table.apply_netmasks();
             table.read(builder)?;
         } else {
             builder.report(Severity::Note, table.place, "skipped: this table does not describe nodes".to_owned());

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::net::Ipv4Addr;
 
 use collective_nodes::attributes::{GROUPS, Owner};
+use collective_nodes::interfaces::prefix_length;
 use collective_nodes::schema::{self, CONTROLLER};
 
 use super::builder::{InventoryBuilder, Severity};
@@ -58,6 +60,24 @@ impl Row<'_> {
 }
 
 impl<'a> Table<'a> {
+    /// Gives the address in each row the prefix length in a column such as `Netmask`.
+    pub(super) fn apply_netmasks(&mut self) {
+        let is_mask = |name: &String| {
+            let name = name.to_lowercase().replace([' ', '_', '-'], "");
+            ["netmask", "mask", "subnetmask", "prefix", "prefixlength"].contains(&name.as_str())
+        };
+        let address = self.names.iter().position(|name| fields::column(name) == Some(ADDRESS));
+        let Some((address, mask)) = address.zip(self.names.iter().position(is_mask)) else { return };
+        for row in &mut self.rows {
+            let prefix = prefix_length(&format!("/{}", row.text(mask).trim_start_matches('/')));
+            let cell =
+                row.cells.iter_mut().find(|cell| cell.column == address && cell.text.parse::<Ipv4Addr>().is_ok());
+            if let Some((cell, prefix)) = cell.zip(prefix) {
+                cell.text += &format!("/{prefix}");
+            }
+        }
+    }
+
     /// Creates a table for a known format.
     pub(super) fn of_format(columns: &'static [(&'static str, &'static str)]) -> Self {
         Self { format: Some(columns), ..Self::default() }
@@ -335,6 +355,18 @@ mod tests {
         for name in ["n[3-", "\"Smith, John\"", "web01[old]"] {
             let warnings = told(&format!("node,rack\nn1,r1\n{name},r2\n"));
             assert!(warnings[0].starts_with("line 3, node: skipped: "), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn the_columns_that_a_network_boot_needs_are_found() {
+        let table = "name,IP,Subnet Mask,DNS servers,BMC Protocol,BMC Switch,BMC Switch Port\n\
+                     n1,10.0.0.1,255.255.252.0,10.0.0.53,Redfish,oob,12\n";
+        let node = read(table).concat();
+        for value in
+            ["address=10.0.0.1/22", "dns.servers=10.0.0.53", "method=redfish", "bmc.switch=oob", "switchport=12"]
+        {
+            assert!(node.contains(value), "{value}: {node}");
         }
     }
 }
