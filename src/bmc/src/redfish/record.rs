@@ -32,7 +32,10 @@ const SKIPPED: [&str; 12] = [
     "/bios",
 ];
 /// Parts of the names of properties that identify a machine, a site or a person, or are secret.
-const PRIVATE: [&str; 22] = [
+const PRIVATE: [&str; 25] = [
+    "guid",
+    "license",
+    "street",
     "serial",
     "uuid",
     "assettag",
@@ -102,20 +105,25 @@ fn visit(value: &mut Value, name: &str, on_text: &mut impl FnMut(&str, &mut Stri
 fn anonymized(mut recording: Value, access: &Access) -> Value {
     let mut private = vec![access.password.clone(), access.user.clone(), access.host.clone()];
     visit(&mut recording, "", &mut |name, text| {
+        private.extend(addresses_in(name));
         let name = plain(name);
-        if PRIVATE.iter().any(|part| name.contains(part)) && !name.contains("odata") && !name.contains("allowable") {
+        if (name == "sn" || PRIVATE.iter().any(|part| name.contains(part)))
+            && !name.contains("odata")
+            && !name.contains("allowable")
+        {
             private.push(text.trim().to_owned());
         }
         // A firmware version may look like an IP address.
-        let words = text.split(|sign: char| !sign.is_ascii_hexdigit() && !".:-".contains(sign));
-        let words = words.map(|word| word.trim_matches(['.', '-']));
-        let is_address = |word: &&str| is_hwaddr(word) || (word.parse::<IpAddr>().is_ok() && !name.contains("version"));
-        private.extend(words.filter(is_address).map(str::to_owned));
+        if !name.contains("version") {
+            private.extend(addresses_in(text));
+        }
     });
     // Placeholders such as 0.0.0.0 or N/A say something about the BMC, and nothing about its owner.
     private.retain(|text| {
         text.chars().any(|sign| !"0.:-Ff".contains(sign)) && !["na", "none", ""].contains(&&*plain(text))
     });
+    let spellings: Vec<_> = private.iter().flat_map(|text| other_spellings(text)).collect();
+    private.extend(spellings);
     let mut replacements = BTreeMap::new();
     for text in private {
         let number = replacements.len() + 1;
@@ -132,13 +140,45 @@ fn anonymized(mut recording: Value, access: &Access) -> Value {
         }
     };
     visit(&mut recording, "", &mut |_, text| replace(text));
-    if let Value::Object(tree) = &mut recording["tree"] {
-        for (mut path, document) in std::mem::take(tree) {
-            replace(&mut path);
-            tree.insert(path, document);
-        }
-    }
+    rename_properties(&mut recording, &replace);
     recording
+}
+
+/// Changes the names of properties that are paths or addresses. Others may resemble a user name by chance.
+fn rename_properties(value: &mut Value, replace: &impl Fn(&mut String)) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(|item| rename_properties(item, replace)),
+        Value::Object(entries) => {
+            for (mut name, mut entry) in std::mem::take(entries) {
+                if name.contains(|sign: char| sign == '/' || sign.is_ascii_digit()) {
+                    replace(&mut name);
+                }
+                rename_properties(&mut entry, replace);
+                entries.insert(name, entry);
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Returns the MAC and IP addresses in a text, and the credentials and hosts of its URLs.
+fn addresses_in(text: &str) -> Vec<String> {
+    let words = text.split(|sign: char| !sign.is_ascii_hexdigit() && !".:-".contains(sign));
+    let words = words.map(|word| word.trim_matches(['.', '-']));
+    // An IPv4 address may have a port.
+    let words = words.flat_map(|word| [word, word.split(':').next().unwrap_or_default()]);
+    let addresses = words.filter(|word| is_hwaddr(word) || word.parse::<IpAddr>().is_ok());
+    let urls = text.split("://").skip(1).filter_map(|rest| rest.split(['/', ' ']).next());
+    addresses.chain(urls.filter(|host| !host.starts_with("0.0.0.0"))).map(str::to_owned).collect()
+}
+
+/// Returns a MAC address or UUID without its punctuation, and in groups of four digits.
+fn other_spellings(text: &str) -> Vec<String> {
+    let digits = text.replace([':', '-'], "");
+    if digits.len() < 12 || !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
+        return Vec::new();
+    }
+    vec![format!("{}.{}.{}", &digits[..4], &digits[4..8], &digits[8..]), digits]
 }
 
 fn is_hwaddr(word: &str) -> bool {

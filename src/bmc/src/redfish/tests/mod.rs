@@ -444,6 +444,7 @@ fn the_password_goes_to_no_other_machine() {
 fn a_recording_has_no_identifiers_and_gives_the_same_answers() {
     let fake = Fake::good();
     let system = json!({
+        "Image": "smb://bob:sesame@files.acme/a", "Oem": { "192.0.2.9": "AABBCC001122 at 192.0.2.8:443" },
         "PowerState": "On", "Model": "R7", "SerialNumber": "CZ2041XY", "HostName": "db7.example.org", "BiosVersion": "2.1.0.4",
         "Description": "cz2041xy at 192.0.2.77, NIC AA:BB:CC:00:11:22", "Memory": machines::link("CZ2041XY/Memory"),
     });
@@ -452,7 +453,7 @@ fn a_recording_has_no_identifiers_and_gives_the_same_answers() {
     machines::put(&fake, "CZ2041XY", system);
     machines::put(&fake, "Accounts", json!({ "Name": "anna" }));
     let (text, _) = ask(&fake, "record").expect("a recording");
-    for private in ["cz2041xy", "db7", "192.0.2.77", "aa:bb", "anna"] {
+    for private in ["cz2041xy", "db7", "192.0.2.", "aa:bb", "aabbcc", "anna", "sesame", "acme"] {
         assert!(!text.to_lowercase().contains(private), "{private}: {text}");
     }
     let replay = Fake::good();
