@@ -108,6 +108,22 @@ impl AdoptedValues {
     }
 }
 
+/// Returns the keys that the machines of different nodes have in common.
+pub(crate) fn keys_of_several_nodes<'a>(
+    machines: impl Iterator<Item = (&'a NodeName, BTreeSet<Key>)>,
+) -> BTreeSet<Key> {
+    let mut first_nodes = BTreeMap::new();
+    let mut shared = BTreeSet::new();
+    for (node, keys) in machines {
+        for key in keys {
+            if *first_nodes.entry(key.clone()).or_insert(node) != node {
+                shared.insert(key);
+            }
+        }
+    }
+    shared
+}
+
 /// Returns the attribute for the MAC address of a machine: that of the interface on its switch port.
 fn hwaddr_attribute(values: &Values, node: &NodeName, sighting: &Sighting) -> String {
     if sighting.kind.is_bmc() {
@@ -140,13 +156,25 @@ impl Stored {
         for kind in [SightingKind::Dhcp, SightingKind::Pxe, SightingKind::Ipmi] {
             let rivals: Vec<_> = machines.iter_mut().filter(|machine| class(machine) == kind).collect();
             let keys: Vec<_> = rivals.iter().map(|machine| machine.sighting.keys()).collect();
-            for (machine, found) in rivals.into_iter().zip(known.identities.match_all(&keys)) {
-                self.describe(machine, found, &known);
+            let matches = known.identities.match_all(&keys);
+            let matched = matches.iter().zip(&keys).filter_map(|(found, keys)| match found {
+                Match::Unique(node, _) => Some((node, keys.clone())),
+                _ => None,
+            });
+            let shared = keys_of_several_nodes(matched);
+            for (machine, found) in rivals.into_iter().zip(matches) {
+                self.describe(machine, found, &known, &shared);
             }
         }
     }
 
-    fn describe(&self, machine: &mut DiscoveredMachine, found: Match, known: &KnownMachines<'_>) {
+    fn describe(
+        &self,
+        machine: &mut DiscoveredMachine,
+        found: Match,
+        known: &KnownMachines<'_>,
+        shared: &BTreeSet<Key>,
+    ) {
         let (node, matched_by) = match found {
             Match::Unique(node, key) => (node, key.kind()),
             Match::Ambiguous(nodes) => return machine.problem = Some(format!("matches {}", fold(&nodes))),
@@ -158,7 +186,11 @@ impl Stored {
             },
         };
         let AdoptedValues { values, replaced } = AdoptedValues::of(&self.values, &node, &machine.sighting);
-        machine.adopted = values.is_empty();
+        // What the sleds of a chassis share is never stored.
+        machine.adopted = values.iter().all(|(name, value)| {
+            let key = identity::keys_of([(name.as_str(), value.as_str())]).pop_first();
+            [UUID, SERIAL].contains(&name.as_str()) && key.is_some_and(|key| shared.contains(&key))
+        });
         if machine.sighting.kind == SightingKind::Dhcp {
             (machine.adopted, machine.problem) = (false, Some("not known to be a BMC or a boot NIC".to_owned()));
         } else if let Some(attribute) = replaced {

@@ -13,7 +13,7 @@ use collective_types::name::{AttributeName, MemberName, NodeName};
 use super::names::refuse_shared_name;
 use super::{PlannedWrite, parse_all};
 use crate::queries::boot::put;
-use crate::queries::discovery::{AdoptedValues, KnownMachines};
+use crate::queries::discovery::{AdoptedValues, KnownMachines, keys_of_several_nodes};
 use crate::queries::lookups::fold;
 use crate::queries::planner::Planner;
 use crate::queries::refusals::refuse_attribute;
@@ -29,7 +29,7 @@ impl Planner {
         let mut known = KnownMachines::new(&self.values, &members, machines.iter().map(|machine| &machine.sighting));
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();
-        let shared = keys_of_several_nodes(machines);
+        let shared = keys_of_several_nodes(machines.iter().map(|it| (&it.node, it.sighting.keys())));
         for Adoption { node, sighting, seen_by } in machines {
             let mut sighting = sighting.clone().sanitized().ok_or_else(|| {
                 Refusal::new(ErrorCode::BadData, "a machine needs a MAC address or an IP address", "")
@@ -141,20 +141,6 @@ impl Planner {
         }
         Ok(owner)
     }
-}
-
-/// Returns the keys that machines have in common which are adopted as different nodes.
-fn keys_of_several_nodes(machines: &[Adoption]) -> BTreeSet<Key> {
-    let mut first_nodes = BTreeMap::new();
-    let mut shared = BTreeSet::new();
-    for Adoption { node, sighting, .. } in machines {
-        for key in sighting.keys() {
-            if *first_nodes.entry(key.clone()).or_insert(node) != node {
-                shared.insert(key);
-            }
-        }
-    }
-    shared
 }
 
 fn set(name: &str, value: &str) -> Result<Assignment, Refusal> {

@@ -133,6 +133,7 @@ impl Held<'_> {
             }
             Request::ProfileSettings { profile: None, nodes: None, .. } => somewhere(Look, "read the SSH authority"),
             Request::ProfileSettings { .. } if self.has_everywhere(&Programs) => Ok(()),
+            Request::ProfileSettings { profile: None, nodes: Some(nodes), .. } => on(Look, "show", nodes),
             Request::ProfileSettings { nodes: Some(nodes), .. } => on(Right::Deploy, "read the OS settings of", nodes),
             Request::ProfileSettings { nodes: None, .. } => somewhere(Right::Deploy, "read OS profiles"),
             Request::TrustHostKeys { .. } => everywhere(Secrets, "trust host keys"),
