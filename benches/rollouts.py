@@ -55,7 +55,7 @@ class Trial:
     def serve_profile(self):
         """Starts a boot service with the profile `tiny`, without which `deploy` reboots nothing."""
         serve = ["os", "serve", "--listen", "10.77.0.1:7463", "--state-dir", f"{self.lab}/boot"]
-        env = {**os.environ, "COLLECTIVE_BOOT": "10.77.0.0/24", "COLLECTIVE_BOOT_DHCP": "false"}
+        env = {**os.environ, "COLLECTIVE_BOOT": "10.77.0.0/24,10.78.0.0/16", "COLLECTIVE_BOOT_DHCP": "false"}
         words = ["ip", "netns", "exec", "m1", *self.client(1), *serve]
         self.site.others.append(subprocess.Popen(words, env=env, stderr=subprocess.DEVNULL))
         (self.lab / "tiny").mkdir()

@@ -32,11 +32,7 @@ pub struct Pool(RangeInclusive<Ipv4Addr>);
 impl Pool {
     /// Returns whether all its addresses are those of hosts in a network.
     pub fn is_in(&self, network: Network) -> bool {
-        let is_host = |address: &Ipv4Addr| {
-            let host = *address & !network.netmask;
-            network.contains(*address) && !host.is_unspecified() && host != !network.netmask
-        };
-        is_host(self.0.start()) && is_host(self.0.end())
+        network.has_host(*self.0.start()) && network.has_host(*self.0.end())
     }
 }
 

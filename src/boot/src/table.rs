@@ -117,6 +117,9 @@ impl Table {
         // A BMC may share the MAC address of its host.
         let best = usable.min_by_key(|it| (it.address.is_none(), !it.bootable, it.vlan.is_some()));
         let interface = best.ok_or("the request came from another network than that of its address")?;
+        if interface.address.is_some_and(|address| !network.has_host(address)) {
+            return Err("its address is that of the network, or its broadcast address");
+        }
         match interface.address.and_then(|address| self.owner(Key::Address(address))) {
             Some(owner) if !Arc::ptr_eq(owner, node) => Err("another node had its address first"),
             _ => Ok((node, interface)),

@@ -8,6 +8,10 @@ fn node_show_says_why_a_node_cannot_boot_and_deploy_refuses_it() {
     ok(&site, "attrib n2 net.ipv4_address=10.77.0.2");
     let error = refuses(&site, "deploy n[1-2] tiny -p", 65);
     assert!(error.contains("n2 cannot boot") && error.contains("10.77.0.2 is in no boot network"), "{error}");
+    for wrong in ["net.ipv4_address=127.0.0.255", "net.ipv4_address=127.0.0.102 net.hwaddr=ff:ff:ff:ff:ff:ff"] {
+        ok(&site, &format!("attrib n2 {wrong}"));
+        refuses(&site, "deploy n2 tiny -p", 65);
+    }
     ok(&site, "attrib n3 deployment.secureboot=true");
     assert!(refuses(&site, "deploy n3 tiny -p", 65).contains("boot.grub"));
     assert_eq!(ok(&site, "deploy"), "");
@@ -84,6 +88,7 @@ fn adoption_keeps_every_nic_and_tells_sleds_and_switches_apart() {
         ok(&site, &format!("discover saw 52:54:00:00:03:0{number} --pxe"));
     }
     ok(&site, "discover adopt");
+    assert_eq!(ok(&site, "discover").matches("(adopted)").count(), 2);
     assert_eq!(site.attribute("n2", "net.data.hwaddr").as_deref(), Some("52:54:00:00:00:02"));
     assert_eq!([site.attribute("n1", "net.bmc.hwaddr"), site.attribute("n1", "id.uuid")], [None, None]);
     ok(&site, "discover adopt 52:54:00:00:03:01 52:54:00:00:03:02 --as n3");

@@ -114,6 +114,9 @@ impl Listener {
             return None;
         }
         let Some(request) = Request::parse(bytes) else { return Some(Outcome::Malformed) };
+        if self.role == Role::Relays && request.origin().is_none() {
+            return None;
+        }
         let networks = self.networks(service, &request, sender);
         let is_known = read(&service.table).by_hwaddr(request.hwaddr()).is_some();
         let answer = if is_known {
@@ -162,13 +165,14 @@ impl Listener {
         let note = |outcome, address| service.recent.add(request.hwaddr(), name_of(request.kind()), outcome, address);
         let leases = networks.iter().map(|place| Ok((table.lease(request.hwaddr(), place.0)?, *place)));
         let best = leases.min_by_key(|lease| lease.as_ref().map_or(2, |((_, it), _)| u8::from(it.address.is_none())));
-        let ((node, interface), place) = match best.unwrap_or(Err("the request came from no boot network")) {
-            Ok(lease) => lease,
-            Err(reason) => {
-                note(reason, None);
-                return None;
-            }
-        };
+        let ((node, interface), place) =
+            match best.unwrap_or(Err("it came from no boot network, or from one without a route")) {
+                Ok(lease) => lease,
+                Err(reason) => {
+                    note(reason, None);
+                    return None;
+                }
+            };
         if let (Kind::Decline, Some(address)) = (request.kind(), interface.address) {
             eprintln!("{} declines its address {address}, because another machine uses it", node.node);
             note("another machine uses", Some(address));
@@ -178,6 +182,7 @@ impl Listener {
         let reply = request.answer(link, node, interface)?;
         match (reply.kind, interface.address) {
             (Kind::Nak, address) => note("refused; its address is", address),
+            _ if request.kind() == Kind::Inform => note("sent the settings", None),
             (_, None) => note("only a boot file", None),
             (Kind::Offer, address) => note("offered", address),
             (_, address) => note(ASSIGNED, address),

@@ -59,8 +59,9 @@ impl Request<'_> {
 
 /// Returns printable bytes as text, and others in hexadecimal.
 fn text_of(bytes: &[u8]) -> String {
-    if bytes.iter().all(|byte| byte.is_ascii_graphic() || *byte == b' ') {
-        String::from_utf8_lossy(bytes).into_owned()
+    let text = bytes.strip_suffix(&[0]).unwrap_or(bytes);
+    if text.iter().all(|byte| byte.is_ascii_graphic() || *byte == b' ') {
+        String::from_utf8_lossy(text).into_owned()
     } else {
         HEXLOWER.encode(bytes)
     }

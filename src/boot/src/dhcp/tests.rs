@@ -211,6 +211,7 @@ fn the_node_that_had_an_address_first_keeps_it() {
     assert_eq!((has_lease(&table, 1), has_lease(&table, 2), table.conflicts()), (true, false, 1));
     table.update(vec![BootBucket { index: 0, digest: 2, nodes: Vec::new() }]);
     assert_eq!((has_lease(&table, 1), has_lease(&table, 2), table.conflicts()), (false, true, 0));
+    assert!(table.lease([2, 0, 0, 0, 0, 2], "10.0.0.100/31".parse().expect("a network")).is_ok());
     assert!(table.lease([2, 0, 0, 0, 0, 2], "10.9.0.0/24".parse().expect("a network")).is_err());
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: None }).is_some());
     assert!(table.identify(BootClient { address: ADDRESS, hwaddr: Some(HWADDR) }).is_none());
@@ -243,7 +244,7 @@ fn a_sighting_has_the_switch_port_that_a_relay_added() {
         (b"\x01\x0fge-0/0/7.0:prov", ["10.0.0.254", "ge-0/0/7"]),
         (b"\x01\x14sw1:xe-0/0/1:2.0:100", ["sw1", "xe-0/0/1:2"]),
         (b"\x01\x10sw1:swp1:vlan100", ["sw1", "swp1"]),
-        (b"\x01\x04swp9\x02\x03sw3", ["sw3", "swp9"]),
+        (b"\x01\x04swp9\x02\x04sw3\0", ["sw3", "swp9"]),
         (b"\x01\x07sw3:et9", ["sw3", "et9"]),
         (b"\x01\x04eth1", ["10.0.0.254", "eth1"]),
         (b"\x01\x06\x00\x04\x00\x0a\x01\x11\x02\x08\x00\x06\x02\x00\x00\x00\x00\xff", ["0200000000ff", "1/17"]),

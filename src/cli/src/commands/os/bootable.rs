@@ -44,18 +44,21 @@ fn obstacle(profile: &OsProfile, node: &NodeSettings, services: &[&Status]) -> O
     }
     let networks: Vec<Network> =
         services.iter().flat_map(|status| &status.networks).filter_map(|text| text.parse().ok()).collect();
-    let mut found = interfaces(node.node.as_str(), attributes.iter().map(|(a, b)| (&**a, &**b)), &mut Vec::new());
+    let mut problems = Vec::new();
+    let mut found = interfaces(node.node.as_str(), attributes.iter().map(|(a, b)| (&**a, &**b)), &mut problems);
     found.retain(|it| {
         it.is_bootable() && !it.is_infiniband() && it.port_of.is_none() && it.ipv4.method != Method::Disabled
     });
     // If any interface has a MAC address, only those can be recognized.
     if found.iter().any(|interface| !interface.hwaddrs.is_empty()) {
         found.retain(|interface| !interface.hwaddrs.is_empty());
+    } else if let Some(problem) = problems.into_iter().find(|problem| problem.contains("hwaddr")) {
+        return Some(problem);
     }
     let mut outside = None;
     for interface in &found {
         match interface.ipv4.static_address() {
-            Some(std::net::IpAddr::V4(address)) if !networks.iter().any(|network| network.contains(address)) => {
+            Some(std::net::IpAddr::V4(address)) if !networks.iter().any(|network| network.has_host(address)) => {
                 outside.get_or_insert(address);
             }
             _ => return None,
