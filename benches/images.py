@@ -92,7 +92,7 @@ def main() -> int:
             server.ip(f"route add {NODE_NETWORK} via {SWITCH}")
 
         own_url = f"{first.url}/files/{first_url(first, 1).split('/files/')[1]}"
-        pairs = [(seconds_for_all(lambda _: own_url), seconds_for_all(from_nginx)) for _ in range(3)]
+        pairs = [(seconds_for_all(lambda _: own_url), seconds_for_all(from_nginx)) for _ in range(5)]
         own, nginx = (statistics.median(seconds) for seconds in zip(*pairs, strict=True))
         print(f"  unlimited: one member {own:.1f} s, nginx {nginx:.1f} s", flush=True)
         unlimited = nginx / own
