@@ -7,7 +7,6 @@ Needs root and Debian's packages kea-dhcp4-server, kea-admin (perfdhcp), dnsmasq
 NODES (10000), DHCP_SECONDS (10), FILE_MB (1024) and BOOTS (1000) make a run shorter.
 """
 
-import ctypes
 import http.client
 import json
 import os
@@ -140,9 +139,7 @@ def gets_installer(member: Member, number: int) -> bool:
 
 def main() -> int:
     with Lab() as lab:
-        with open(f"/run/netns/{lab.switch.namespace}") as namespace:
-            if ctypes.CDLL(None).setns(namespace.fileno(), 0):
-                raise OSError("cannot enter the namespace of the switch")
+        lab.switch.enter()
         members = lab.start_members(3)
         first = members[0]
         peer = Host(lab, "peer")

@@ -6,7 +6,6 @@ usage: BIN=target/release benches/images.py
 Needs root and Debian's package nginx-light. RATE (1gbit) is the speed of each server's link in the first part.
 """
 
-import ctypes
 import http.client
 import os
 import statistics
@@ -81,9 +80,7 @@ def start_nginx(lab: Lab, root: Path) -> Host:
 
 def main() -> int:
     with Lab() as lab:
-        with open(f"/run/netns/{lab.switch.namespace}") as namespace:
-            if ctypes.CDLL(None).setns(namespace.fileno(), 0):
-                raise OSError("cannot enter the namespace of the switch")
+        lab.switch.enter()
         members = lab.start_members(3)
         first = members[0]
         servers = [*members, start_nginx(lab, add_profile(lab, first))]

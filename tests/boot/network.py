@@ -1,5 +1,6 @@
 """Members with their boot services, each in a network namespace on one bridge. It needs root."""
 
+import ctypes
 import os
 import shutil
 import signal
@@ -88,6 +89,12 @@ class Host:
         run("ip", "netns", "add", self.namespace)
         lab.hosts.append(self)
         self.ip("link set lo up")
+
+    def enter(self) -> None:
+        """Moves this process into the namespace."""
+        with open(f"/run/netns/{self.namespace}") as namespace:
+            if ctypes.CDLL(None).setns(namespace.fileno(), 0):
+                raise OSError(f"cannot enter the namespace of {self.name}")
 
     def ip(self, *lines: str) -> None:
         for line in lines:

@@ -210,10 +210,15 @@ impl<'a> Request<'a> {
             (code::LEASE_TIME, TEMPORARY_LEASE_SECONDS.to_be_bytes().to_vec()),
             (code::NETMASK, link.network.netmask.octets().to_vec()),
         ];
-        // A relay is the router of its network.
-        let relay = self.relay_address(subcode::SERVER_ID_OVERRIDE).or(self.origin());
-        let router = relay.filter(|_| !self.packet.relay_agent_ip().is_unspecified());
-        options.extend(router.map(|router| (code::ROUTER, router.octets().to_vec())));
+        // A relay is the router of its network, but with link selection it may name only the network's address.
+        let is_relayed = !self.packet.relay_agent_ip().is_unspecified();
+        let router = self.relay_address(subcode::SERVER_ID_OVERRIDE).or(self.origin());
+        if is_relayed
+            && let Some(router) = router
+            && link.network.has_host(router)
+        {
+            options.push((code::ROUTER, router.octets().to_vec()));
+        }
         self.assign(link, address, None, options)
     }
 

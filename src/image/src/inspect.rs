@@ -40,12 +40,11 @@ pub(crate) struct System {
 impl System {
     pub(crate) fn inspect(root: &Root) -> Result<Self, Error> {
         let kernel = newest_kernel(root);
-        let init =
-            root.find(["usr/lib/systemd/systemd", "lib/systemd/systemd"]).filter(|_| root.program("init").is_some());
+        let init = root.find(["usr/lib/systemd/systemd", "lib/systemd/systemd"]);
         let has_network = ["NetworkManager", "systemd-networkd"].iter().any(|name| has_unit(root, name));
         let needs = [
             (kernel.is_some(), "a kernel (package linux-image-generic or kernel)"),
-            (init.is_some(), "systemd as its init (package systemd-sysv or systemd)"),
+            (init.is_some() && root.program("init").is_some(), "systemd as its init (package systemd-sysv or systemd)"),
             (root.program("udevadm").is_some(), "udev (package udev or systemd-udev)"),
             (has_network, "a network service (package systemd or NetworkManager)"),
             (root.program("sshd").is_some(), "sshd (package openssh-server)"),

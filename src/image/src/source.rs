@@ -139,7 +139,7 @@ fn layers_of(layout: &Root, tag: Option<&str>) -> Result<Vec<PathBuf>, Error> {
         let mut images = manifest.manifests;
         // Signatures and attestations have the architecture `unknown`.
         images.retain(|image| image.platform.as_ref().is_none_or(|platform| platform.architecture != "unknown"));
-        if tag.is_none_or(|_| depth > 0) && images.iter().any(is_native) {
+        if (tag.is_none() || depth > 0) && images.iter().any(is_native) {
             images.retain(|image| image.platform.is_none() || is_native(image));
         }
         let wanted = if depth == 0 { tag } else { None };

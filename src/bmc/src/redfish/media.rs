@@ -30,7 +30,7 @@ pub(super) fn attach(machine: &mut Machine<'_>, url: &str) -> Result<String, Bmc
         let reply = if has_action(drive, INSERT) { Some(insert(machine, drive, url)?) } else { None };
         match or_patch(machine, reply, drive, &json!({ "Image": url, "Inserted": true })) {
             Ok(()) => return wait_until(machine, drive, true).map(|()| name(drive)),
-            Err(refusal @ BmcError::Refused(_)) => drop(first_refusal.get_or_insert(refusal)),
+            Err(refusal @ BmcError::Refused(_)) => first_refusal = first_refusal.or(Some(refusal)),
             Err(error) => return Err(error),
         }
     }

@@ -82,7 +82,9 @@ pub(crate) fn record(access: &Access) -> Result<Answer, BmcError> {
             continue;
         };
         let mut document = found.document().json.clone();
-        if let Some(Value::Array(entries)) = document.get_mut("Members").filter(|_| path.ends_with("/Entries")) {
+        if path.ends_with("/Entries")
+            && let Some(Value::Array(entries)) = document.get_mut("Members")
+        {
             entries.truncate(ENTRIES_MAX);
         }
         visit(&mut document, "", &mut |name, text| queue.extend((name == "@odata.id").then(|| text.clone())));

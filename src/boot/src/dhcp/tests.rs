@@ -149,6 +149,19 @@ fn a_relay_may_select_the_network_and_stand_in_for_the_server() {
 }
 
 #[test]
+fn a_temporary_lease_names_the_relay_as_its_router_but_never_a_network_address() {
+    let router = |relay: [u8; 4], options: &[(u8, &[u8])]| {
+        let mut bytes = packet(Kind::Discover, options);
+        bytes[24..28].copy_from_slice(&relay);
+        let offer = Request::parse(&bytes).expect("valid").answer_from_pool(example_link(), ADDRESS);
+        offer.expect("an offer").option(3)
+    };
+    assert_eq!(router([10, 0, 0, 254], &[]), Some(vec![10, 0, 0, 254]));
+    assert_eq!(router([0; 4], &[]), None);
+    assert_eq!(router([10, 255, 0, 7], &[(82, &[5, 4, 10, 0, 0, 0])]), None);
+}
+
+#[test]
 fn an_inform_gets_the_settings_without_a_lease() {
     let mut inform = packet(Kind::Inform, &[]);
     inform[12..16].copy_from_slice(&ADDRESS.octets());
