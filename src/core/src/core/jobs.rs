@@ -20,7 +20,7 @@ use self::tasks::Pending;
 use crate::context::{Context, Scope};
 use crate::core::Core;
 use crate::data::read_barrier::Round;
-use crate::data::writes::{NewWrite, OnConfirmed};
+use crate::data::writes::{NewWrite, OnConfirmed, requested_by};
 use crate::event::RequestId;
 use crate::jobs::lease::JobLease;
 use crate::jobs::output::OutputQueue;
@@ -236,7 +236,7 @@ impl Core {
         let options = WriteOptions { time: self.data.in_format(time), ..WriteOptions::default() };
         let Ok(batches) = self.data.documents.cut_with(puts, options) else { return driver.on_stored(&self.cx, false) };
         let write = NewWrite {
-            batches,
+            batches: requested_by(None, batches),
             read: Vec::new(),
             wait: Wait::Majority,
             scope: scope_of(&self.cx, &driver.name),
@@ -285,8 +285,9 @@ impl CoreView<'_> {
         if origin == cx.me {
             return Some(Duration::ZERO);
         }
-        // Only those that grant the lease know when it is free.
-        let rank = grantors.iter().filter(|id| self.is_live(**id)).position(|id| *id == cx.me)?;
+        // Only those that grant the lease know when it is free. Failed ones keep their ranks, because members notice a
+        // failure at different times, and two with the same rank would split the votes.
+        let rank = grantors.iter().position(|id| *id == cx.me)?;
         Some(check_interval(cx) * (u32::try_from(rank).ok()? + 1))
     }
 }
