@@ -79,28 +79,46 @@ impl Driver {
         let is_late = self.batching.writes_due.is_some_and(|due| due <= Instant::now());
         let mut has_written = false;
         for _ in 0..TAKINGS_MAX {
-            let (event, asked) = (self.net_events.try_recv().ok(), requests.try_recv().ok());
             // Leases and reads come first.
-            let has_time = event.is_none() && asked.is_none();
-            event.into_iter().for_each(|event| self.on_net(event));
-            asked.into_iter().for_each(|asked| self.on_asked(asked));
-            let write = (may_write && (has_time || is_late)).then(|| self.batching.writes.pop_front()).flatten();
-            let is_done = has_time && write.is_none() && self.bulk.is_empty();
-            has_written |= write.is_some();
-            write.into_iter().for_each(|write| self.on_request(write));
+            let has_time = !self.take_urgent(requests);
+            let mut is_idle = has_time && self.bulk.is_empty();
+            if may_write
+                && (has_time || is_late)
+                && let Some(write) = self.batching.writes.pop_front()
+            {
+                self.on_request(write);
+                has_written = true;
+                is_idle = false;
+            }
             if has_time {
                 self.on_bulk();
             }
-            if is_done || self.is_ending() || self.machine.now().boot.since(began) >= TAKING_FOR {
+            if is_idle || self.is_ending() || self.machine.now().boot.since(began) >= TAKING_FOR {
                 break;
             }
         }
         self.end_batch();
-        self.batching.writes_due.take_if(|_| self.batching.writes.is_empty());
+        if self.batching.writes.is_empty() {
+            self.batching.writes_due = None;
+        }
         if has_written {
             self.batching.groups.retain(|ticket| self.unsaved.contains_key(ticket));
             self.batching.groups.extend(self.unsaved.keys().next_back());
         }
+    }
+
+    /// Handles the next network event and the next request, if they wait. Returns whether either did.
+    fn take_urgent(&mut self, requests: &mut mpsc::Receiver<PendingRequest>) -> bool {
+        let mut has_taken = false;
+        if let Ok(event) = self.net_events.try_recv() {
+            self.on_net(event);
+            has_taken = true;
+        }
+        if let Ok(asked) = requests.try_recv() {
+            self.on_asked(asked);
+            has_taken = true;
+        }
+        has_taken
     }
 
     fn is_ending(&self) -> bool {

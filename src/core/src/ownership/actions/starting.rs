@@ -38,6 +38,18 @@ pub(super) enum Lane {
     Consoles,
 }
 
+/// Whether an action can start on a node.
+enum Readiness {
+    /// It can, and may run until then.
+    Ready(Instant),
+    /// The member that requested it must confirm that it still waits.
+    NeedsPermission,
+    /// This member is taking the node over, handing it over, or waiting for its fencing token.
+    Changing,
+    LeaseOverdue,
+    Refused(Refusal),
+}
+
 impl Lane {
     const fn places(self) -> usize {
         match self {
@@ -116,45 +128,36 @@ impl Actions {
         let Some(batch) = self.batches.get(&key).filter(is_answered) else { return };
         let taken: usize = self.jobs.values().filter(|job| job.lane == batch.lane).map(|job| job.weight as usize).sum();
         let mut room = batch.lane.places().saturating_sub(taken) / batch.weight as usize;
-        let (mut later, mut to_ask, mut started) = (Vec::new(), Vec::new(), 0);
+        let mut later = Vec::new();
+        let mut to_ask = Vec::new();
+        let mut started = 0;
         while room > 0
-            && let Some(batch) = self.batches.get_mut(&key)
-            && let Some(node) = batch.queue.pop()
+            && let Some(node) = self.batches.get_mut(&key).and_then(|batch| batch.queue.pop())
         {
-            // R5: checked at the moment of the start.
-            let until = parts.ownership.claim_valid_until(cx, parts.leases, &node);
-            let until = until.filter(|until| cx.removed.is_none() && ASK_EACH_TIME.requires(*until > cx.now.boot));
-            let is_early = parts.ownership.is_about_to_act(&node)
-                || parts.ownership.is_leaving(&node)
-                || parts.ownership.awaits_token(cx, parts.data, &node);
-            let is_permitted = match &batch.permission {
-                Permission::Unneeded => true,
-                Permission::Asked(_) => false,
-                Permission::Given(nodes) => nodes.contains(&node),
-            };
-            let hindrance = match until {
-                _ if batch.vacated.contains(&node) => Some(vacated(&node)),
-                _ if is_early => None,
-                None => Some(not_managed(cx, &node)),
-                Some(_) => self.hindrance(cx, parts.data, key, &node),
-            };
-            if let Some(refusal) = hindrance {
-                self.note_not_begun(cx, key, &node, &refusal);
-                self.on_result(cx, key, ActionResult::not_run(node, cx.name.clone(), refusal));
-                continue;
-            }
-            room -= 1;
-            match until.filter(|until| !is_early && ASK_EACH_TIME.requires(Ownership::is_renewed(cx, *until))) {
-                Some(until) if is_permitted && started < STARTS_PER_EVENT => {
+            match self.readiness(cx, parts, key, &node) {
+                Readiness::Refused(refusal) => {
+                    self.note_not_begun(cx, key, &node, &refusal);
+                    self.on_result(cx, key, ActionResult::not_run(node, cx.name.clone(), refusal));
+                    continue;
+                }
+                Readiness::Ready(until) if started < STARTS_PER_EVENT => {
                     started += 1;
+                    room -= 1;
                     self.start(cx, parts, (key, node), work.clone(), until);
                     continue;
                 }
-                Some(_) if is_permitted => (self.has_more, room) = (true, 0),
-                Some(_) => to_ask.push(node.clone()),
-                None if is_early => {}
-                // The lease is overdue. Looking at more nodes would only delay it further.
-                None => room = 0,
+                // The next event continues, so that leases are renewed in between.
+                Readiness::Ready(_) => {
+                    self.has_more = true;
+                    room = 0;
+                }
+                // Looking at more nodes would only delay the renewal further.
+                Readiness::LeaseOverdue => room = 0,
+                Readiness::NeedsPermission => {
+                    to_ask.push(node.clone());
+                    room -= 1;
+                }
+                Readiness::Changing => room -= 1,
             }
             later.push(node);
         }
@@ -163,6 +166,34 @@ impl Actions {
         }
         if !(to_ask.is_empty() || self.has_more) {
             self.ask_permission(cx, key, to_ask);
+        }
+    }
+
+    /// Returns whether the action of a batch can start on a node at this moment (R5).
+    fn readiness(&self, cx: &Context, parts: ActionInputs<'_>, key: u64, node: &NodeName) -> Readiness {
+        let batch = &self.batches[&key];
+        if batch.vacated.contains(node) {
+            return Readiness::Refused(vacated(node));
+        }
+        let ownership = parts.ownership;
+        if ownership.is_about_to_act(node) || ownership.is_leaving(node) || ownership.awaits_token(cx, parts.data, node)
+        {
+            return Readiness::Changing;
+        }
+        let until = match ownership.claim_valid_until(cx, parts.leases, node) {
+            Some(until) if cx.removed.is_none() && ASK_EACH_TIME.requires(until > cx.now.boot) => until,
+            _ => return Readiness::Refused(not_managed(cx, node)),
+        };
+        if let Some(refusal) = self.hindrance(cx, parts.data, key, node) {
+            return Readiness::Refused(refusal);
+        }
+        if !ASK_EACH_TIME.requires(Ownership::is_renewed(cx, until)) {
+            return Readiness::LeaseOverdue;
+        }
+        match &batch.permission {
+            Permission::Unneeded => Readiness::Ready(until),
+            Permission::Given(nodes) if nodes.contains(node) => Readiness::Ready(until),
+            Permission::Given(_) | Permission::Asked(_) => Readiness::NeedsPermission,
         }
     }
 
