@@ -27,6 +27,7 @@
 //! | [`RIGHT_PREFIX`], [`INVITE_PREFIX`] | settings | a grant; an invitation |
 //! | [`TOKEN_PREFIX`] | settings | a line of JSON, then a line for each right |
 //! | [`SITE_MERGED_PREFIX`] | settings | when the site whose name follows last merged its changes |
+//! | [`REVOCATIONS`], [`SITE_REVOCATION_PREFIX`] | settings | recent revocations; the last one that a site has |
 //! | [`IMPORT_PREFIX`] | settings | JSON |
 //! | [`DATA_KEY`], [`DATA_KEY_RENEWAL`] | settings | the encryption keys for secrets |
 //! | [`IDEAL_VOTERS`], [`REPLACE_VOTER_AFTER`], [`LAST_INDEX`] | settings | a decimal number |
@@ -122,3 +123,7 @@ pub(crate) fn belongs_to_name(key: &str) -> bool {
 }
 /// The prefix of the time at which a site last merged its changes after a partition. Its name follows.
 pub const SITE_MERGED_PREFIX: &str = "!site-merged/";
+/// The revocations that a site may lack. Each line has a rising number, a space and a description.
+pub const REVOCATIONS: &str = "!revocations";
+/// The prefix of the number of the last revocation that a site has. Its name follows.
+pub const SITE_REVOCATION_PREFIX: &str = "!site-revocation/";

@@ -70,7 +70,7 @@ pub use load::DecodedSnapshot;
 pub use log::PastChange;
 pub use logical_time::{LogicalClock, LogicalTime};
 pub use precondition::Precondition;
-pub use read_map::{Near, Row, Values};
+pub use read_map::{Near, Row, SeenVersions, Values};
 pub use requester::Requester;
 pub use reservation::ReservationRecord;
 use shard::{Shard, Taken};

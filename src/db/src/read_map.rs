@@ -21,6 +21,7 @@ use super::key::{Actor, Entity, SHARDS, ShardId};
 use super::log::Replaced;
 use super::logical_time::{LogicalTime, Timestamp};
 use super::record::{Cell, Record};
+use super::shared_map::Seen;
 use super::size::value_bytes;
 use super::snapshot::WrittenValue;
 use super::table::Table;
@@ -82,6 +83,13 @@ pub struct Values {
     attributes: Arc<BTreeSet<Arc<str>>>,
     actors: Arc<Vec<Actor>>,
     actor_index: Arc<BTreeMap<Actor, u32>>,
+}
+
+/// The versions of the nodes and groups that a derived index has read. It keeps no old values in memory.
+#[derive(Debug, Default)]
+pub struct SeenVersions {
+    nodes: Seen<NodeName, Record>,
+    groups: Seen<GroupName, Record>,
 }
 
 /// An iterator with a known number of items.
@@ -374,6 +382,17 @@ impl Values {
     /// Returns the nodes that are present, in natural order. `count` does not iterate over them.
     pub fn nodes(&self) -> impl Iterator<Item = &NodeName> {
         Counted { items: self.nodes.iter().map(|(name, _)| name), left: self.nodes.len() }
+    }
+
+    /// Returns the nodes that were defined, renamed or changed since the last call with `seen`, in a time that grows with
+    /// their number.
+    pub fn unseen_nodes(&self, seen: &mut SeenVersions) -> Vec<&NodeName> {
+        self.nodes.unseen(&mut seen.nodes)
+    }
+
+    /// Like [`Self::unseen_nodes`], for groups.
+    pub fn unseen_groups(&self, seen: &mut SeenVersions) -> Vec<&GroupName> {
+        self.groups.unseen(&mut seen.groups)
     }
 
     /// Returns the IDs of removed nodes, and the reserved names under which values are stored.

@@ -3,8 +3,9 @@
 //! The map consists of chunks. For every clone in use, a write copies only the list of chunks, one chunk of keys and the
 //! record that it changes. So a query about a hundred thousand nodes can be answered from a clone while writes continue.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 /// Maximum number of entries in a chunk.
 const CHUNK_MAX: usize = 256;
@@ -26,6 +27,25 @@ pub(super) struct SharedMap<K, V> {
     /// Where the last key was found, as `chunk * CHUNK_MAX + place`. Usually the same key is looked up several times, and
     /// then the next one.
     hint: AtomicUsize,
+}
+
+/// The entries of a map that a reader has seen. It keeps none of them in memory, only their addresses, which a write
+/// changes while a weak reference exists.
+#[derive(Debug)]
+pub(super) struct Seen<K, V> {
+    chunks: Vec<SeenChunk<K, V>>,
+}
+
+#[derive(Debug)]
+struct SeenChunk<K, V> {
+    entries: Weak<Vec<(K, Arc<V>)>>,
+    values: Vec<Weak<V>>,
+}
+
+impl<K, V> Default for Seen<K, V> {
+    fn default() -> Self {
+        Self { chunks: Vec::new() }
+    }
 }
 
 impl<K, V> Default for SharedMap<K, V> {
@@ -129,6 +149,27 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     /// Returns the number of entries.
     pub(super) fn len(&self) -> usize {
         self.len
+    }
+
+    /// Returns the keys whose values are new since the last call with `seen`. It reads only the chunks that have changed.
+    pub(super) fn unseen(&self, seen: &mut Seen<K, V>) -> Vec<&K> {
+        let is_same = |chunk: &Chunk<K, V>, old: &SeenChunk<K, V>| Arc::as_ptr(&chunk.entries) == old.entries.as_ptr();
+        if self.chunks.len() == seen.chunks.len() && self.chunks.iter().zip(&seen.chunks).all(|(a, b)| is_same(a, b)) {
+            return Vec::new();
+        }
+        let mut old: BTreeMap<_, _> = seen.chunks.drain(..).map(|chunk| (chunk.entries.as_ptr(), chunk)).collect();
+        let mut changed = Vec::new();
+        for chunk in self.chunks.iter() {
+            seen.chunks.push(old.remove(&Arc::as_ptr(&chunk.entries)).unwrap_or_else(|| {
+                changed.push(chunk);
+                let values = chunk.entries.iter().map(|(_, value)| Arc::downgrade(value)).collect();
+                SeenChunk { entries: Arc::downgrade(&chunk.entries), values }
+            }));
+        }
+        let mut known: Vec<_> = old.values().flat_map(|chunk| &chunk.values).map(Weak::as_ptr).collect();
+        known.sort_unstable();
+        let entries = changed.into_iter().flat_map(|chunk| chunk.entries.iter());
+        entries.filter(|(_, value)| known.binary_search(&Arc::as_ptr(value)).is_err()).map(|(key, _)| key).collect()
     }
 
     /// Returns all entries in order.

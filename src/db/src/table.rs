@@ -17,7 +17,7 @@ use ring::digest::{SHA256, digest};
 use super::internal_keys::{LAST_HOLDER, NAME, PRESENT};
 use super::logical_time::LogicalTime;
 use super::record::Record;
-use super::shared_map::SharedMap;
+use super::shared_map::{Seen, SharedMap};
 
 /// The name or ID of a node or group.
 pub(super) trait Name: Ord + Clone + AsRef<str> + FromStr {}
@@ -46,6 +46,11 @@ impl<N> Default for Table<N> {
 }
 
 impl<N: Name> Table<N> {
+    /// Returns the names of the entities that were defined, renamed or changed since the last call with `seen`.
+    pub(super) fn unseen(&self, seen: &mut Seen<N, Record>) -> Vec<&N> {
+        self.named.unseen(seen)
+    }
+
     /// Returns the entities that exist, ordered by name.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&N, &Record)> {
         self.named.iter()
