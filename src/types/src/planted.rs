@@ -184,6 +184,10 @@ bugs! {
     SiteNotAwaited = "R20-write",
     /// R20: a command from outside takes no lock at the site, and reads nothing from it.
     SiteNotLocked = "R20-lock",
+    /// R20: a command on the nodes of a site takes a lock of the collective, and holds it while it waits for the site.
+    SitesTakeCollectiveLock = "R20-owner",
+    /// R17: commands share a turn of the lock although they share a node or an address.
+    DependentCommandsShareTurn = "R17-turn",
     /// R20: members outside of a site may manage its nodes.
     OutsidersManageSite = "R20-managers",
     /// R19: a manager uses a new name of its node before it is confirmed.

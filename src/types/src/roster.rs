@@ -131,6 +131,9 @@ pub struct Roster {
     /// The sites. R20.
     #[n(8)]
     sites: Sites,
+    /// The site that replaces the one of the same name when that has ended. One site at a time is changed.
+    #[n(9)]
+    next_site: Option<Box<Site>>,
     #[cbor(skip)]
     derived: Derived,
 }
@@ -204,6 +207,7 @@ impl Roster {
             removed: BTreeMap::new(),
             former_timing: None,
             sites: Sites::default(),
+            next_site: None,
             derived: Derived::default(),
         }
     }

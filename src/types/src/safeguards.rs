@@ -94,6 +94,10 @@ safeguards! {
     NAME_IS_CHECKED = NameUnchecked,
     /// R19: the fencing token of a node is above those of all nodes that lost their name to it.
     ABOVE_RIVALS = RivalsIgnored,
+    /// R17: the commands of one turn share no node, name or address.
+    INDEPENDENT_COMMANDS = DependentCommandsShareTurn,
+    /// R20: a command on the nodes of a site takes no lock of the collective.
+    OWNER_LOCKS = SitesTakeCollectiveLock,
     /// Commands are planned outside the event loop.
     PLAN_OUTSIDE_LOOP = PlannedInLoop,
     /// R15: a new manager starts services when the former one has stopped them, or has had its time for that.

@@ -358,7 +358,7 @@ pub struct LockQueue {
 }
 
 /// A request for the shared lock of a site, or its grant (R20). For one lease, the grantor then confirms no claim on the
-/// site's own write lock.
+/// site's own write lock. The requester sends the grant back once it no longer relies on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct SharedLock {

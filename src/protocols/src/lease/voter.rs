@@ -202,6 +202,11 @@ impl Voter {
         true
     }
 
+    /// Ends the promises of [`Self::share`] early, because all of them were returned.
+    pub fn end_sharing(&mut self) {
+        self.shared = None;
+    }
+
     /// Notes that this voter's own member got its vote, and which nodes that member holds under the roster `before`.
     ///
     /// R7 delays new claims because a former majority may have confirmed claims that this voter never received. These

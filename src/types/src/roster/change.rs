@@ -148,6 +148,13 @@ pub enum Change {
         #[n(0)]
         name: SiteName,
     },
+    /// Begins to end the site of this name, after which it is added again with other members or nodes.
+    #[n(15)]
+    ChangeSite {
+        /// The site as it is to become.
+        #[n(0)]
+        site: Site,
+    },
 }
 
 impl Change {
@@ -164,6 +171,7 @@ impl Change {
             Self::SetTiming { .. }
             | Self::DropFormerTiming
             | Self::AddSite { .. }
+            | Self::ChangeSite { .. }
             | Self::EndSite { .. }
             | Self::ResumeSite { .. }
             | Self::CompleteSite { .. }
@@ -190,7 +198,12 @@ impl Change {
             Self::SetTiming { timing } => roster.timing == *timing,
             Self::DropFormerTiming => roster.former_timing.is_none(),
             Self::AddSite { site } => roster.sites.get(&site.name).is_some_and(|added| added.is_like(site)),
-            Self::EndSite { name } => matches!(phase(name), None | Some(SitePhase::Ending)),
+            Self::ChangeSite { site } => {
+                roster.next_site(&site.name).or(roster.sites.get(&site.name)).is_some_and(|next| next.is_like(site))
+            }
+            Self::EndSite { name } => {
+                matches!(phase(name), None | Some(SitePhase::Ending)) && roster.next_site(name).is_none()
+            }
             Self::ResumeSite { name } => phase(name) == Some(SitePhase::Active),
             Self::CompleteSite { name } => matches!(phase(name), None | Some(SitePhase::Active)),
             Self::AbandonSite { name } => phase(name).is_none(),
@@ -256,6 +269,9 @@ pub enum RosterError {
     /// The node names of the sites do not fit into a roster.
     #[error("the node names of all sites together exceed the limit of {SITE_BYTES_MAX} bytes")]
     SitesFull,
+    /// Another site is being changed.
+    #[error("site {0} is being changed")]
+    SiteChanging(SiteName),
 }
 
 impl Roster {
@@ -313,6 +329,10 @@ impl Roster {
                 next.former_timing.take().ok_or(RosterError::NoChange)?;
             }
             Change::AddSite { site } => next.add_site(site)?,
+            Change::ChangeSite { site } => next.change_site(site)?,
+            // The site is ending already, and now stays ended.
+            Change::EndSite { name } if self.next_site(name).is_some() => next.next_site = None,
+            Change::CompleteSite { name } if self.next_site(name).is_some() => next.replace_site(name),
             Change::EndSite { name } => next.move_site(name, |phase| match phase {
                 SitePhase::Adding => None,
                 SitePhase::Active | SitePhase::Ending => Some(SitePhase::Ending),

@@ -4,7 +4,8 @@
 //!   (collective) ─> Adding ─(wait, move the data)─> Active ─> Ending ─(wait, move the data)─> (collective)
 //!          ^──────────┘                               ^─────────┘
 //! ```
-//! `Adding` and `Ending` are the joint phases, in which a node needs both quorums.
+//! `Adding` and `Ending` are the joint phases, in which a node needs both quorums. A site is changed by ending it and adding
+//! its successor in the same epoch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
@@ -214,7 +215,35 @@ impl Roster {
         is_site_quorum(held, site.members.len(), self.is_majority(has))
     }
 
+    /// Returns what a site becomes once it has ended, if it is being changed.
+    pub fn next_site(&self, name: &SiteName) -> Option<&Site> {
+        self.next_site.as_deref().filter(|next| next.name == *name)
+    }
+
+    pub(super) fn change_site(&mut self, site: &Site) -> Result<(), RosterError> {
+        let present = self.sites.get(&site.name).ok_or(RosterError::NoSuchSite)?.clone();
+        self.next_site.take_if(|next| next.name == site.name);
+        self.sites.set(&site.name, None);
+        self.add_site(site)?;
+        // Until a site has taken its nodes over, the collective has all their data, so it can be replaced at once.
+        if present.phase != SitePhase::Adding {
+            self.sites.set(&site.name, Some(Site { phase: SitePhase::Ending, ..present }));
+            self.next_site = Some(Box::new(site.clone()));
+        }
+        Ok(())
+    }
+
+    /// Completes the end of a site that is being changed. Its successor needs the collective's quorum, as a plain end would.
+    pub(super) fn replace_site(&mut self, name: &SiteName) {
+        let next = self.next_site.take().map(|next| Site { phase: SitePhase::Adding, ..*next });
+        self.sites.set(name, next.filter(|next| !next.members.is_empty()));
+    }
+
     pub(super) fn add_site(&mut self, site: &Site) -> Result<(), RosterError> {
+        // Its successor has reserved members and names.
+        if let Some(next) = &self.next_site {
+            return Err(RosterError::SiteChanging(next.name.clone()));
+        }
         if self.sites.get(&site.name).is_some() {
             return Err(RosterError::SiteExists(site.name.clone()));
         }
@@ -248,6 +277,7 @@ impl Roster {
         if phase == Some(site.phase) {
             return Err(RosterError::NoChange);
         }
+        self.next_site.take_if(|next| next.name == *name);
         self.sites.set(name, phase.map(|phase| Site { phase, ..site.clone() }));
         Ok(())
     }
@@ -264,9 +294,13 @@ impl Roster {
 
     /// Takes a removed member out of its site, which ends with its last member.
     pub(super) fn leave_site(&mut self, id: MemberId) {
+        if let Some(next) = &mut self.next_site {
+            next.members.remove(&id);
+        }
         let Some(mut site) = self.sites.of_member(id).cloned() else { return };
         site.members.remove(&id);
         let name = site.name.clone();
+        self.next_site.take_if(|next| next.name == name && site.members.is_empty());
         self.sites.set(&name, (!site.members.is_empty()).then_some(site));
     }
 
