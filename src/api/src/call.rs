@@ -172,6 +172,7 @@ calls! {
         SetRole { member: MemberName, role: Role },
         SetTiming { profile: String, force: bool },
         AddSite { site: SiteName, members: String, nodes: String, dry_run: bool },
+        ChangeSite { site: SiteName, members: Option<String>, nodes: Option<String>, dry_run: bool },
         EndSite { site: SiteName, is_gone: bool, dry_run: bool },
         RenameMember { member: MemberName, to: MemberName },
         SetAddresses { member: MemberName, addresses: Vec<String> },

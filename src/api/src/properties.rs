@@ -136,6 +136,14 @@ impl Request {
         matches!(self, Self::Preview { .. }) || matches!(fields(self).dry_run, Some(true))
     }
 
+    /// Returns the collective's lock for this request; none if it takes no lock. A plain write takes none either.
+    pub const fn lock(&self) -> Option<crate::Lock> {
+        match self.served_by() {
+            ServedBy::Command(crate::ReadBarrier::Locked(lock)) if !self.is_dry_run() => Some(lock),
+            _ => None,
+        }
+    }
+
     /// Returns the form of a write request that stores nothing.
     #[must_use]
     pub fn to_dry_run(&self) -> Self {

@@ -128,6 +128,20 @@ pub enum Request {
         #[serde(default)]
         dry_run: bool,
     },
+    /// Gives a site other members or nodes. Needs the quorums of the collective and the site.
+    ChangeSite {
+        /// The name of the site.
+        site: SiteName,
+        /// All members that it is to have, as a noderange over member names; by default the present ones.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        members: Option<String>,
+        /// All nodes that it is to have, as in `add-site`; by default the present ones.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        nodes: Option<String>,
+        /// Whether to report only what would happen.
+        #[serde(default)]
+        dry_run: bool,
+    },
     /// Hands the nodes of a site back to the collective. Needs quorum.
     EndSite {
         /// The name of the site.

@@ -454,6 +454,9 @@ pub struct Nodes {
     /// these names has a higher one, a name has passed to another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub named_at: Option<u64>,
+    /// Whether this member lacks the quorum of the collective or of a site, so that the list may be outdated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stale: bool,
 }
 
 /// Names of groups.
@@ -463,6 +466,9 @@ pub struct Groups {
     pub schema: GroupsSchema,
     /// One entry for each group, in natural order.
     pub groups: Vec<GroupSummary>,
+    /// Whether this member lacks the quorum of the collective or of a site, so that the list may be outdated.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stale: bool,
 }
 
 schema!(RenamesSchema, "collective.renames/1");
@@ -503,6 +509,9 @@ pub struct Managers {
 pub struct ManagerStatus {
     /// The node.
     pub node: NodeName,
+    /// The site that owns it; none if the collective does.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub site: Option<collective_types::name::SiteName>,
     /// The acting manager. None means that there is none or, if the answer is stale, that this member does not know it.
     pub manager: Option<MemberName>,
     /// The desired manager, which the election names.
@@ -524,6 +533,15 @@ pub struct ManagerStatus {
 }
 
 impl ManagerStatus {
+    /// Returns whether an address may mean the same device for two nodes: one member may manage both, or they have the same
+    /// owner and nobody manages one of them.
+    pub fn may_share_network_with(&self, other: &Self) -> bool {
+        if self.candidates.is_empty() || other.candidates.is_empty() {
+            return self.site == other.site;
+        }
+        self.candidates.iter().any(|member| other.candidates.contains(member))
+    }
+
     /// How the reason begins if the node may have a manager that this member does not know.
     pub const UNKNOWN: &str = "the manager is unknown";
 

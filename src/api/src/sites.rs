@@ -29,6 +29,9 @@ pub struct SiteStatus {
     /// When it last merged its changes after a partition, RFC 3339 UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub merged: Option<String>,
+    /// The rights and tokens that were revoked, and may still be in effect at this unreachable site.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending_revocations: Vec<String>,
 }
 
 /// How a site is connected.

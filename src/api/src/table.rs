@@ -52,7 +52,7 @@ pub enum Lock {
     Nodes,
     /// For rights, reservations and the settings of the collective.
     Settings,
-    /// The lock of this member's site, which replaces the other two during a partition (R20).
+    /// The lock of a site, which replaces the other two for its nodes (R20). The nodes decide that, so no request names it.
     Site,
 }
 
@@ -220,6 +220,7 @@ table! {
     SetRole { .. }                     => "set-role",             Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
     SetTiming { .. }                   => "set-timing",           Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
     AddSite { .. }                     => "add-site",             Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
+    ChangeSite { .. }                  => "change-site",          Seat,         NODES,     Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
     EndSite { .. }                     => "end-site",             Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Flag,    Brief;
     RenameMember { .. }                => "rename-member",        Seat,         SKIP,      Admin,  Whole,  Any,    Writes,  Open,     Never,   Brief;
     SetAddresses { .. }                => "set-addresses",        Nothing,      SKIP,      Admin,  Whole,  Own,    Manages, Open,     Never,   Brief;
@@ -422,6 +423,7 @@ macro_rules! fields {
             }
             Delete { dry_run, .. }
             | AddSite { dry_run, .. }
+            | ChangeSite { dry_run, .. }
             | EndSite { dry_run, .. }
             | ShareAction { dry_run, .. }
             | RestoreSettings { dry_run, .. }

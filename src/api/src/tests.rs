@@ -80,6 +80,7 @@ const REQUESTS: &str = r#"{"request":"show"}
 {"request":"set-role","member":"mgt2","role":"witness"}
 {"request":"set-timing","profile":"wan"}
 {"request":"add-site","site":"north","members":"mgt2","nodes":"fra[001-200]"}
+{"request":"change-site","site":"north","nodes":"fra[001-400]"}
 {"request":"end-site","site":"north"}
 {"request":"rename-member","member":"mgt2","to":"mgt3"}
 {"request":"set-addresses","member":"mgt2","addresses":[]}

@@ -37,6 +37,8 @@ pub struct Inventory {
     pub is_partial: bool,
     /// Whether nodes and groups that exist are left as they are.
     pub new_only: bool,
+    /// Whether the nodes that cannot be written because of a partition are left out.
+    pub skip_unreachable: bool,
     /// Whether nodes lose the groups and values within the scope that it does not give them.
     pub regroup: bool,
     /// The groups and attributes that it describes.
@@ -84,6 +86,23 @@ pub struct ColumnReading {
 }
 
 impl Inventory {
+    /// Returns the nodes that it defines or changes. A node may occur more than once.
+    pub fn named_nodes(&self) -> impl Iterator<Item = &NodeName> {
+        let owners = self.assignments.keys().chain(self.cleared.keys());
+        let changed = owners.filter_map(|owner| if let Owner::Node(node) = owner { Some(node) } else { None });
+        self.nodes.keys().chain(changed.filter(|node| !self.nodes.contains_key(*node)))
+    }
+
+    /// Removes all that it says about these nodes.
+    pub fn leave_nodes(&mut self, nodes: &BTreeSet<NodeName>) {
+        for node in nodes {
+            self.nodes.remove(node);
+            self.left_groups.remove(node);
+            self.assignments.remove(&Owner::Node(node.clone()));
+            self.cleared.remove(&Owner::Node(node.clone()));
+        }
+    }
+
     /// Returns the value that a node or group has for an attribute.
     pub fn value_of(&self, owner: &Owner, attribute: &str) -> Option<&str> {
         self.assignments.get(owner)?.iter().find(|(name, _)| name.as_str() == attribute).map(|(_, value)| &**value)

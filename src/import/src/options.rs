@@ -52,6 +52,9 @@ pub struct Reading {
     /// Whether nodes and groups that exist are left as they are.
     #[serde(skip_serializing_if = "is_default")]
     pub new_only: bool,
+    /// Whether the nodes that cannot be written because of a partition are left out, instead of failing the import.
+    #[serde(skip_serializing_if = "is_default")]
+    pub skip_unreachable: bool,
     /// Whether the nodes of the inventory lose the groups and values that it has, or had in earlier imports of `file`, but
     /// no longer gives them.
     #[serde(skip_serializing_if = "is_default")]

@@ -110,9 +110,16 @@ pub fn read_within(import: &Import, memory: &Allowance) -> Result<Inventory, Inv
             .map_err(|error| refuse("", format!("the document is not valid base64: {error}")))?;
         bytes = Cow::Owned(decoded);
     }
-    let Reading { replace, new_only, regroup, .. } = reading;
+    let Reading { replace, new_only, skip_unreachable, regroup, .. } = reading;
     let file = reading.file.clone();
-    let mut inventory = Inventory { replace, new_only, regroup, file, ..read_bytes_within(&bytes, &reading, memory)? };
+    let mut inventory = Inventory {
+        replace,
+        new_only,
+        skip_unreachable,
+        regroup,
+        file,
+        ..read_bytes_within(&bytes, &reading, memory)?
+    };
     inventory.scope.groups.extend(reading.prune_groups);
     inventory.use_stored_names(reading.stored_names);
     if inventory.replace == Replace::All {

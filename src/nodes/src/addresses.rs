@@ -92,6 +92,31 @@ impl Site {
     }
 }
 
+/// Decides which members may manage a node, and so which network it is on.
+pub trait Placement {
+    /// Returns the name of the branch site that owns a node, if any.
+    fn owner(&self, node: &NodeName) -> Option<&str>;
+
+    /// Returns the members that may manage a node with these values of [`MANAGER`] and [`CANDIDATES`].
+    fn managers(&self, node: &NodeName, manager: &str, candidates: &str) -> Site;
+}
+
+/// The members of a collective without branch sites.
+impl Placement for BTreeSet<MemberName> {
+    fn owner(&self, _: &NodeName) -> Option<&str> {
+        None
+    }
+
+    fn managers(&self, _: &NodeName, manager: &str, candidates: &str) -> Site {
+        let found = noderange::parse(candidates).and_then(|parsed| noderange::expand_lenient(&parsed, self));
+        let mut names = BTreeSet::from_iter(found.map(|found| found.names).unwrap_or_default());
+        if self.iter().any(|member| member.as_str() == manager) {
+            names.insert(manager.to_owned());
+        }
+        Site(Arc::new(names))
+    }
+}
+
 /// One use of an address by a node.
 #[derive(Clone, Debug)]
 pub struct Usage<'a> {
@@ -167,22 +192,22 @@ impl fmt::Display for Usage<'_> {
 pub struct AddressReader<'a, S> {
     source: &'a S,
     resolver: Resolver<'a, S>,
-    members: &'a BTreeSet<MemberName>,
-    /// The sites by manager and candidates, which most nodes share.
-    sites: RefCell<BTreeMap<[String; 2], Site>>,
+    placement: &'a dyn Placement,
+    /// The sites by owner, manager and candidates, which most nodes share.
+    sites: RefCell<BTreeMap<[String; 3], Site>>,
 }
 
 impl<'a, S: Source> AddressReader<'a, S> {
-    /// Creates a reader. `members` are the names of all members, against which the sites of nodes are resolved.
-    pub fn new(source: &'a S, members: &'a BTreeSet<MemberName>) -> Self {
-        Self { source, resolver: Resolver::new(source), members, sites: RefCell::default() }
+    /// Creates a reader.
+    pub fn new(source: &'a S, placement: &'a dyn Placement) -> Self {
+        Self { source, resolver: Resolver::new(source), placement, sites: RefCell::default() }
     }
 
     /// Returns the addresses of a node. Malformed values and placeholders such as `0.0.0.0` are skipped.
     pub fn addresses_of(&self, node: &'a NodeName) -> Vec<Usage<'a>> {
         let values = self.resolver.values(node, is_indexed);
         let value = |name: &str| values.get(name).map_or("", Shown::text).trim();
-        let site = self.site([value(MANAGER), value(CANDIDATES)].map(str::to_owned));
+        let site = self.site(node, value(MANAGER), value(CANDIDATES));
         let usage = |attribute, address, role| Usage {
             node,
             attribute,
@@ -215,17 +240,9 @@ impl<'a, S: Source> AddressReader<'a, S> {
         usages
     }
 
-    fn site(&self, manager_and_candidates: [String; 2]) -> Site {
-        let expand = |[manager, candidates]: &[String; 2]| {
-            let found =
-                noderange::parse(candidates).and_then(|parsed| noderange::expand_lenient(&parsed, self.members));
-            let mut names = BTreeSet::from_iter(found.map(|found| found.names).unwrap_or_default());
-            if self.members.iter().any(|member| member.as_str() == manager) {
-                names.insert(manager.clone());
-            }
-            Site(Arc::new(names))
-        };
-        self.sites.borrow_mut().entry(manager_and_candidates).or_insert_with_key(expand).clone()
+    fn site(&self, node: &NodeName, manager: &str, candidates: &str) -> Site {
+        let key = [self.placement.owner(node).unwrap_or_default(), manager, candidates].map(str::to_owned);
+        self.sites.borrow_mut().entry(key).or_insert_with(|| self.placement.managers(node, manager, candidates)).clone()
     }
 }
 
@@ -277,7 +294,16 @@ impl<'a> AddressIndex<'a> {
 
     /// Indexes the addresses that `is_wanted` selects.
     pub fn filtered(reader: &AddressReader<'a, impl Source>, is_wanted: impl Fn(&Address) -> bool) -> Self {
-        let all = reader.source.nodes().flat_map(|node| reader.addresses_of(node));
+        Self::of_nodes(reader, reader.source.nodes(), is_wanted)
+    }
+
+    /// Like [`Self::filtered`], for some of the nodes.
+    pub fn of_nodes(
+        reader: &AddressReader<'a, impl Source>,
+        nodes: impl Iterator<Item = &'a NodeName>,
+        is_wanted: impl Fn(&Address) -> bool,
+    ) -> Self {
+        let all = nodes.flat_map(|node| reader.addresses_of(node));
         let mut usages: Vec<_> = all.filter(|usage| is_wanted(&usage.address)).collect();
         usages.sort_by(|a, b| a.key().cmp(&b.key()));
         Self { usages }
@@ -341,7 +367,8 @@ mod tests {
         define(&mut memory, group("leeds"), "collective.managercandidates=mgt3");
         define(&mut memory, node("n1"), n1);
         define(&mut memory, node("n2"), n2);
-        let members = ["mgt1", "mgt2", "mgt3"].map(|name| MemberName::new(name).expect("a name")).into();
+        let members: BTreeSet<MemberName> =
+            ["mgt1", "mgt2", "mgt3"].map(|name| MemberName::new(name).expect("a name")).into();
         let index = AddressIndex::new(&AddressReader::new(&memory, &members));
         index.duplicates().iter().map(|(usage, nodes)| format!("{usage} x{}", nodes.len())).collect()
     }

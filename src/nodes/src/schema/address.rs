@@ -11,7 +11,7 @@ const SEPARATORS: [char; 6] = [',', ';', ' ', '\t', '\n', '\r'];
 const NO_HOST: &str = "is neither an address nor a host name";
 
 /// An address in canonical form: all spellings of one address compare equal.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub enum Address {
     /// An IP address. An IPv4-mapped IPv6 address is represented as IPv4.
     Ip(IpAddr),
