@@ -131,6 +131,8 @@ pub(crate) struct Outbox {
     /// The replies to the requests of job drivers, and the results of their actions.
     pub(crate) job_replies: Vec<(RequestId, Response)>,
     pub(crate) job_results: Vec<(RequestId, ActionResult)>,
+    /// The lines of audit records that this event batch has produced.
+    pub(crate) audit_lines: Vec<String>,
     pub(crate) saves: BTreeMap<Ticket, Vec<AfterSave>>,
     last_ticket: Ticket,
     /// The place of this batch's last save among the effects, and its size, if it only has changes of documents.

@@ -13,11 +13,13 @@ use collective_types::memory::Allowance;
 use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Site;
 
+use crate::event::RequestId;
 use crate::jobs::record::Definition;
+use crate::queries::independence::Claims;
 
-type Work = Box<dyn FnOnce(Allowance) -> Plan + Send>;
+type Work = Box<dyn FnOnce(Allowance) -> PlanResult + Send>;
 
-/// Plans one command from a snapshot. It depends on nothing else, so it may run on any thread at any time.
+/// Plans one command, or those of one turn, from a snapshot. It depends on nothing else, so it may run on any thread at any time.
 #[derive(Clone, derive_more::Debug)]
 #[debug("PlanJob {{ holds_lock: {holds_lock}, .. }}")]
 pub struct PlanJob {
@@ -27,7 +29,11 @@ pub struct PlanJob {
 }
 
 impl PlanJob {
-    pub(crate) fn new(holds_lock: bool, is_bulk: bool, work: impl FnOnce(Allowance) -> Plan + Send + 'static) -> Self {
+    pub(crate) fn new(
+        holds_lock: bool,
+        is_bulk: bool,
+        work: impl FnOnce(Allowance) -> PlanResult + Send + 'static,
+    ) -> Self {
         Self { work: Arc::new(Mutex::new(Some(Box::new(work)))), holds_lock, is_bulk }
     }
 
@@ -62,7 +68,42 @@ impl PartialEq for PlanJob {
 /// The result of a [`PlanJob`], which only the core reads.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Planned")]
-pub struct Planned(pub(crate) Box<Plan>);
+pub struct Planned(pub(crate) Box<PlanResult>);
+
+#[derive(Clone, Debug)]
+pub(crate) enum PlanResult {
+    /// The plan of a command that holds no lock.
+    Unlocked(Plan),
+    Turn(TurnId, Vec<(RequestId, Plan)>),
+}
+
+/// The number of a turn of the write locks, within this run of the member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct TurnId(pub(crate) u64);
+
+/// Who owns what a command concerns. Each node, with its name and addresses, belongs to one site or to the collective,
+/// which also owns the groups and settings (R20).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Owners {
+    pub(crate) sites: BTreeSet<SiteName>,
+    pub(crate) collective: bool,
+}
+
+impl Owners {
+    /// Returns a site as the only owner, or else the collective.
+    pub(crate) fn only(site: Option<&SiteName>) -> Self {
+        Self { sites: site.into_iter().cloned().collect(), collective: site.is_none() }
+    }
+
+    pub(crate) fn include(&self, others: &Self) -> bool {
+        (self.collective || !others.collective) && self.sites.is_superset(&others.sites)
+    }
+
+    pub(crate) fn add(&mut self, others: Self) {
+        self.sites.extend(others.sites);
+        self.collective |= others.collective;
+    }
+}
 
 /// What is planned.
 #[derive(Clone, Debug)]
@@ -80,6 +121,12 @@ pub(crate) enum Subject {
     },
 }
 
+impl Subject {
+    pub(crate) const fn is_bulk(&self) -> bool {
+        matches!(self, Self::Request(request) if request.is_bulk())
+    }
+}
+
 /// The next step of a command.
 #[derive(Clone, Debug)]
 pub(crate) enum Plan {
@@ -90,8 +137,8 @@ pub(crate) enum Plan {
     Prepare(VecDeque<Batch>, Subject),
     /// Create the first data key for secrets, and plan the command again.
     CreateKey(Subject),
-    /// Share the locks of these sites, pass the read barrier with them, and plan the command again (R20).
-    LockSites(BTreeSet<SiteName>, Subject),
+    /// Wait for a turn that also has the locks of these owners, and plan the command again.
+    Queue(Owners, Subject),
     /// Execute a request that is allowed and writes no values.
     Execute(Request, Resolved),
 }
@@ -106,6 +153,10 @@ pub(crate) struct PreparedWrite {
     pub(crate) output: Option<Box<Response>>,
     /// What the audit record names; `None` if all values are as requested already.
     pub(crate) audited: Option<Audited>,
+    /// What no other command of its turn may claim.
+    pub(crate) claims: Claims,
+    /// Whether a site may confirm it alone, if it is partitioned meanwhile.
+    pub(crate) works_at_site: bool,
     /// The sites that must confirm it besides those whose locks it holds.
     pub(crate) awaited_sites: BTreeSet<SiteName>,
     /// What to report even if it is confirmed, because it is not in effect at a site.
@@ -133,7 +184,7 @@ pub(crate) enum Resolved {
     Members(Vec<MemberName>),
     /// Present and former nodes and groups, and the refusal to use if the audit log has none of them.
     Names(BTreeSet<String>, Option<Refusal>),
-    /// A site to add, and the response once it is.
+    /// A site to add or change, and the response once it is.
     Site(Box<Site>, Box<Done>),
 }
 

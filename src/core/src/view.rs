@@ -206,7 +206,9 @@ impl<'a> CoreView<'a> {
     /// tells how far they have spread, so the next event depends on nothing that is derived from it.
     pub fn may_share_batch(&self, event: &Event) -> bool {
         let is_of_values = match event {
-            Event::Request { request, .. } => matches!(request, Request::SetAttributes { .. }),
+            Event::Request { request, .. } => {
+                matches!(request, Request::SetAttributes { .. }) || (request.lock().is_some() && !request.is_bulk())
+            }
             Event::Received { message: Message::Sync(message), .. } => {
                 matches!(
                     message,

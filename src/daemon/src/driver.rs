@@ -92,6 +92,8 @@ pub(super) enum LoopEvent {
     Asked(PendingRequest),
     /// A request has passed the read barrier, and its rights are still to be checked.
     CaughtUp(PendingRequest),
+    /// The rights that are known here do not allow a request, which has not passed the read barrier yet.
+    Denied(PendingRequest),
     /// A request is allowed. If it reads secrets, these are its nodes.
     Authorized(PendingRequest, Vec<NodeName>),
     /// A task of discovery has ended.
@@ -484,6 +486,7 @@ impl Driver {
             }
             LoopEvent::Asked(asked) => self.on_request(asked),
             LoopEvent::CaughtUp(asked) => self.check_rights(asked),
+            LoopEvent::Denied(asked) => self.catch_up_first(asked),
             LoopEvent::Authorized(asked, nodes) => self.on_authorized(asked, nodes),
             LoopEvent::Discovery(event) => self.on_discovery_event(event),
             LoopEvent::Enrolled(Ok(enrolled), pending) => {

@@ -37,6 +37,8 @@ const SHARED_FOR: Duration = Duration::from_millis(500);
 const SHARED_MAX: usize = 16;
 /// How many nodes, and how many groups, one line names. Lines travel in frames, which are bounded.
 const NAMES_A_LINE: usize = 1_000;
+/// Up to this size, lines share a remote call.
+const CALL_BYTES_MAX: usize = 64 << 10;
 /// How long a member may take to write a line down.
 const WRITTEN_WITHIN: Duration = Duration::from_secs(10);
 
@@ -200,6 +202,7 @@ impl Core {
         (line.request, line.outcome) = (ChangeLine::SECRETS.to_owned(), Some(Outcome::Done));
         line.id = format!("s{}", self.cx.next_number());
         write(&mut self.cx, &line);
+        send_lines(&mut self.cx);
         self.cx.out.take()
     }
 }
@@ -267,23 +270,34 @@ fn conclude(line: &mut ChangeLine, response: &Response) {
     (line.outcome, line.message) = (Some(outcome), message);
 }
 
-/// Writes a line down, here and on the voters that answer.
+/// Writes a line down at the end of the event batch.
 fn write(cx: &mut Context, line: &ChangeLine) {
     let (id, collective) = (format!("{}-{}", cx.session, line.id), cx.roster.cluster.to_string());
     let frame =
         ChangeLine { id, collective, total: line.nodes.len(), nodes: Vec::new(), groups: Vec::new(), ..line.clone() };
     let (mut nodes, mut groups) = (line.nodes.chunks(NAMES_A_LINE), line.groups.chunks(NAMES_A_LINE));
-    let voters = cx.linked_grantors();
-    let mut lines = Vec::new();
     for _ in 0..nodes.len().max(groups.len()).max(1) {
         let (nodes, groups) = (nodes.next().unwrap_or_default().to_vec(), groups.next().unwrap_or_default().to_vec());
         let part = Box::new(ChangeLine { nodes, groups, ..frame.clone() });
         let part = if line.request == SET { AuditRecord::Values(part) } else { AuditRecord::Change(part) };
-        let Ok(text) = serde_json::to_string(&part) else { continue };
-        for voter in &voters {
-            calls::tell(cx, *voter, keep(&cx.name_of(*voter), vec![text.clone()], WRITTEN_WITHIN));
-        }
-        lines.push(text);
+        cx.out.audit_lines.extend(serde_json::to_string(&part).ok());
     }
-    calls::begin_own_job(cx, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
+}
+
+/// Stores the lines of an event batch, here and on the voters that answer.
+pub(super) fn send_lines(cx: &mut Context) {
+    let mut rest = std::mem::take(&mut cx.out.audit_lines);
+    while !rest.is_empty() {
+        let mut bytes = 0;
+        let fitting = rest.iter().take_while(|line| {
+            bytes += line.len();
+            bytes <= CALL_BYTES_MAX
+        });
+        let count = fitting.count().max(1);
+        let lines: Vec<_> = rest.drain(..count).collect();
+        for voter in cx.linked_grantors() {
+            calls::tell(cx, voter, keep(&cx.name_of(voter), lines.clone(), WRITTEN_WITHIN));
+        }
+        calls::begin_own_job(cx, Work::Keep { lines }, cx.now.boot + WRITTEN_WITHIN);
+    }
 }

@@ -3,6 +3,7 @@
 use collective_types::time::Now;
 
 use crate::core::Core;
+use crate::core::audit::send_lines;
 use crate::core::planted_bugs::inject_event_bugs;
 use crate::event::{Effect, Event};
 
@@ -100,6 +101,7 @@ impl Core {
     fn take_effects(&mut self) -> Vec<Effect> {
         let mut effects = self.cx.out.take();
         self.log.on_replies(&mut self.cx, &effects);
+        send_lines(&mut self.cx);
         effects.extend(self.cx.out.take());
         effects
     }

@@ -1,6 +1,6 @@
 //! This member's standing in its site (R12, R20), and what a roster with other sites means for its work.
 
-use collective_api::{EventKind, Lock, Standing};
+use collective_api::{EventKind, Standing};
 use collective_types::roster::{Roster, SitePhase};
 
 use crate::context::About;
@@ -50,7 +50,7 @@ impl Core {
             let message = format!("the quorum of site {name} is lost; writes and actions on its nodes are refused");
             self.cx.log(EventKind::QuorumLost, About::nothing(), message);
         }
-        self.leases.release_lock(&self.cx, Lock::Site);
+        self.leases.release_site_lock(&self.cx);
         self.data.writes.abort_if(&self.cx, |scope| scope.is_local);
         self.give_up_unseated();
     }
@@ -80,7 +80,7 @@ impl Core {
             // Until the joint phase ends, the collective has all that the new site needs.
             let is_seated = own.is_some() && self.leases.standing == Standing::Seated;
             self.leases.site.standing = if is_seated { Standing::Seated } else { Standing::Isolated };
-            self.leases.replace_site_lock(&self.cx);
+            self.leases.release_site_lock(&self.cx);
         }
         self.cx.is_autonomous &= own.is_some_and(|site| site.phase == SitePhase::Active);
         // R7: the claims that removed members of a site have confirmed may still be in force.

@@ -12,6 +12,7 @@ mod releases;
 mod rosters;
 mod secrets;
 mod tokens;
+mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use collective_api::{EventKind, Lock, Refusal, Standing};
+use collective_api::{EventKind, Refusal, Standing};
 use collective_protocols::lease::LeaseRelease;
 use collective_protocols::message::Message;
 use collective_types::safeguards::RESYNC_FIRST;
@@ -47,6 +47,9 @@ impl Core {
             }
             let is_first = self.parts().is_first_in_site();
             self.data.renew_site_secrets(&mut self.cx, is_first);
+            if is_first && !self.cx.is_autonomous {
+                self.data.acknowledge_revocations(&mut self.cx);
+            }
             let renamed = self.ownership.follow_renames(&mut self.cx, &mut self.leases, &mut self.data);
             self.actions.follow_renames(&mut self.cx, &renamed);
             if self.parts().may_manage() {
@@ -192,8 +195,7 @@ impl Core {
         let message = format!("quorum is lost: {votes}; writes and actions are refused{except}");
         self.cx.log(EventKind::QuorumLost, About::nothing(), message);
         self.give_up_unseated();
-        self.leases.release_lock(&self.cx, Lock::Nodes);
-        self.leases.release_lock(&self.cx, Lock::Settings);
+        self.leases.release_collective_locks(&self.cx);
         self.data.writes.abort_if(&self.cx, |scope| !scope.is_local);
         self.membership.forget_written_intent();
     }
@@ -261,7 +263,8 @@ impl Core {
         match (then, outcome) {
             (OnConfirmed::Reply(id, response), Ok(())) => self.cx.reply(id, *response),
             (OnConfirmed::Reply(id, _), Err(refusal)) => self.cx.reply(id, refusal),
-            (OnConfirmed::Continue(id), outcome) => self.on_command_written(id, outcome),
+            (OnConfirmed::Continue(id), outcome) => self.on_plain_write_ended(id, outcome),
+            (OnConfirmed::Turn(turn), outcome) => self.on_turn_written(turn, outcome),
             (OnConfirmed::Act(nodes), Ok(())) => {
                 self.ownership.on_recorded(&mut self.cx, &mut self.leases, &mut self.data, &nodes);
             }

@@ -253,9 +253,11 @@ impl Data {
         answer.tips.retain(|id| !self.documents.is_durable(id));
         progress.on_answer(&answer);
         let mut tips = answer.tips;
-        // The changes of other linked members are usually on their way.
+        // The changes of other linked members are usually on their way. The link to another site may be slow, though.
+        let is_far = |author| cx.roster.sites().of_member(author).is_some_and(|site| !site.members.contains(&cx.me));
         tips.retain(|id| {
-            self.author_of(cx, id.actor).is_none_or(|author| author == from || !cx.links.contains_key(&author))
+            let author = self.author_of(cx, id.actor);
+            author.is_none_or(|author| author == from || !cx.links.contains_key(&author) || is_far(author))
         });
         self.fetch_missing(cx, from, &tips);
     }

@@ -16,7 +16,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use collective_api::{ErrorCode, Lock, Refusal, Response, Wait};
+use collective_api::{ErrorCode, Refusal, Response, Wait};
 use collective_db::{
     Actor, Batch, ChangeId, DocumentError, Entity, Generation, LogicalTime, NewChange, Put, ShardId, WriteOptions,
 };
@@ -37,6 +37,7 @@ use crate::data::voter_catch_up::held;
 use crate::event::RequestId;
 use crate::leases::Leases;
 use crate::leases::write_lock::HeldLocks;
+use crate::planning::TurnId;
 
 /// The approximate number of values that a write sets in one chunk.
 pub(crate) const CHUNK_PUTS: usize = 1_000;
@@ -44,6 +45,8 @@ pub(crate) const CHUNK_PUTS: usize = 1_000;
 pub(crate) const CHUNK_BYTES: usize = 512 << 10;
 /// The maximum number of unconfirmed chunks of one write, so that it never outruns the disks and the links.
 pub(crate) const CHUNKS_AHEAD: usize = 4;
+/// How long a command may make no progress, however long its requester would wait.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The writes that are not confirmed yet.
 #[derive(Debug, Default)]
@@ -69,7 +72,7 @@ impl Writes {
         let due = |write: &PendingWrite| {
             // The next chunk is due at once unless the write waits for copies. Those wake the core when they arrive.
             let may_go_on = !write.rest.is_empty() && write.ahead.len() < CHUNKS_AHEAD && !write.is_aborted;
-            if may_go_on { now } else { write.until.min(write.ask_at) }
+            if may_go_on { now } else { write.deadline().min(write.ask_at) }
         };
         self.waiting.values().map(|write| due(write)).min()
     }
@@ -79,10 +82,10 @@ impl Writes {
         self.waiting.values_mut().filter(|write| is_lost(&write.scope)).for_each(|write| write.abort(cx));
     }
 
-    /// Aborts the write that holds a lock, because that is lost.
-    pub(crate) fn abort_locked(&mut self, cx: &Context, lock: Lock) {
-        let holds_it = |write: &PendingWrite| write.locks.as_ref().is_some_and(|held| held.lock == lock);
-        self.waiting.values_mut().filter(|write| holds_it(write)).for_each(|write| write.abort(cx));
+    /// Aborts the write of a turn, because it has lost a lock.
+    pub(crate) fn abort_turn(&mut self, cx: &Context, turn: TurnId) {
+        let is_of_turn = |write: &PendingWrite| matches!(write.then, OnConfirmed::Turn(id) if id == turn);
+        self.waiting.values_mut().filter(|write| is_of_turn(write)).for_each(|write| write.abort(cx));
     }
 
     /// R20: ends all writes within T/2, because their scopes do not include a new site.
@@ -99,7 +102,7 @@ type Latest = BTreeMap<(ShardId, Generation, Actor), u64>;
 #[derive(Debug)]
 struct PendingWrite {
     /// The batches to write next.
-    rest: VecDeque<Batch>,
+    rest: VecDeque<RequestedBatch>,
     /// The total number of values.
     puts: usize,
     /// The last change of each author in each document, which a majority must hold (I3).
@@ -112,6 +115,8 @@ struct PendingWrite {
     scope: Scope,
     locks: Option<HeldLocks>,
     began: Instant,
+    /// When it began its last chunk.
+    progress_at: Instant,
     until: Instant,
     /// Whether it only waits to be reported as unconfirmed.
     is_aborted: bool,
@@ -120,10 +125,22 @@ struct PendingWrite {
     then: OnConfirmed,
 }
 
+/// A batch, and the request that the history names as its cause.
+#[derive(Debug)]
+pub(crate) struct RequestedBatch {
+    batch: Batch,
+    request: Option<RequestId>,
+}
+
+/// Attributes batches to a request, or to this member itself.
+pub(crate) fn requested_by(request: Option<RequestId>, batches: VecDeque<Batch>) -> VecDeque<RequestedBatch> {
+    batches.into_iter().map(|batch| RequestedBatch { batch, request }).collect()
+}
+
 /// A write that is about to begin.
 #[derive(Debug)]
 pub(crate) struct NewWrite {
-    pub(crate) batches: VecDeque<Batch>,
+    pub(crate) batches: VecDeque<RequestedBatch>,
     /// The changes from which it was planned. They may exist on few members only, so `wait` applies to them too (I3).
     pub(crate) read: Vec<ChangeId>,
     pub(crate) wait: Wait,
@@ -135,6 +152,10 @@ pub(crate) struct NewWrite {
 }
 
 impl PendingWrite {
+    fn deadline(&self) -> Instant {
+        self.until.min(self.progress_at + STALL_TIMEOUT)
+    }
+
     fn awaits(&self) -> impl Iterator<Item = ChangeId> {
         self.awaits.iter().map(|((shard, generation, actor), seq)| ChangeId {
             shard: *shard,
@@ -174,7 +195,8 @@ impl PendingWrite {
 
     fn abort(&mut self, cx: &Context) {
         // R18: whatever a user does after the failure must get a later logical time, even if that is set back.
-        let reported_at = if self.then.request().is_some() { self.began + cx.backdating() * 2 } else { self.began };
+        let has_user = self.then.request().is_some() || matches!(self.then, OnConfirmed::Turn(_));
+        let reported_at = if has_user { self.began + cx.backdating() * 2 } else { self.began };
         self.until = self.until.min(reported_at.max(cx.now.boot));
         self.is_aborted = true;
     }
@@ -185,8 +207,10 @@ impl PendingWrite {
 pub(crate) enum OnConfirmed {
     /// Reply to an administrator.
     Reply(RequestId, Box<Response>),
-    /// Continue a command (`core/commands/pipeline.rs`).
+    /// Continue a plain write (`core/commands/pipeline.rs`).
     Continue(RequestId),
+    /// Continue the commands of a turn (`core/commands/turns.rs`).
+    Turn(TurnId),
     /// Start to act for these nodes: the write was their manager record.
     Act(Vec<(NodeName, FencingToken)>),
     /// Continue the check of the nodes' names (`ownership/name_check.rs`).
@@ -246,6 +270,7 @@ impl Data {
         }));
         match self.documents.cut_with(puts, WriteOptions { time: self.in_format(time), ..WriteOptions::default() }) {
             Ok(batches) => {
+                let batches = requested_by(then.request(), batches);
                 let until = cx.now.boot + within;
                 self.begin_write(cx, NewWrite { batches, read: Vec::new(), wait, scope, locks: None, until, then })
             }
@@ -275,7 +300,7 @@ impl Data {
             return Err(Box::new((refusal, then)));
         }
         let mut write = PendingWrite {
-            puts: batches.iter().map(Batch::puts).sum(),
+            puts: count_puts(&batches),
             rest: batches,
             awaits: Latest::new(),
             held: Latest::new(),
@@ -284,6 +309,7 @@ impl Data {
             scope,
             locks,
             began: cx.now.boot,
+            progress_at: cx.now.boot,
             until,
             is_aborted: false,
             ask_at: cx.now.boot + cx.roster.timing.lease(),
@@ -308,12 +334,13 @@ impl Data {
         let (mut puts, mut bytes) = (0, 0);
         let (mut changes, mut awaits, mut unchanged) = (Vec::new(), Vec::new(), Vec::new());
         let mut outcome = Ok(());
-        while let Some(batch) = write.rest.front()
+        write.progress_at = cx.now.boot;
+        while let Some(RequestedBatch { batch, request }) = write.rest.front()
             && (puts == 0 || (puts + batch.puts() <= CHUNK_PUTS && bytes + batch.bytes() <= CHUNK_BYTES))
         {
             puts += batch.puts();
             bytes += batch.bytes();
-            let requester = write.then.request().and_then(|id| cx.requesters.get(&id));
+            let requester = request.and_then(|id| cx.requesters.get(&id));
             match self.documents.write_batch(batch, self.actor, cx.now.wall, requester) {
                 Ok(written) if written.changes.is_empty() => unchanged.extend(written.awaits),
                 Ok(written) => {
@@ -424,7 +451,7 @@ impl Data {
         self.note_held(cx);
         let is_confirmed =
             |write: &PendingWrite| write.rest.is_empty() && write.awaits.is_empty() && write.may_proceed(cx, leases);
-        let is_over = |write: &PendingWrite| is_confirmed(write) || cx.now.boot >= write.until;
+        let is_over = |write: &PendingWrite| is_confirmed(write) || cx.now.boot >= write.deadline();
         let ended: Vec<_> =
             self.writes.waiting.iter().filter(|(_, write)| is_over(write)).map(|(key, _)| *key).collect();
         let conclude = |write: Box<PendingWrite>| {
@@ -453,8 +480,12 @@ pub(crate) fn check_own_store(cx: &Context) -> Result<(), Refusal> {
     Err(Refusal::new(ErrorCode::Failure, format!("the database cannot be written: {reason}"), hint))
 }
 
+fn count_puts(batches: &VecDeque<RequestedBatch>) -> usize {
+    batches.iter().map(|requested| requested.batch.puts()).sum()
+}
+
 fn indeterminate(cx: &Context, write: &PendingWrite) -> Refusal {
-    let missing: usize = write.rest.iter().map(Batch::puts).sum();
+    let missing = count_puts(&write.rest);
     let message = match &cx.out.disk_trouble {
         Some(reason) => format!("not confirmed (indeterminate): the database cannot be written: {reason}"),
         None if missing > 0 => format!(

@@ -25,7 +25,7 @@ use collective_types::time::Instant;
 use crate::context::{About, Context};
 use crate::leases::clocks::{Clocks, follow_clock};
 use crate::leases::site::SiteLeases;
-use crate::leases::write_lock::WriteLock;
+use crate::leases::write_lock::{LockName, WriteLock};
 use crate::peers::Peers;
 
 /// The leases that this member holds and grants, and its resulting standing.
@@ -35,8 +35,8 @@ pub(crate) struct Leases {
     pub(crate) holder: Holder,
     /// This member's grants as a voter.
     pub(crate) voter: Voter,
-    /// The write locks, in the order of [`Lock`](collective_api::Lock).
-    locks: [WriteLock; 3],
+    /// The write locks that any member holds or waits for.
+    locks: BTreeMap<LockName, WriteLock>,
     pub(crate) standing: Standing,
     pub(crate) site: SiteLeases,
     /// Until when quorum may be missing because a new roster was just adopted: all grants are still for the previous
@@ -89,11 +89,7 @@ impl Leases {
         Self {
             holder,
             voter,
-            locks: [
-                WriteLock::of_collective("nodes"),
-                WriteLock::of_collective("settings"),
-                WriteLock::of_site(roster, me),
-            ],
+            locks: BTreeMap::new(),
             standing: Standing::Isolated,
             site: SiteLeases::default(),
             changing_over: None,

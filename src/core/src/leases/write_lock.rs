@@ -1,7 +1,7 @@
-//! The write locks of the collective and of this member's site, which let commands that read before they write run one at a time (R17).
+//! The write locks of the collective and of the sites, which let commands that read before they write take turns (R17).
 //!
 //! A lock is a claim on a reserved node name. So the lease protocol makes it exclusive, and it expires when its holder
-//! fails or is cut off (R4 to R7).
+//! fails or is cut off (R4 to R7). `site.rs` describes the two ways to hold the lock of a site.
 //!
 //! ```text
 //!   Free ─(the oldest command is here)─> Claimed ─(majority)─> Held ─(idle, or an older command elsewhere)─> Free
@@ -19,7 +19,7 @@ use collective_protocols::lease::{ClaimEvent, Holder, LockQueue, RefusalReason, 
 use collective_protocols::message::Message;
 use collective_types::identity::MemberId;
 use collective_types::name::{NodeName, SiteName};
-use collective_types::roster::Roster;
+use collective_types::roster::{Roster, SitePhase};
 use collective_types::time::Instant;
 
 use crate::context::Context;
@@ -30,29 +30,101 @@ const LINGER: Duration = Duration::from_millis(20);
 /// The wait after the first refused claim. It doubles with each further one, up to a lease round.
 const BACKOFF: Duration = Duration::from_millis(2);
 
+/// A write lock. Commands take their locks in this order, so no two wait for each other.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LockName {
+    Site(SiteName),
+    Nodes,
+    Settings,
+}
+
+impl LockName {
+    pub(crate) fn of_collective(lock: Lock) -> Self {
+        if lock == Lock::Nodes { Self::Nodes } else { Self::Settings }
+    }
+
+    /// Returns the name under which members announce that they wait for it.
+    fn queue(&self) -> NodeName {
+        match self {
+            Self::Site(site) => site_lock(site),
+            Self::Nodes => reserved_name("nodes"),
+            Self::Settings => reserved_name("settings"),
+        }
+    }
+
+    fn of_queue(roster: &Roster, queue: &NodeName) -> Option<Self> {
+        let sites = roster.sites().iter().map(|site| Self::Site(site.name.clone()));
+        [Self::Nodes, Self::Settings].into_iter().chain(sites).find(|name| name.queue() == *queue)
+    }
+
+    /// Returns the name to claim. A member of a site may be a voter too, so its two kinds of claim have different names.
+    fn claim(&self, is_at_site: bool) -> NodeName {
+        match self {
+            Self::Site(site) if !is_at_site => reserved_name(&format!("for-site.{site}")),
+            _ => self.queue(),
+        }
+    }
+}
+
+fn reserved_name(lock: &str) -> NodeName {
+    NodeName::new(&format!("{LOCK_PREFIX}{lock}")).expect("a valid name")
+}
+
 /// What the commands of this member need of a lock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Demand {
     /// When the oldest of them arrived.
     pub(crate) since: LogicalTime,
-    /// Whether that one has begun.
+    /// Whether that one has taken the lock.
     pub(crate) has_begun: bool,
+    /// See [`Locks::is_at_site`].
+    pub(crate) is_at_site: bool,
 }
 
-/// The locks under which a command runs.
+/// The locks that a command needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Locks {
+    /// In the order in which they are taken.
+    pub(crate) names: Vec<LockName>,
+    /// Whether the only lock is that of this member's site, and is claimed at the site's members instead of the voters.
+    pub(crate) is_at_site: bool,
+}
+
+impl Locks {
+    pub(crate) fn sites(&self) -> impl Iterator<Item = &SiteName> {
+        self.names.iter().filter_map(|name| if let LockName::Site(site) = name { Some(site) } else { None })
+    }
+
+    /// Returns the sites whose members must promise not to take their lock.
+    pub(crate) fn shared_sites(&self) -> impl Iterator<Item = &SiteName> {
+        self.sites().take(if self.is_at_site { 0 } else { usize::MAX })
+    }
+
+    pub(crate) fn include_collective(&self) -> bool {
+        matches!(self.names.last(), Some(LockName::Nodes | LockName::Settings))
+    }
+
+    /// Returns whether each of the sites is the only owner of its nodes, so that its lock is enough for them (R20).
+    pub(crate) fn are_sites_active(&self, roster: &Roster) -> bool {
+        self.sites().all(|name| roster.sites().get(name).is_some_and(|site| site.phase == SitePhase::Active))
+    }
+}
+
+/// The locks under which a write runs.
 #[derive(Clone, Debug)]
 pub(crate) struct HeldLocks {
-    pub(crate) lock: Lock,
-    /// The sites whose locks it shares, and since when it relies on that.
-    pub(crate) sites: BTreeSet<SiteName>,
+    pub(crate) locks: Locks,
+    /// Since when it relies on the promises of the sites.
     pub(crate) since: Instant,
 }
 
 /// This member's view of one lock.
 #[derive(Debug)]
 pub(crate) struct WriteLock {
-    /// The name that is claimed.
+    name: LockName,
+    /// The name that was claimed last, and whether at this member's site.
     node: NodeName,
+    is_at_site: bool,
     state: State,
     /// How many claims in a row have failed.
     failures: u32,
@@ -80,30 +152,30 @@ enum State {
 }
 
 impl WriteLock {
-    pub(super) fn of_collective(name: &str) -> Self {
-        Self::new(NodeName::new(&format!("{LOCK_PREFIX}{name}")).expect("a valid name"))
+    fn new(name: LockName) -> Self {
+        Self {
+            node: name.queue(),
+            name,
+            is_at_site: false,
+            state: State::Free { claim_at: Instant::ZERO },
+            failures: 0,
+            own: None,
+            waiters: BTreeMap::new(),
+        }
     }
 
-    /// Returns the lock of a member's site. Without a site, no command uses it.
-    pub(super) fn of_site(roster: &Roster, me: MemberId) -> Self {
-        roster
-            .sites()
-            .of_member(me)
-            .map_or_else(|| Self::of_collective("unused"), |site| Self::new(site_lock(&site.name)))
-    }
-
-    fn new(node: NodeName) -> Self {
-        Self { node, state: State::Free { claim_at: Instant::ZERO }, failures: 0, own: None, waiters: BTreeMap::new() }
+    fn is_idle(&self) -> bool {
+        matches!(self.state, State::Free { .. }) && self.own.is_none() && self.waiters.is_empty()
     }
 
     /// Returns whether this member was granted the lock and has not lost it. The claim may lack a majority for a moment,
     /// as under a new roster. If the voters then confirm it again, nobody else has had the lock: its term is the highest.
-    pub(crate) const fn is_granted(&self) -> bool {
+    const fn is_granted(&self) -> bool {
         matches!(self.state, State::Held { .. })
     }
 
     /// Returns the other member that has waited longest, or holds the lock.
-    pub(crate) fn first_waiter(&self) -> Option<MemberId> {
+    fn first_waiter(&self) -> Option<MemberId> {
         self.waiters.iter().min_by_key(|(id, (since, _))| (*since, **id)).map(|(id, _)| *id)
     }
 
@@ -122,31 +194,36 @@ impl WriteLock {
             self.state = State::Free { claim_at: now };
         }
         let is_next = self.is_next(cx);
+        let is_at_site = demand.map_or(self.is_at_site, |demand| demand.is_at_site);
+        // A claim of the other kind is of no use to the next command.
+        let is_wanted = is_next && is_at_site == self.is_at_site;
         match &mut self.state {
-            State::Free { claim_at } => {
-                let is_free = || voter.holder(&self.node, now).is_none_or(|(id, ..)| id == cx.me);
-                if is_next && *claim_at <= now && is_free() {
+            State::Free { claim_at } if is_next && *claim_at <= now => {
+                self.is_at_site = is_at_site;
+                self.node = self.name.claim(is_at_site);
+                if voter.holder(&self.node, now).is_none_or(|(id, ..)| id == cx.me) {
                     // The logical clock gives rising terms, without a record in the database.
                     holder.claim(self.node.clone(), cx.clock.tick(now).0, now);
                     self.state = State::Claimed { until: now + cx.roster.timing.lease() / 2 };
                 }
             }
-            State::Claimed { until } if *until <= now || !is_next => self.back_off(cx, holder),
-            State::Claimed { .. } => {}
+            State::Claimed { until } if *until <= now || !is_wanted => self.back_off(cx, holder),
+            State::Free { .. } | State::Claimed { .. } => {}
             State::Held { valid_at, used_at, paused_until } => {
                 if holder.acts(&cx.roster, &self.node, now) {
                     *valid_at = now;
                 }
-                let is_used = is_next || demand.is_some_and(|demand| demand.has_begun);
+                let is_used = is_wanted || demand.is_some_and(|demand| demand.has_begun);
                 if is_used {
                     *used_at = now;
                 }
                 // A new voter confirms the claim after its quiet time (R7).
                 let is_lost = now.since(*valid_at) >= cx.roster.longest_timing().quiet() * 2;
-                let is_done = !is_used && (!self.waiters.is_empty() || *used_at + LINGER <= now);
+                let is_done = !is_used && (is_next || !self.waiters.is_empty() || *used_at + LINGER <= now);
                 if is_lost || (is_done && *paused_until <= now) {
                     holder.release(&self.node, now);
-                    self.state = State::Free { claim_at: now };
+                    // The wake-up for the next claim must lie ahead.
+                    self.state = State::Free { claim_at: if is_next { now + BACKOFF } else { now } };
                 }
             }
         }
@@ -159,9 +236,10 @@ impl WriteLock {
             return;
         }
         self.own = since.map(|since| (since, cx.now.boot));
+        let announcement = LockQueue { lock: self.name.queue(), since };
         let peers: Vec<_> = cx.links.keys().copied().collect();
         for peer in peers {
-            cx.send(peer, Message::LockQueue(LockQueue { lock: self.node.clone(), since }));
+            cx.send(peer, Message::LockQueue(announcement.clone()));
         }
     }
 
@@ -191,55 +269,85 @@ impl WriteLock {
 }
 
 impl Leases {
-    pub(crate) const fn lock(&self, lock: Lock) -> &WriteLock {
-        &self.locks[lock as usize]
+    /// Returns whether this member was granted a lock and has not lost it.
+    pub(crate) fn is_granted(&self, name: &LockName) -> bool {
+        self.locks.get(name).is_some_and(WriteLock::is_granted)
     }
 
-    /// Claims, keeps or releases a lock.
-    pub(crate) fn update_lock(&mut self, cx: &mut Context, lock: Lock, demand: Option<Demand>) {
-        self.locks[lock as usize].update(cx, &mut self.holder, &self.voter, demand);
+    /// Returns the other member that has waited longest for a lock, or holds it.
+    pub(crate) fn first_waiter(&self, name: &LockName) -> Option<MemberId> {
+        self.locks.get(name)?.first_waiter()
+    }
+
+    /// Claims, keeps and releases the locks, and the promises of the sites that belong to them.
+    pub(crate) fn update_locks(&mut self, cx: &mut Context, demands: &BTreeMap<LockName, Demand>) {
+        for name in demands.keys() {
+            self.locks.entry(name.clone()).or_insert_with(|| WriteLock::new(name.clone()));
+        }
+        let mut shared = BTreeSet::new();
+        for (name, lock) in &mut self.locks {
+            lock.update(cx, &mut self.holder, &self.voter, demands.get(name).copied());
+            if let LockName::Site(site) = name
+                && lock.is_granted()
+                && !lock.is_at_site
+            {
+                shared.insert(site.clone());
+            }
+        }
+        self.locks.retain(|_, lock| !lock.is_idle());
+        self.update_shared_locks(cx, &shared);
     }
 
     /// Returns whether this member holds a command's locks at this moment (R5).
     pub(crate) fn holds_locks(&self, cx: &Context, held: &HeldLocks) -> bool {
-        let lock = self.lock(held.lock);
-        lock.is_granted()
-            && self.holder.acts(&cx.roster, &lock.node, cx.now.boot)
-            && self.shares_locks(cx, &held.sites, held.since)
+        let is_valid = |lock: &WriteLock| lock.is_granted() && self.holder.acts(&cx.roster, &lock.node, cx.now.boot);
+        held.locks.names.iter().all(|name| self.locks.get(name).is_some_and(is_valid)) && self.covers_sites(cx, held)
     }
 
-    /// Gives up a lock, because its quorum is lost.
-    pub(crate) fn release_lock(&mut self, cx: &Context, lock: Lock) {
-        self.holder.release(&self.locks[lock as usize].node, cx.now.boot);
+    /// R20: returns whether no other owner can have changed the nodes of a command's sites since it took their locks.
+    pub(crate) fn covers_sites(&self, cx: &Context, held: &HeldLocks) -> bool {
+        (held.locks.include_collective() || held.locks.are_sites_active(&cx.roster))
+            && self.shares_locks(cx, &held.locks, held.since)
     }
 
-    /// Gives up the lock of the former site, because this member's site has changed.
-    pub(crate) fn replace_site_lock(&mut self, cx: &Context) {
-        self.release_lock(cx, Lock::Site);
-        self.locks[Lock::Site as usize] = WriteLock::of_site(&cx.roster, cx.me);
+    /// Gives up the locks that the voters have granted, because that quorum is lost.
+    pub(crate) fn release_collective_locks(&mut self, cx: &Context) {
+        for lock in self.locks.values().filter(|lock| !lock.is_at_site) {
+            self.holder.release(&lock.node, cx.now.boot);
+        }
+    }
+
+    /// Gives up the lock that this member's site has granted, because that quorum is lost or has changed.
+    pub(crate) fn release_site_lock(&mut self, cx: &Context) {
+        for lock in self.locks.values().filter(|lock| lock.is_at_site) {
+            self.holder.release(&lock.node, cx.now.boot);
+        }
     }
 
     /// Returns whether the next command may begin. Its logical time must be before that of any command of the next
     /// holder, so the lock must remain this member's for as long as those are set back (R18).
-    pub(crate) fn may_use_lock(&self, cx: &Context, lock: Lock) -> bool {
-        let (lock, now) = (self.lock(lock), cx.now.boot);
-        matches!(lock.state, State::Held { paused_until, .. } if paused_until <= now)
+    pub(crate) fn may_use_lock(&self, cx: &Context, name: &LockName, is_at_site: bool) -> bool {
+        let Some(lock) = self.locks.get(name) else { return false };
+        matches!(lock.state, State::Held { paused_until, .. } if paused_until <= cx.now.boot)
+            && lock.is_at_site == is_at_site
             && lock.is_next(cx)
-            && self.holder.acts(&cx.roster, &lock.node, now + cx.backdating())
+            && self.holder.acts(&cx.roster, &lock.node, cx.now.boot + cx.backdating())
     }
 
     /// Keeps a lock unused after a write that was not confirmed, until all later commands have later logical times.
-    pub(crate) fn pause_lock(&mut self, cx: &Context, lock: Lock) {
-        if let State::Held { paused_until, .. } = &mut self.locks[lock as usize].state {
+    pub(crate) fn pause_lock(&mut self, cx: &Context, name: &LockName) {
+        if let Some(WriteLock { state: State::Held { paused_until, .. }, .. }) = self.locks.get_mut(name) {
             *paused_until = cx.now.boot + cx.backdating();
         }
     }
 
     pub(crate) fn on_lock_queue(&mut self, cx: &Context, from: MemberId, queue: &LockQueue) {
-        let Some(lock) = self.locks.iter_mut().find(|lock| lock.node == queue.lock) else { return };
-        match queue.since {
-            Some(since) => drop(lock.waiters.insert(from, (since, cx.now.boot + cx.roster.timing.lease()))),
-            None => drop(lock.waiters.remove(&from)),
+        let Some(name) = LockName::of_queue(&cx.roster, &queue.lock) else { return };
+        let lock = self.locks.entry(name.clone()).or_insert_with(|| WriteLock::new(name));
+        if let Some(since) = queue.since {
+            lock.waiters.insert(from, (since, cx.now.boot + cx.roster.timing.lease()));
+        } else {
+            lock.waiters.remove(&from);
         }
     }
 
@@ -253,7 +361,7 @@ impl Leases {
         if let ClaimEvent::Refused { reason: RefusalReason::StaleTerm { at_least }, .. } = event {
             cx.clock.observe(LogicalTime(*at_least), now);
         }
-        let Some(lock) = self.locks.iter_mut().find(|lock| lock.node == *node) else { return true };
+        let Some(lock) = self.locks.values_mut().find(|lock| lock.node == *node) else { return true };
         match (lock.state, event) {
             (State::Claimed { .. }, ClaimEvent::Confirmed { .. }) => {
                 lock.failures = 0;
@@ -267,6 +375,6 @@ impl Leases {
 
     /// Returns when a lock is next claimed, released or announced.
     pub(crate) fn locks_due(&self, cx: &Context) -> Option<Instant> {
-        self.locks.iter().filter_map(|lock| lock.next_due(cx)).chain(self.shared_locks_due()).min()
+        self.locks.values().filter_map(|lock| lock.next_due(cx)).chain(self.shared_locks_due()).min()
     }
 }

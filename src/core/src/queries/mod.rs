@@ -2,11 +2,13 @@
 //!
 //! Nothing here changes state; `core/commands.rs` executes the plans.
 
+pub(crate) mod address_cache;
 pub(crate) mod boot;
 pub(crate) mod capacity;
 mod discovery;
 mod footprint;
 mod hooks;
+pub(crate) mod independence;
 pub(crate) mod lookups;
 pub(crate) mod plain_writes;
 pub(crate) mod planner;

@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use collective_api::{Done, ErrorCode, Lock, Person, Refusal, Request, Standing, Target};
+use collective_api::{Done, ErrorCode, Person, Refusal, Request, Standing, Target};
 use collective_db::{Entity, LogicalTime};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{self, Assignment, NODES, Source};
@@ -18,6 +18,7 @@ use collective_types::identity::MemberId;
 use collective_types::name::NodeName;
 
 use crate::data::writes::{CHUNK_BYTES, CHUNK_PUTS};
+use crate::leases::write_lock::LockName;
 use crate::queries::rights::needs::edits_unconditionally;
 use crate::queries::rights::review::needs_full_review;
 use crate::view::CoreView;
@@ -98,7 +99,7 @@ impl CoreView<'_> {
     pub(crate) fn is_only_writer(&self) -> bool {
         let Self { cx, data, leases, .. } = self;
         data.foreign_write_at.is_none_or(|at| cx.now.boot.since(at) >= cx.roster.timing.lease() * QUIET_FOR)
-            && leases.lock(Lock::Nodes).first_waiter().is_none()
+            && leases.first_waiter(&LockName::Nodes).is_none()
             && !cx.roster.ids().any(|id| self.is_silent(id) && self.is_live(id))
     }
 

@@ -1,4 +1,4 @@
-//! `Planner`: a snapshot of the member from which one command is authorized and planned, usually outside the event loop.
+//! `Planner`: a snapshot of the member from which commands are authorized and planned, usually outside the event loop.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,24 +14,27 @@ use collective_nodes::secrets::MemberKey;
 use collective_types::identity::MemberId;
 use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::memory::Allowance;
-use collective_types::name::{MemberName, NodeName, SiteName};
+use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::safeguards::UNDO_PRECONDITION;
 use collective_types::time::WallTime;
 
 use crate::data::data_keys::Sealer;
 use crate::data::manager_records::{keep_newest_records, record_by_id};
+use crate::data::revocations::put_revocation;
 use crate::data::writes::refuse_write;
 use crate::event::RequestId;
 use crate::ownership::candidates::ElectionSnapshot;
-use crate::planning::{Audited, Plan, PreparedWrite, Resolved, Subject};
+use crate::planning::{Audited, Owners, Plan, PreparedWrite, Resolved, Subject};
+use crate::queries::address_cache::AddressCache;
 use crate::queries::capacity::check_capacity;
 use crate::queries::footprint;
+use crate::queries::independence::Claims;
 use crate::queries::lookups::history::command_label;
 use crate::queries::lookups::members_of;
 use crate::queries::lookups::undo::as_typed;
 use crate::queries::plain_writes::PlainWrite;
-use crate::queries::plans::site_access::{SiteAccess, is_revocation, refuse_alone};
+use crate::queries::plans::site_access::{SiteAccess, is_revocation, needs_collective, refuse_alone};
 use crate::queries::plans::{PlannedWrite, describe};
 use crate::queries::rights::needs::check_rights;
 use crate::view::CoreView;
@@ -54,6 +57,7 @@ pub(crate) struct Planner {
     pub(super) memory: Allowance,
     pub(super) discovered: Arc<Vec<DiscoveredMachine>>,
     key: MemberKey,
+    pub(super) addresses: AddressCache,
     id: RequestId,
     actor: Actor,
     pub(super) requester: Option<Requester>,
@@ -65,18 +69,18 @@ pub(crate) struct Planner {
 }
 
 impl CoreView<'_> {
-    /// Returns the planner for a request whose write gets this logical time.
+    /// Returns the planner for a request whose write gets this logical time. It holds the locks of `locked`, if any.
     pub(crate) fn planner(
         &self,
         id: RequestId,
         time: LogicalTime,
         entropy: [u8; 40],
-        locks: Option<(Lock, &BTreeSet<SiteName>)>,
+        locked: Option<Owners>,
     ) -> Planner {
         let election = self.ownership.election_snapshot(self.cx, self.data);
         Planner {
             extras: Some((election, entropy)),
-            sites: self.site_access(locks),
+            sites: self.site_access(locked),
             ..self.planner_from(self.data.documents.values().clone(), id, time)
         }
     }
@@ -101,6 +105,7 @@ impl CoreView<'_> {
             discovered: Arc::clone(&cx.discovered),
             name: cx.name_of(cx.me),
             key: data.member_key().clone(),
+            addresses: data.addresses.clone(),
             id,
             actor: data.actor(),
             requester: cx.requesters.get(&id).cloned(),
@@ -117,28 +122,39 @@ impl Planner {
         Self { memory, ..self }
     }
 
+    /// Prepares this snapshot for another command of the same turn.
+    pub(super) fn switch_to(&mut self, id: RequestId, requester: Option<Requester>, entropy: [u8; 40]) {
+        self.id = id;
+        self.requester = requester;
+        if let Some((_, own_entropy)) = &mut self.extras {
+            *own_entropy = entropy;
+        }
+    }
+
     /// Returns the next step of a command.
     pub(crate) fn run(&self, subject: Subject) -> Plan {
         self.try_run(subject).unwrap_or_else(|refusal| Plan::Reply(refusal.into()))
     }
 
     fn try_run(&self, subject: Subject) -> Result<Plan, Refusal> {
-        let request = match subject {
-            Subject::Request(request) => request,
+        match subject {
+            Subject::Request(request) => self.plan_request(request),
             Subject::JobRights { definition, ids } => {
                 self.check_job_rights(&definition, &ids)?;
-                return Ok(Plan::Reply(Response::done("permission granted")));
+                Ok(Plan::Reply(Response::done("permission granted")))
             }
             Subject::MemberRename { from, to } => {
                 let plan = self.plan_member_name(&from, &to);
-                let sites =
-                    if self.roster.sites().is_empty() { BTreeSet::new() } else { self.sites_to_lock_for(&plan)? };
-                if !sites.is_empty() {
-                    return Ok(Plan::LockSites(sites, Subject::MemberRename { from, to }));
+                let owners = self.owners_written_by(&plan)?;
+                if self.lacks_locks_of(&owners) {
+                    return Ok(Plan::Queue(owners, Subject::MemberRename { from, to }));
                 }
-                return Ok(Plan::Write(self.prepare(plan)?));
+                Ok(Plan::Write(self.prepare(plan)?))
             }
-        };
+        }
+    }
+
+    fn plan_request(&self, request: Request) -> Result<Plan, Refusal> {
         if let Some(person) = self.person() {
             check_rights(&self.values, person, &request)?;
         }
@@ -154,83 +170,103 @@ impl Planner {
         if matches!(request, Request::SubmitJob { .. } | Request::ControlJob { .. }) {
             return self.plan_job_request(request);
         }
-        let holds_nodes_lock =
-            !request.is_dry_run() && request.served_by() == ServedBy::Command(ReadBarrier::Locked(Lock::Nodes));
-        if holds_nodes_lock && self.is_migration_due(&request)? {
+        if request.lock() == Some(Lock::Nodes) && self.is_migration_due(&request)? {
             return self.write_first(self.values.migration_step(), request);
         }
-        if let Request::AddSite { site, members, nodes, dry_run } = &request {
-            let (site, done) = self.plan_site(site, members, nodes, *dry_run)?;
-            if *dry_run {
+        if matches!(request, Request::AddSite { .. } | Request::ChangeSite { .. }) {
+            let (site, done) = self.plan_site(&request)?;
+            if request.is_dry_run() {
                 return Ok(Plan::Reply(Response::Done(done)));
             }
             return Ok(Plan::Execute(request, Resolved::Site(Box::new(site), Box::new(done))));
         }
         if self.roster.sites().is_empty() {
-            return self.plan_write(request, holds_nodes_lock, None);
+            return self.plan_write(request, None);
         }
-        let sites = self.sites_to_lock(self.named_by(&request)?.into_iter().chain(self.members_named_by(&request)?))?;
-        if !sites.is_empty() {
-            return Ok(Plan::LockSites(sites, Subject::Request(request)));
+        // Even the errors of a request depend on the data of the nodes that it names.
+        let owners = self.owners_named_by(&request)?;
+        if self.lacks_locks_of(&owners) {
+            return Ok(Plan::Queue(owners, Subject::Request(request)));
         }
         if let Request::ImportParsed { inventory, .. } = &request {
             self.memory.spend(footprint::of_inventory(inventory))?;
         }
-        self.plan_write(request.clone(), holds_nodes_lock, Some(request))
+        self.plan_write(request.clone(), Some(request))
     }
 
     /// Plans a request that writes values. `copy` is the same request, if there are sites for which it may be planned again.
-    fn plan_write(&self, request: Request, holds_nodes_lock: bool, copy: Option<Request>) -> Result<Plan, Refusal> {
+    fn plan_write(&self, request: Request, copy: Option<Request>) -> Result<Plan, Refusal> {
         if !request.is_dry_run() && !self.sealer().has_key() && sets_secrets(&request) {
-            if let Some(site) = &self.sites.alone_at {
-                return Err(refuse_alone(site, "set the first secret"));
-            }
-            return Ok(Plan::CreateKey(Subject::Request(request)));
+            return self.plan_first_key(request);
         }
         let is_import = matches!(request, Request::ImportParsed { .. });
-        // Whatever an earlier release could store can be restored.
-        let is_restore =
-            matches!(&request, Request::ImportParsed { inventory, .. } if inventory.replace != Replace::Nothing);
+        let changes_entities = request.lock() == Some(Lock::Nodes);
         // An import removes nothing, and is too large to copy.
-        let may_remove = (holds_nodes_lock && self.has_format_2 && !is_import).then(|| request.clone());
-        let awaits_sites = copy.as_ref().is_some_and(is_revocation);
-        let mut plan = match (self.plan(request), &copy) {
+        let may_remove = (changes_entities && self.has_format_2 && !is_import).then(|| request.clone());
+        let mut plan = match (self.plan_and_review(request), &copy) {
             (Err(refusal), Some(request)) => return Err(self.qualify_refusal(request, refusal)),
             (planned, _) => planned?,
         };
-        self.memory.spend(footprint::of_finishing(&plan.puts, plan.dry_run))?;
-        if !is_restore {
-            check_capacity(&self.values, plan.stored_as.as_ref().unwrap_or(&plan.puts))?;
+        if changes_entities {
+            // A removal that was announced and not completed must lose against this write, whenever it arrives.
+            plan.redefined = self.values.cancel_removals(plan.stored().iter().chain(&plan.unchanged));
         }
-        self.review(&mut plan)?;
+        let awaits_sites = copy.as_ref().is_some_and(is_revocation);
         if let Some(request) = copy {
-            let sites = self.sites_to_lock_for(&plan)?;
-            if !sites.is_empty() {
-                return Ok(Plan::LockSites(sites, Subject::Request(request)));
+            let owners = self.owners_written_by(&plan)?;
+            if self.lacks_locks_of(&owners) {
+                return Ok(Plan::Queue(owners, Subject::Request(request)));
             }
             self.note_sites(&mut plan);
         }
         if plan.dry_run {
             return Ok(Plan::Reply(Response::Done(self.report_dry_run(plan, is_import))));
         }
-        let stored = plan.stored_as.as_ref().unwrap_or(&plan.puts);
         if let Some(request) = may_remove {
-            let announcements = self.values.announce_removals(stored, &command_label(self.actor, self.id.0));
+            // A majority must know of a removal before any value is deleted.
+            let announcements = self.values.announce_removals(plan.stored(), &command_label(self.actor, self.id.0));
             if !announcements.is_empty() {
                 return self.write_first(announcements, request);
             }
         }
-        if holds_nodes_lock {
-            plan.redefined = self.values.cancel_removals(stored.iter().chain(&plan.unchanged));
-        }
+        // Values that are set already are written again only to outrank an unconfirmed write that is not here.
         if !self.expects_late_writes {
             plan.unchanged.clear();
+        }
+        if awaits_sites && self.would_change(&plan) {
+            plan.puts.push(put_revocation(&self.values, &self.roster, &plan.message));
         }
         let mut write = self.prepare(plan)?;
         if awaits_sites {
             self.await_sites(&mut write);
         }
         Ok(Plan::Write(write))
+    }
+
+    /// Returns the step that creates the collective's first key for secrets, which a request needs.
+    fn plan_first_key(&self, request: Request) -> Result<Plan, Refusal> {
+        if let Some(site) = &self.sites.alone_at {
+            return Err(refuse_alone(site, "set the first secret"));
+        }
+        let collective = Owners::only(None);
+        if self.lacks_locks_of(&collective) {
+            return Ok(Plan::Queue(collective, Subject::Request(request)));
+        }
+        Ok(Plan::CreateKey(Subject::Request(request)))
+    }
+
+    /// Computes what a request would write, and checks that against the limits and the user's rights.
+    fn plan_and_review(&self, request: Request) -> Result<PlannedWrite, Refusal> {
+        // Whatever an earlier release could store can be restored.
+        let is_restore =
+            matches!(&request, Request::ImportParsed { inventory, .. } if inventory.replace != Replace::Nothing);
+        let mut plan = self.plan(request)?;
+        self.memory.spend(footprint::of_finishing(&plan.puts, plan.dry_run))?;
+        if !is_restore {
+            check_capacity(&self.values, plan.stored())?;
+        }
+        self.review(&mut plan)?;
+        Ok(plan)
     }
 
     /// Returns the response to a dry run.
@@ -283,7 +319,8 @@ impl Planner {
     fn resolve(&self, request: &Request) -> Result<Resolved, Refusal> {
         Ok(match request {
             Request::Run { nodes, .. } | Request::Changing { nodes: Some(nodes) } => {
-                Resolved::Nodes(self.select_nodes(nodes)?.nodes)
+                let qualify = |refusal| self.sites.qualify_unknown(&self.roster, &self.values, nodes, refusal);
+                Resolved::Nodes(self.select_nodes(nodes).map_err(qualify)?.nodes)
             }
             Request::Log { nodes: Some(nodes), .. } => {
                 let (names, unknown) = self.names_in_log(nodes)?;
@@ -316,6 +353,8 @@ impl Planner {
     /// Converts a plan to the changes to apply, the response and the contents of the audit record.
     fn prepare(&self, plan: PlannedWrite) -> Result<PreparedWrite, Refusal> {
         let changed = Some(self.would_change(&plan));
+        let works_at_site = plan.puts.iter().all(|put| needs_collective(put).is_none());
+        let claims = Claims::of(&plan);
         let PlannedWrite { puts, stored_as, redefined, unchanged, message, mut notes, wait, output, events, .. } = plan;
         let request = self.requester.as_ref().and_then(|by| by.request);
         let change = if puts.is_empty() { None } else { request.map(|request| command_label(self.actor, request)) };
@@ -333,7 +372,18 @@ impl Planner {
         let batches = self.values.cut(puts, options).map_err(|error| refuse_write(&error))?;
         let response = Done { message, notes, change, changed, ..Done::default() };
         let awaited_sites = BTreeSet::new();
-        Ok(PreparedWrite { batches, wait, response, output, audited, awaited_sites, shortfall: None, events })
+        Ok(PreparedWrite {
+            batches,
+            wait,
+            response,
+            output,
+            audited,
+            claims,
+            works_at_site,
+            awaited_sites,
+            shortfall: None,
+            events,
+        })
     }
 
     /// Returns the nodes and groups that puts change.

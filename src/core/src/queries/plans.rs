@@ -39,7 +39,7 @@ use crate::ownership::candidates::DRAIN_NOW;
 use crate::queries::lookups::{owners, place, some_of, unserved};
 use crate::queries::planner::Planner;
 use crate::queries::refusals::{member_named, refuse_attribute};
-use crate::queries::rights::review::{ReviewContext, review};
+use crate::queries::rights::review::{Compared, ReviewContext, review};
 use crate::queries::{boot, footprint};
 use advice::notes_on_change;
 use credentials::Replay;
@@ -72,6 +72,15 @@ pub(crate) struct PlannedWrite {
     pub(crate) is_undo: bool,
     /// Whether its values come from a file or the history, so that the user may not know what they replace.
     pub(crate) is_replay: bool,
+    /// What its review has compared with the other nodes.
+    pub(crate) compared: Compared,
+}
+
+impl PlannedWrite {
+    /// Returns the puts that are stored.
+    pub(crate) fn stored(&self) -> &[Put] {
+        self.stored_as.as_ref().unwrap_or(&self.puts)
+    }
 }
 
 /// Where the values of a write come from.
@@ -134,10 +143,12 @@ impl Planner {
             is_undo: plan.is_undo,
             replay_keys: keyring.as_ref(),
             discovered: &self.discovered,
+            addresses: &self.addresses,
         };
         let review = review(&self.values, &plan.puts, context)?;
         plan.notes.extend(review.warnings);
         plan.puts.extend(review.puts);
+        plan.compared = review.compared;
         plan.puts.append(&mut plan.bookkeeping);
         Ok(())
     }

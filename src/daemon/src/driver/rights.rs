@@ -7,6 +7,7 @@ use collective_nodes::identity;
 use collective_types::name::NodeName;
 use tokio::sync::oneshot;
 
+use super::discovery::Gatherer;
 use super::requests::in_background;
 use super::{Driver, LoopEvent};
 use crate::handler::PendingRequest;
@@ -29,6 +30,10 @@ impl Driver {
             (true, _) => is_isolated && request.accepts_stale_rights(),
         };
         let is_undo = matches!(request, Request::PlanUndo { .. } | Request::Undo { .. });
+        // The core checks the rights for such a command again, behind its own barrier.
+        if needs_rights && request.lock().is_some() && !request.is_bulk() && !is_undo && !may_be_stale {
+            return self.check_rights_early(asked);
+        }
         match (needs_rights || request.reads_secrets() || is_undo, may_be_stale) {
             (true, false) => self.catch_up_first(asked),
             (true, true) => self.check_rights(asked),
@@ -36,12 +41,31 @@ impl Driver {
         }
     }
 
+    /// Passes a request on if the rights that are known here allow it. Otherwise the barrier may still bring a new right.
+    fn check_rights_early(&self, asked: PendingRequest) {
+        let (stored, to_loop) = (self.core.parts().stored(), self.to_loop.clone());
+        let gatherer = self.gatherer_for(&asked);
+        let check = move || {
+            let is_allowed = limited(&asked).is_none_or(|person| stored.check_rights(person, &asked.request).is_ok());
+            let _ = to_loop.send(if is_allowed {
+                LoopEvent::Authorized(asked, Vec::new())
+            } else {
+                LoopEvent::Denied(asked)
+            });
+        };
+        tokio::spawn(after_gathering(gatherer, check));
+    }
+
+    /// Returns what collects the discovered machines, if the review of a request needs them.
+    fn gatherer_for(&self, asked: &PendingRequest) -> Option<Gatherer> {
+        let is_limited = limited(asked).is_some_and(|person| !self.core.parts().has_right(person, &Right::Edit));
+        (may_identify_machines(&asked.request) && is_limited).then(|| self.gatherer())
+    }
+
     /// Checks the rights of a request outside the event loop, because its noderange may take long to resolve.
     pub(super) fn check_rights(&self, asked: PendingRequest) {
         let (stored, to_loop) = (self.core.parts().stored(), self.to_loop.clone());
-        let needs_discovered = may_identify_machines(&asked.request)
-            && limited(&asked).is_some_and(|person| !self.core.parts().has_right(person, &Right::Edit));
-        let gatherer = needs_discovered.then(|| self.gatherer());
+        let gatherer = self.gatherer_for(&asked);
         let check = move || {
             if let Some(person) = limited(&asked)
                 && let Err(refusal) = stored.check_rights(person, &asked.request)
@@ -55,12 +79,7 @@ impl Driver {
             };
             let _ = to_loop.send(LoopEvent::Authorized(asked, nodes));
         };
-        tokio::spawn(async move {
-            if let Some(gatherer) = gatherer {
-                gatherer.update_core().await;
-            }
-            in_background(check).await;
-        });
+        tokio::spawn(after_gathering(gatherer, check));
     }
 
     /// Serves a request that is allowed. `nodes` are those whose secrets it reads.
@@ -108,6 +127,13 @@ impl Driver {
         });
         PendingRequest { request, by, within, answer: reply }
     }
+}
+
+async fn after_gathering(gatherer: Option<Gatherer>, check: impl FnOnce() + Send + 'static) {
+    if let Some(gatherer) = gatherer {
+        gatherer.update_core().await;
+    }
+    in_background(check).await;
 }
 
 /// Returns the user who sent a request; `None` for an administrator.

@@ -12,9 +12,10 @@ use collective_types::name::{NodeName, SiteName};
 use crate::data::writes::refuse_write;
 use crate::jobs::record::{CANCELLED_JOBS, Definition, JobName, Order, Progress, StoredJob, Target, one_line};
 use crate::jobs::steps::{Step, requests_of, steps_of};
-use crate::planning::{Audited, Plan, PreparedWrite, Subject};
+use crate::planning::{Audited, Owners, Plan, PreparedWrite, Subject};
 use crate::queries::boot::short_hash;
 use crate::queries::capacity::check_capacity;
+use crate::queries::independence::Claims;
 use crate::queries::lookups::jobs::{find_job, is_expired, report};
 use crate::queries::lookups::{fold, unserved};
 use crate::queries::planner::Planner;
@@ -45,6 +46,28 @@ impl Planner {
         }
     }
 
+    /// Returns the owner of the job that a request submits or controls, if this snapshot can tell.
+    pub(super) fn owner_of_job_request(&self, request: &Request) -> Option<Result<Owners, Refusal>> {
+        match request {
+            Request::SubmitJob { job, .. } => Some(self.owner_of_new_job(&self.some_nodes(&job.nodes).ok()?)),
+            Request::ControlJob { job, .. } => {
+                let job = find_job(&self.values, job, self.roster.version.generation, self.now).ok()?;
+                Some(self.owner_of_job(job.name.site()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns the site of a job's nodes if all of them have the same, and otherwise the collective.
+    fn owner_of_new_job(&self, nodes: &[NodeName]) -> Result<Owners, Refusal> {
+        let sites: BTreeSet<_> = nodes.iter().map(|node| self.site_of(node).map(|site| &site.name)).collect();
+        let site = if sites.len() == 1 { sites.into_iter().flatten().next() } else { None };
+        if site.is_some() || self.sites.alone_at.is_some() {
+            self.owners_of(nodes.iter().cloned())?;
+        }
+        Ok(Owners::only(site))
+    }
+
     fn plan_submission(&self, request: &Request, spec: &JobSpec, key: Option<&str>) -> Result<Plan, Refusal> {
         validate(spec, key).map_err(|why| Refusal::new(ErrorCode::Usage, why, "collective help jobs"))?;
         let (owner, generation) = (self.user(), self.roster.version.generation);
@@ -69,14 +92,11 @@ impl Planner {
             let message = "nothing was done: a selected name now belongs to another node";
             return Err(Refusal::new(ErrorCode::ConditionFailed, message, "collective log --since 1h"));
         }
-        let sites: BTreeSet<_> = nodes.iter().map(|node| self.site_of(node).map(|site| &site.name)).collect();
-        let site = if sites.len() == 1 { sites.into_iter().flatten().next() } else { None };
-        if site.is_some() || self.sites.alone_at.is_some() {
-            let missing = self.sites_to_lock(nodes.iter().cloned())?;
-            if !missing.is_empty() {
-                return Ok(Plan::LockSites(missing, Subject::Request(request.clone())));
-            }
+        let owners = self.owner_of_new_job(&nodes)?;
+        if self.lacks_locks_of(&owners) {
+            return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
         }
+        let site = owners.sites.first();
         let mut stored_spec = stored_form(spec);
         if let Some(deployment) = &mut stored_spec.deploy {
             deployment.persistent = self.boot_data().is_diskless(&deployment.profile);
@@ -140,8 +160,9 @@ impl Planner {
 
     fn plan_order(&self, request: &Request, id: &str, order: JobOrder) -> Result<Plan, Refusal> {
         let mut job = find_job(&self.values, id, self.roster.version.generation, self.now)?;
-        if let Some(site) = self.site_to_lock(job.name.site())? {
-            return Ok(Plan::LockSites([site].into(), Subject::Request(request.clone())));
+        let owners = self.owner_of_job(job.name.site())?;
+        if self.lacks_locks_of(&owners) {
+            return Ok(Plan::Queue(owners, Subject::Request(request.clone())));
         }
         let pending = job.order.as_ref().map(|pending| pending.order);
         let is_cancelled = job.status.is_cancelled || pending == Some(JobOrder::Cancel);
@@ -188,6 +209,8 @@ impl Planner {
             response: Done { message, ..Done::default() },
             output: Some(Box::new(response(job))),
             audited: Some(Audited { nodes, groups: Vec::new(), undo: None }),
+            claims: Claims::Everything,
+            works_at_site: true,
             awaited_sites: BTreeSet::new(),
             shortfall: None,
             events: Vec::new(),

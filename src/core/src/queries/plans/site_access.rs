@@ -1,17 +1,17 @@
-//! Decides which sites a write needs, and what a partitioned site may write (R20).
+//! Decides whose locks a write needs, and what a partitioned site may write (R20).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use collective_api::{ErrorCode, Lock, Named, Refusal, Request};
-use collective_db::internal_keys::{IMPORT_PREFIX, MOVED};
-use collective_db::{Entity, PRESENT, Put, RENAMED_FROM};
+use collective_api::{ErrorCode, Named, Refusal, Request};
+use collective_db::internal_keys::{IMPORT_PREFIX, MOVED, PROFILE_PREFIX};
+use collective_db::{Entity, PRESENT, Put, RENAMED_FROM, Values};
 use collective_nodes::attributes::{self, Assignment, NODES};
 use collective_nodes::{noderange, schema};
 use collective_types::name::{NodeName, SiteName};
-use collective_types::roster::Site;
+use collective_types::roster::{Roster, Site};
 
 use crate::leases::site::{UnreachableSite, outside_site};
-use crate::planning::PreparedWrite;
+use crate::planning::{Owners, Plan, PreparedWrite, Subject};
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
 use crate::view::CoreView;
@@ -21,21 +21,34 @@ use crate::view::CoreView;
 pub(crate) struct SiteAccess {
     /// This member's site, if the command runs there without the collective.
     pub(crate) alone_at: Option<SiteName>,
-    /// The sites whose locks it shares; none if it holds no lock, and so writes nothing.
-    locked: Option<BTreeSet<SiteName>>,
+    /// The owners whose locks it holds; none if it holds no lock, and so writes nothing.
+    locked: Option<Owners>,
     pub(crate) unreachable: BTreeMap<SiteName, UnreachableSite>,
 }
 
-impl CoreView<'_> {
-    /// Returns the access of a command with these locks.
-    pub(crate) fn site_access(&self, locks: Option<(Lock, &BTreeSet<SiteName>)>) -> SiteAccess {
-        let is_alone = locks.map_or(self.cx.is_autonomous, |(lock, _)| lock == Lock::Site);
-        let own = self.cx.site().map(|site| site.name.clone());
-        SiteAccess {
-            alone_at: if is_alone { own } else { None },
-            locked: locks.map(|(_, sites)| sites.clone()),
-            unreachable: self.unreachable_sites(),
+impl SiteAccess {
+    /// Returns the error for a noderange with unknown names, allowing for what an unreachable site may have defined.
+    pub(crate) fn qualify_unknown(&self, roster: &Roster, values: &Values, range: &str, refusal: Refusal) -> Refusal {
+        if refusal.code != ErrorCode::NotFound || self.unreachable.is_empty() {
+            return refusal;
         }
+        let found =
+            noderange::parse(range).and_then(|it| noderange::expand_lenient(&it, &attributes::Nodes::new(values)));
+        for node in found.iter().flat_map(|found| &found.unknown).filter_map(|name| NodeName::new(name).ok()) {
+            if let Some(site) = roster.sites().of_name(&node).and_then(|site| self.unreachable.get(&site.name)) {
+                return site.refusal(Some(&node));
+            }
+        }
+        refusal
+    }
+}
+
+impl CoreView<'_> {
+    /// Returns the access of a command that holds the locks of these owners.
+    pub(crate) fn site_access(&self, locked: Option<Owners>) -> SiteAccess {
+        let own = self.cx.site().map(|site| site.name.clone());
+        let alone_at = if self.cx.is_autonomous { own } else { None };
+        SiteAccess { alone_at, locked, unreachable: self.unreachable_sites() }
     }
 
     /// Returns the sites whose quorums this member does not reach.
@@ -46,11 +59,44 @@ impl CoreView<'_> {
 }
 
 impl Planner {
-    /// Returns the nodes that a request names, whether they exist or not. Even its errors depend on their sites' data.
+    /// Returns the step that queues a command for the locks that it is likely to need. This snapshot may be outdated, so
+    /// the plan under those locks decides.
+    pub(crate) fn route(&self, subject: Subject) -> Plan {
+        let owners = match &subject {
+            Subject::Request(request) => {
+                self.owner_of_job_request(request).unwrap_or_else(|| self.owners_named_by(request))
+            }
+            Subject::MemberRename { .. } | Subject::JobRights { .. } => Ok(Owners::default()),
+        };
+        match owners {
+            Ok(owners) => Plan::Queue(owners, subject),
+            Err(refusal) => Plan::Reply(refusal.into()),
+        }
+    }
+
+    /// Returns whether the command needs another turn, with the locks of these owners.
+    pub(crate) fn lacks_locks_of(&self, owners: &Owners) -> bool {
+        // A partitioned site refuses whatever its own lock does not cover.
+        self.sites.alone_at.is_none() && self.sites.locked.as_ref().is_some_and(|locked| !locked.include(owners))
+    }
+
+    /// Like [`Self::owners_of`], for the nodes that a request names.
+    pub(crate) fn owners_named_by(&self, request: &Request) -> Result<Owners, Refusal> {
+        self.owners_of(self.named_by(request)?.into_iter().chain(self.members_named_by(request)?))
+    }
+
+    /// Returns the nodes that a request names, whether they exist or not.
     ///
     /// # Errors
     /// A refusal if a partitioned site finds no node for a noderange, which may select nodes outside by now.
-    pub(crate) fn named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
+    fn named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
+        if let Request::ImportParsed { inventory, .. } = request {
+            let nodes = inventory.named_nodes();
+            return Ok(nodes
+                .filter(|node| !(inventory.skip_unreachable && self.is_unreachable(node)))
+                .cloned()
+                .collect());
+        }
         match request.named() {
             Named::Nothing | Named::Groups => Ok(Vec::new()),
             Named::Range(nodes) => self.named_in(nodes),
@@ -61,7 +107,7 @@ impl Planner {
     }
 
     /// Like [`Self::named_by`], for the nodes that a request adds to groups or removes from them.
-    pub(crate) fn members_named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
+    fn members_named_by(&self, request: &Request) -> Result<Vec<NodeName>, Refusal> {
         if !matches!(request.named(), Named::Groups) {
             return Ok(Vec::new());
         }
@@ -91,57 +137,61 @@ impl Planner {
         }
     }
 
-    /// Returns the sites of these nodes whose locks the command still needs.
+    /// Returns the owners of these nodes.
     ///
     /// # Errors
     /// A refusal if this member does not reach the quorum of a node.
-    pub(crate) fn sites_to_lock(&self, nodes: impl Iterator<Item = NodeName>) -> Result<BTreeSet<SiteName>, Refusal> {
-        let (mut missing, mut last) = (BTreeSet::new(), None);
+    pub(super) fn owners_of(&self, nodes: impl Iterator<Item = NodeName>) -> Result<Owners, Refusal> {
+        let mut owners = Owners::default();
+        let mut last = None;
         for node in nodes {
             if last.as_ref() == Some(&node) {
                 continue;
             }
             let node = &*last.insert(node);
-            // The two differ only after a rename that crossed the adding of a site.
-            let owners = [self.site_of(node), self.roster.sites().of_name(node)];
-            if let Some(own) = &self.sites.alone_at {
-                if owners.iter().any(|site| site.is_none_or(|site| site.name != *own)) {
-                    return Err(outside_site(node, own));
-                }
-                continue;
-            }
-            let locked = self.sites.locked.as_ref();
-            for site in
-                owners.into_iter().flatten().filter(|site| locked.is_none_or(|locked| !locked.contains(&site.name)))
-            {
-                if let Some(unreachable) = self.sites.unreachable.get(&site.name) {
-                    return Err(unreachable.refusal(Some(node)));
-                }
-                if locked.is_some() {
-                    missing.insert(site.name.clone());
-                }
+            // The owners of its ID and of its name differ only after a rename that crossed the adding of a site.
+            for site in [self.site_of(node), self.roster.sites().of_name(node)] {
+                let site = site.map(|site| &site.name);
+                self.check_reached(node, site)?;
+                owners.collective |= site.is_none();
+                owners.sites.extend(site.cloned());
             }
         }
-        Ok(missing)
+        Ok(owners)
     }
 
-    /// Like [`Self::sites_to_lock`], for a job of a site or of the collective.
-    pub(super) fn site_to_lock(&self, site: Option<SiteName>) -> Result<Option<SiteName>, Refusal> {
-        if let Some(own) = &self.sites.alone_at {
-            return if site.as_ref() == Some(own) { Ok(None) } else { Err(refuse_alone(own, "control other jobs")) };
-        }
-        let Some(site) = site.filter(|site| self.roster.sites().get(site).is_some()) else { return Ok(None) };
-        if self.sites.locked.as_ref().is_some_and(|locked| locked.contains(&site)) {
-            return Ok(None);
-        }
-        match self.sites.unreachable.get(&site) {
-            Some(unreachable) => Err(unreachable.refusal(None)),
-            None => Ok(Some(site)),
+    /// Returns whether this member does not reach the owner of a node.
+    pub(super) fn is_unreachable(&self, node: &NodeName) -> bool {
+        self.check_reached(node, self.site_of(node).map(|site| &site.name)).is_err()
+    }
+
+    /// Checks that this member reaches the owner of a node, which is a site or else the collective.
+    fn check_reached(&self, node: &NodeName, site: Option<&SiteName>) -> Result<(), Refusal> {
+        match &self.sites.alone_at {
+            Some(own) if site == Some(own) => Ok(()),
+            Some(own) => Err(outside_site(node, own)),
+            None => match site.and_then(|site| self.sites.unreachable.get(site)) {
+                Some(unreachable) => Err(unreachable.refusal(Some(node))),
+                None => Ok(()),
+            },
         }
     }
 
-    /// Like [`Self::sites_to_lock`], for the nodes that a plan writes. It also refuses what no lock allows.
-    pub(crate) fn sites_to_lock_for(&self, plan: &PlannedWrite) -> Result<BTreeSet<SiteName>, Refusal> {
+    /// Like [`Self::owners_of`], for a job of a site or of the collective.
+    pub(super) fn owner_of_job(&self, site: Option<SiteName>) -> Result<Owners, Refusal> {
+        let site = site.filter(|site| self.roster.sites().get(site).is_some());
+        match &self.sites.alone_at {
+            Some(own) if site.as_ref() != Some(own) => Err(refuse_alone(own, "control other jobs")),
+            Some(own) => Ok(Owners::only(Some(own))),
+            None => match site.as_ref().and_then(|site| self.sites.unreachable.get(site)) {
+                Some(unreachable) => Err(unreachable.refusal(None)),
+                None => Ok(Owners::only(site.as_ref())),
+            },
+        }
+    }
+
+    /// Like [`Self::owners_of`], for all that a plan writes. It also refuses what no lock allows.
+    pub(crate) fn owners_written_by(&self, plan: &PlannedWrite) -> Result<Owners, Refusal> {
         let puts = || plan.puts.iter().chain(&plan.unchanged).chain(plan.stored_as.iter().flatten());
         for put in puts() {
             self.check_rename(put)?;
@@ -160,7 +210,20 @@ impl Planner {
             (Entity::Group(group), PRESENT | RENAMED_FROM) if put.value.is_some() => NodeName::new(group.as_str()).ok(),
             _ => None,
         });
-        self.sites_to_lock(nodes)
+        let mut owners = self.owners_of(nodes)?;
+        owners.collective |= puts().chain(&plan.redefined).any(is_shared_by_sites);
+        let removes_profile = plan.puts.iter().any(removes_profile);
+        if removes_profile && let Some(site) = self.sites.unreachable.values().next() {
+            let refusal = site.refusal(None);
+            let message = format!("{}, and may be deploying this profile", refusal.message);
+            return Err(Refusal::new(refusal.code, message, "remove the profile once the site has reconnected"));
+        }
+        // A site may be about to use what is removed.
+        if removes_profile || plan.stored().iter().any(removes_group) {
+            let sites = self.roster.sites().iter().map(|site| &site.name);
+            owners.sites.extend(sites.filter(|name| !self.sites.unreachable.contains_key(*name)).cloned());
+        }
+        Ok(owners)
     }
 
     /// Returns the site that owns the node with this name, or will own it once it is defined.
@@ -181,7 +244,10 @@ impl Planner {
             (None, Some(to)) => (format!("the name {new} belongs to site {}, but {old} does not", to.name), to),
             (None, None) => return Ok(()),
         };
-        let hint = format!("choose another name, or end the site first: collective site end {}", site.name);
+        let hint = format!(
+            "choose another name, or give the site both names: collective site change {} --nodes ...",
+            site.name
+        );
         Err(Refusal::new(ErrorCode::BadData, message, hint))
     }
 
@@ -258,8 +324,25 @@ pub(crate) const fn is_revocation(request: &Request) -> bool {
     matches!(request, Request::Revoke { .. } | Request::RevokeToken { .. })
 }
 
+/// Returns whether commands on the nodes of any owner may depend on a put, so that it needs the collective's lock.
+fn is_shared_by_sites(put: &Put) -> bool {
+    match &put.entity {
+        // The numbers of nodes are unique in the whole collective.
+        Entity::Node(_) => &*put.attribute == schema::INDEX && put.value.is_some(),
+        Entity::Group(_) | Entity::Settings => needs_collective(put).is_some(),
+    }
+}
+
+fn removes_profile(put: &Put) -> bool {
+    put.entity == Entity::Settings && put.attribute.starts_with(PROFILE_PREFIX) && put.value.is_none()
+}
+
+fn removes_group(put: &Put) -> bool {
+    matches!(put.entity, Entity::Group(_)) && &*put.attribute == PRESENT && put.value.is_none()
+}
+
 /// Returns what a put does that a site cannot do alone, as in "it cannot ...".
-fn needs_collective(put: &Put) -> Option<&'static str> {
+pub(crate) fn needs_collective(put: &Put) -> Option<&'static str> {
     match (&put.entity, &*put.attribute) {
         (Entity::Node(_), RENAMED_FROM) => Some("rename nodes"),
         (Entity::Node(_), PRESENT) if put.value.is_none() => Some("remove nodes"),
