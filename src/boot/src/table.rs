@@ -15,6 +15,13 @@ enum Key {
     Address(Ipv4Addr),
 }
 
+impl Key {
+    /// Returns whether a node may have this key on another network. MAC addresses are unique everywhere.
+    const fn is_elsewhere(self, node: &BootNode) -> bool {
+        matches!(self, Self::Address(_)) && !node.served
+    }
+}
+
 fn keys_of(interface: &BootInterface) -> impl Iterator<Item = Key> {
     interface.hwaddrs.iter().copied().map(Key::Hwaddr).chain(interface.address.map(Key::Address))
 }
@@ -29,6 +36,7 @@ pub(crate) struct Table {
     pub(crate) digests: Vec<u64>,
     buckets: Vec<Vec<Arc<BootNode>>>,
     /// The nodes that have a key, each with the time since when. The one that had it first comes first, and keeps it.
+    /// Nodes that this member does not serve come last, because they may be on another network.
     holders: HashMap<Key, Vec<(u64, Arc<BootNode>)>>,
     /// The nodes by the IDs with which their tickets begin.
     deployments: HashMap<String, Arc<BootNode>>,
@@ -58,8 +66,9 @@ impl Table {
         for interface in &node.interfaces {
             for key in keys_of(interface) {
                 let holders = self.holders.entry(key).or_insert_with(|| Vec::with_capacity(1));
+                let own = (key.is_elsewhere(node), interface.since_ms, &node.node);
                 let place =
-                    holders.partition_point(|(since, other)| (*since, &other.node) < (interface.since_ms, &node.node));
+                    holders.partition_point(|(since, other)| (key.is_elsewhere(other), *since, &other.node) < own);
                 holders.insert(place, (interface.since_ms, Arc::clone(node)));
             }
         }
@@ -135,8 +144,8 @@ impl Table {
 
     /// Describes an address that a node shares with another one.
     pub(crate) fn conflict(&self, node: &BootNode) -> Option<String> {
-        node.interfaces.iter().flat_map(keys_of).find_map(|key| {
-            let (_, other) = self.holders.get(&key)?.iter().find(|(_, other)| other.node != node.node)?;
+        node.interfaces.iter().flat_map(keys_of).filter(|key| !key.is_elsewhere(node)).find_map(|key| {
+            let other = self.local_holders(key).find(|other| other.node != node.node)?;
             let address = match key {
                 Key::Hwaddr(hwaddr) => hwaddr_text(hwaddr, ":"),
                 Key::Address(address) => address.to_string(),
@@ -147,7 +156,16 @@ impl Table {
 
     /// Returns how many addresses belong to more than one node.
     pub(crate) fn conflicts(&self) -> usize {
-        self.holders.values().filter(|holders| holders.windows(2).any(|two| two[0].1.node != two[1].1.node)).count()
+        let is_shared = |key: Key| {
+            let mut names = self.local_holders(key).map(|holder| &holder.node);
+            names.next().is_some_and(|first| names.any(|other| other != first))
+        };
+        self.holders.keys().filter(|key| is_shared(**key)).count()
+    }
+
+    /// Returns the nodes that have a key on this member's networks.
+    fn local_holders(&self, key: Key) -> impl Iterator<Item = &Arc<BootNode>> {
+        self.holders.get(&key).into_iter().flatten().map(|(_, node)| node).filter(move |node| !key.is_elsewhere(node))
     }
 }
 

@@ -74,6 +74,7 @@ use crate::membership::Membership;
 use crate::membership::joining::JoinConnection;
 use crate::ownership::Ownership;
 use crate::ownership::actions::Actions;
+pub use crate::ownership::placement::RosterPlacement;
 use crate::ownership::states::States;
 use crate::peers::Peers;
 pub use crate::queries::lookups::{Answer, AnswerStream, members_of};

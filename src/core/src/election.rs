@@ -30,11 +30,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use collective_nodes::noderange;
-use collective_types::identity::{ClusterId, MemberId};
-use collective_types::name::{MemberName, NodeName};
-use collective_types::roster::Role;
+use collective_types::identity::{ClusterId, MemberId, RosterHash};
+use collective_types::name::{MemberName, NodeName, SiteName};
+use collective_types::roster::{Role, Roster, Site};
 use collective_types::safeguards::SKIP_UNKNOWN_CANDIDATES;
 use ring::digest;
+
+use crate::ownership::placement::narrow;
 
 pub use collective_types::manager_record::{By, FencingToken, ManagerRecord, RecordError, highest};
 
@@ -186,6 +188,15 @@ impl Candidates {
 pub struct Expressions {
     names: Arc<BTreeSet<MemberName>>,
     read: BTreeMap<String, Arc<ExpandedCandidates>>,
+    /// The results of [`Self::for_owner`] by site and text, and the roster for which they hold.
+    narrowed: BTreeMap<(Option<SiteName>, String), Option<String>>,
+    narrowed_under: Option<RosterHash>,
+}
+
+/// Returns members as a list of candidates; none if there are none.
+pub(crate) fn list_of(members: &[MemberName]) -> Option<String> {
+    let names: Vec<_> = members.iter().map(MemberName::as_str).collect();
+    (!names.is_empty()).then(|| names.join(","))
 }
 
 /// The expansion of one candidate expression.
@@ -207,14 +218,28 @@ impl Expressions {
         candidates.members.iter().filter(|member| electorate.exclusion(member).is_none()).cloned().collect()
     }
 
-    /// Returns the candidates of an expression that have a property, in its order.
-    pub(crate) fn members(
+    /// Returns a list of candidates without the members that may not manage a node of this owner; none if nobody is left.
+    pub(crate) fn for_owner(
         &mut self,
         text: &str,
         electorate: &Candidates,
-        has: impl Fn(&MemberName) -> bool,
-    ) -> Vec<MemberName> {
-        self.candidates(text, electorate).members.iter().filter(|member| has(member)).cloned().collect()
+        roster: &Roster,
+        owner: Option<&Site>,
+    ) -> Option<String> {
+        if self.narrowed_under.replace(roster.hash()) != Some(roster.hash()) || self.narrowed.len() == EXPRESSIONS_MAX {
+            self.narrowed.clear();
+        }
+        let key = (owner.map(|site| site.name.clone()), text.to_owned());
+        if let Some(known) = self.narrowed.get(&key) {
+            return known.clone();
+        }
+        let selected = self.candidates(text, electorate);
+        let members = narrow(roster, owner, text, selected.members.clone());
+        // The original text also shows unknown names and errors.
+        let narrowed =
+            if owner.is_none() && members == selected.members { Some(text.to_owned()) } else { list_of(&members) };
+        self.narrowed.insert(key, narrowed.clone());
+        narrowed
     }
 
     fn candidates(&mut self, text: &str, electorate: &Candidates) -> Arc<ExpandedCandidates> {

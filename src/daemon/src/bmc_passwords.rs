@@ -116,7 +116,14 @@ impl PasswordStore {
         };
         drop(scan);
         let shared = nodes.values().find(|nodes| nodes.iter().any(|name| name == node.as_str()));
-        Ok(shared.cloned().unwrap_or_else(|| vec![node.to_string()]))
+        let Some(shared) = shared else { return Ok(vec![node.to_string()]) };
+        // The same private address may lead to another BMC on another network.
+        let mut placed = self.call(call::Managers { nodes: Some(shared.join(",")), why: false }).await?.nodes;
+        let Some(own) = placed.iter().find(|status| status.node == *node).cloned() else {
+            return Ok(vec![node.to_string()]);
+        };
+        placed.retain(|other| own.may_share_network_with(other));
+        Ok(placed.iter().map(|status| status.node.to_string()).collect())
     }
 
     /// Returns the BMCs that several nodes share.

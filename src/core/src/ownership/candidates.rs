@@ -1,6 +1,5 @@
 //! Tracks which members are available to manage nodes, and runs the manager election (`election.rs`) with that input.
 
-use crate::ownership::shared_bmc::shared_bmc;
 use std::borrow::Cow;
 use std::time::Duration;
 
@@ -19,8 +18,12 @@ use collective_types::time::Instant;
 use crate::context::{Context, REFUSES_FOR, Scope};
 use crate::data::Data;
 use crate::data::manager_records::{lease_id, record_of};
-use crate::election::{self, Candidate, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy};
+use crate::election::{
+    self, Candidate, Candidates, ElectionInput, ElectionResult, Expressions, FailBack, Policy, list_of,
+};
 use crate::leases::Leases;
+use crate::ownership::placement::{may_be_pinned, members_of};
+use crate::ownership::shared_bmc::shared_bmc;
 use crate::ownership::{Ownership, add_all};
 use crate::peers::Peers;
 
@@ -212,19 +215,17 @@ fn verdict(
     let handed_to = record.as_ref().and_then(|record| id_of(record.to.as_ref()?));
     let (mut pinned, mut candidates) = (value(MANAGER), value(CANDIDATES).map(Cow::Borrowed));
     let site = roster.sites().of_id(lease_id(values, node));
-    if let Some(site) = ONLY_SITE_MANAGES.prefers(site, || None) {
-        // R20: only the members of its site manage a node. If its attributes name none of them, all of them may.
+    if ONLY_SITE_MANAGES.forbids(!roster.sites().is_empty()) {
         let is_parked = candidates.is_none() && pinned.is_none() && lineage.get(CANDIDATES).is_some();
-        let is_in_site = |name: &MemberName| id_of(name).is_some_and(|id| site.members.contains(&id));
-        pinned = pinned.filter(|name| MemberName::new(name).is_ok_and(|name| is_in_site(&name)));
-        let is_only_pinned = pinned.is_some() && candidates.is_none();
-        let mut members = candidates.map(|text| expressions.members(&text, electorate, is_in_site)).unwrap_or_default();
-        if members.is_empty() && !is_only_pinned && !is_parked {
-            members = site.members.iter().filter_map(|id| Some(roster.member(*id)?.name.clone())).collect();
-            members.sort();
+        if site.is_some() {
+            pinned = pinned.filter(|name| MemberName::new(name).is_ok_and(|name| may_be_pinned(roster, site, &name)));
         }
-        let names: Vec<_> = members.iter().map(MemberName::as_str).collect();
-        candidates = (!names.is_empty()).then(|| Cow::Owned(names.join(",")));
+        let is_only_pinned = pinned.is_some() && candidates.is_none();
+        candidates = candidates.and_then(|text| expressions.for_owner(&text, electorate, roster, site)).map(Cow::Owned);
+        // R20: if the attributes of a site's node name none of its members, all of them may manage it.
+        if site.is_some() && candidates.is_none() && !is_only_pinned && !is_parked {
+            candidates = list_of(&members_of(roster, site)).map(Cow::Owned);
+        }
     }
     let is_allowed = |id: &MemberId| site.is_none_or(|site| ONLY_SITE_MANAGES.requires(site.members.contains(id)));
     let input = ElectionInput {

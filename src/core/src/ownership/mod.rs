@@ -10,6 +10,7 @@ pub(crate) mod coverage;
 pub(crate) mod failback;
 pub(crate) mod managers;
 mod name_check;
+pub(crate) mod placement;
 mod quorum_regained;
 mod service_failover;
 mod services;

@@ -2,17 +2,18 @@
 //!
 //! All members derive the same order from the stored data, so they agree without communicating.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use collective_db::{Entity, Values};
 use collective_nodes::addresses::{Address, AddressReader, Role, Site};
 use collective_nodes::attributes::{self, GROUPS, Origin, Source};
 use collective_nodes::schema::SERVICE;
-use collective_types::name::{MemberName, NodeName};
+use collective_types::name::NodeName;
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
 
 use crate::data::node_states::family;
+use crate::ownership::placement::RosterPlacement;
 
 /// One service of a node that is a virtual IP.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -96,8 +97,8 @@ fn vips_of(values: &Values, roster: &Roster, node: &NodeName) -> Vec<Vip> {
     if family(values, node, SERVICE).is_empty() || !values.node_exists(node) {
         return Vec::new();
     }
-    let members: BTreeSet<MemberName> = roster.members().map(|member| member.name.clone()).collect();
-    let usages = AddressReader::new(values, &members).addresses_of(node);
+    let placement = RosterPlacement::new(roster);
+    let usages = AddressReader::new(values, &placement).addresses_of(node);
     let vips = usages.into_iter().filter(|usage| usage.role == Role::VirtualIp).map(|usage| Vip {
         service: usage.attribute.trim_start_matches(SERVICE).to_owned(),
         since: configured_at(values, node, usage.attribute),

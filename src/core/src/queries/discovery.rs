@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use collective_api::{Adoption, DiscoveredMachine, Sighting, SightingKind};
 use collective_db::Values;
-use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Endpoint, Role, Site};
+use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Endpoint, Placement, Role, Site};
 use collective_nodes::attributes::{Source, all_of, effective};
 use collective_nodes::identity::{self, IdentityIndex, Key, Match, POLICY, SERIAL, UUID};
 use collective_nodes::schema::CONTROLLER;
@@ -30,11 +30,11 @@ impl<'a> KnownMachines<'a> {
     /// Indexes what is needed to recognize these machines.
     pub(crate) fn new<'s>(
         values: &'a Values,
-        members: &'a BTreeSet<MemberName>,
+        placement: &'a dyn Placement,
         sightings: impl Iterator<Item = &'s Sighting>,
     ) -> Self {
         let wanted: BTreeSet<_> = sightings.filter_map(|sighting| sighting.address.map(Address::Ip)).collect();
-        let addresses = AddressIndex::filtered(&AddressReader::new(values, members), |found| wanted.contains(found));
+        let addresses = AddressIndex::filtered(&AddressReader::new(values, placement), |found| wanted.contains(found));
         Self { identities: IdentityIndex::of(values), addresses }
     }
 
@@ -146,11 +146,11 @@ fn may_be_fingerprint(pin: &str, fingerprint: &str) -> bool {
 
 impl Stored {
     /// Sets the node that each machine matches, or the reason why it cannot simply be adopted.
-    pub fn match_machines(&self, machines: &mut [DiscoveredMachine], members: &BTreeSet<MemberName>) {
+    pub fn match_machines(&self, machines: &mut [DiscoveredMachine], placement: &dyn Placement) {
         if machines.is_empty() {
             return;
         }
-        let known = KnownMachines::new(&self.values, members, machines.iter().map(|machine| &machine.sighting));
+        let known = KnownMachines::new(&self.values, placement, machines.iter().map(|machine| &machine.sighting));
         // A node has a BMC and a boot NIC, which do not compete for it.
         let class = |machine: &DiscoveredMachine| machine.sighting.kind.min(SightingKind::Ipmi);
         for kind in [SightingKind::Dhcp, SightingKind::Pxe, SightingKind::Ipmi] {

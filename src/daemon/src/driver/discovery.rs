@@ -6,6 +6,7 @@ use std::time::Duration;
 use collective_api::{
     Discovered, DiscoveredMachine, Done, ErrorCode, REPORTED_SIGHTINGS_MAX, Refusal, Request, Response, Sighting,
 };
+use collective_core::core::RosterPlacement;
 use collective_core::core::{Answer, Stored};
 use collective_db::Requester;
 use collective_nodes::identity::Key;
@@ -154,7 +155,7 @@ impl Driver {
     pub(super) fn gatherer(&self) -> Gatherer {
         let core = self.core.parts();
         let members = core.roster().members().map(|member| member.name.clone()).collect();
-        Gatherer { to_loop: self.to_loop.clone(), members, stored: core.stored() }
+        Gatherer { to_loop: self.to_loop.clone(), members, placement: core.placement(), stored: core.stored() }
     }
 }
 
@@ -162,6 +163,7 @@ impl Driver {
 pub(super) struct Gatherer {
     to_loop: mpsc::UnboundedSender<LoopEvent>,
     members: BTreeSet<MemberName>,
+    placement: RosterPlacement,
     stored: Stored,
 }
 
@@ -187,11 +189,12 @@ impl Gatherer {
                 all.unreachable.push(member.clone());
             }
         }
-        let (stored, members, machines) =
-            (self.stored.clone(), self.members.clone(), std::mem::take(&mut all.machines));
+        let stored = self.stored.clone();
+        let placement = self.placement.clone();
+        let machines = std::mem::take(&mut all.machines);
         let matched = tokio::task::spawn_blocking(move || {
             let mut machines = merge(machines);
-            stored.match_machines(&mut machines, &members);
+            stored.match_machines(&mut machines, &placement);
             machines
         });
         Discovered { machines: matched.await.unwrap_or_default(), ..all }

@@ -12,6 +12,7 @@ use collective_types::name::{AttributeName, MemberName, NodeName};
 
 use super::names::refuse_shared_name;
 use super::{PlannedWrite, parse_all};
+use crate::ownership::placement::RosterPlacement;
 use crate::queries::boot::put;
 use crate::queries::discovery::{AdoptedValues, KnownMachines, keys_of_several_nodes};
 use crate::queries::lookups::fold;
@@ -25,8 +26,8 @@ impl Planner {
         replace: bool,
         dry_run: bool,
     ) -> Result<PlannedWrite, Refusal> {
-        let members = self.roster.members().map(|member| member.name.clone()).collect();
-        let mut known = KnownMachines::new(&self.values, &members, machines.iter().map(|machine| &machine.sighting));
+        let placement = RosterPlacement::new(&self.roster);
+        let mut known = KnownMachines::new(&self.values, &placement, machines.iter().map(|machine| &machine.sighting));
         let mut nodes = BTreeMap::<&NodeName, BTreeMap<String, String>>::new();
         let mut endpoints = BTreeMap::new();
         let shared = keys_of_several_nodes(machines.iter().map(|it| (&it.node, it.sighting.keys())));

@@ -1,18 +1,24 @@
 //! Reviews the addresses that a write changes: new duplicates, and addresses that change as a side effect.
 
+use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
 use collective_api::{Refusal, Right, WARNING_PREFIX};
 use collective_nodes::addresses::{Address, AddressIndex, AddressReader, Role, Usage};
 use collective_nodes::attributes::derived::Resolver;
-use collective_nodes::attributes::{Origin, Owner, Shown};
+use collective_nodes::attributes::{Origin, Owner, Shown, Source};
 use collective_types::name::{MemberName, NodeName};
 
 use super::Held;
 use super::effect::{AffectedNode, Effect};
+use super::review::{Compared, Review};
+use crate::ownership::placement::RosterPlacement;
+use crate::queries::address_cache::AddressCache;
 
 /// Maximum number of warnings of each kind. Further ones are only counted.
 const WARNINGS_MAX: usize = 5;
+/// For more new addresses than this, all nodes are read instead of the cache.
+const LOOKUPS_MAX: usize = 1_000;
 
 /// An address that a node did not have before, or had at another site.
 struct Acquired<'a> {
@@ -35,10 +41,12 @@ pub(super) fn review(
     held: Option<&Held<'_>>,
     effect: &Effect<'_>,
     nodes: &[&AffectedNode],
-    members: &BTreeSet<MemberName>,
-) -> Result<Vec<String>, Refusal> {
+    placement: &RosterPlacement,
+    cache: &AddressCache,
+) -> Result<Review, Refusal> {
     let limited = held.filter(|held| !held.has_everywhere(&Right::Edit));
-    let (before, after) = (AddressReader::new(effect.before, members), AddressReader::new(&effect.after, members));
+    let before = AddressReader::new(effect.before, placement);
+    let after = AddressReader::new(&effect.after, placement);
     let mut acquired = Vec::new();
     for node in nodes {
         let Some(new) = &node.new else { continue };
@@ -51,17 +59,29 @@ pub(super) fn review(
         }
     }
     let mut warnings = abridge(side_effects(effect, nodes), "addresses change as a side effect");
-    // Defining a node without any address must not cost a scan of all nodes.
-    if acquired.iter().all(|found| found.usage.role == Role::NodeName && limited.is_none()) {
-        return Ok(warnings);
-    }
     let wanted: BTreeSet<_> = acquired.iter().map(|found| &found.usage.address).collect();
-    let index = AddressIndex::filtered(&after, |address| wanted.contains(address));
+    let is_small = wanted.len() <= LOOKUPS_MAX;
+    let compared =
+        if is_small { Compared::Addresses(wanted.iter().copied().cloned().collect()) } else { Compared::Everything };
+    // Defining nodes without any address needs no index.
+    if acquired.iter().all(|found| found.usage.role == Role::NodeName && limited.is_none()) {
+        return Ok(Review { warnings, compared, ..Review::default() });
+    }
+    let is_wanted = |address: &Address| wanted.contains(address);
+    let mut holders;
+    let index = if is_small {
+        holders = cache.possible_holders(effect.before, &wanted);
+        holders.retain(|node| effect.after.node_exists(node));
+        holders.extend(nodes.iter().filter_map(|node| node.new.clone()));
+        AddressIndex::of_nodes(&after, holders.iter(), is_wanted)
+    } else {
+        AddressIndex::filtered(&after, is_wanted)
+    };
     if let Some(held) = limited {
-        check_rights(held, effect, &acquired, &index, members)?;
+        check_rights(held, effect, &acquired, &index, placement.members())?;
     }
     warnings.extend(abridge(duplicates(&acquired, &index), "duplicate addresses"));
-    Ok(warnings)
+    Ok(Review { warnings, compared, ..Review::default() })
 }
 
 /// Checks that a user with `edit` for some nodes takes no address of another node, and no name of a member.
@@ -72,7 +92,7 @@ fn check_rights(
     index: &AddressIndex<'_>,
     members: &BTreeSet<MemberName>,
 ) -> Result<(), Refusal> {
-    let editable = held.nodes(&effect.after, &Right::Edit);
+    let editable = LazyCell::new(|| held.nodes(&effect.after, &Right::Edit));
     for found in acquired {
         let usage = &found.usage;
         let what = || format!("give {} the {usage} of", usage.node);

@@ -15,15 +15,7 @@ use super::Held;
 use super::effect::{AffectedNode, Effect};
 
 /// Checks that no key and no discovered machine begins to match both a node of the user and another node.
-pub(super) fn check(
-    held: &Held<'_>,
-    effect: &Effect<'_>,
-    nodes: &[&AffectedNode],
-    discovered: &[DiscoveredMachine],
-) -> Result<(), Refusal> {
-    if held.has_everywhere(&Right::Edit) || !changes_identities(effect, nodes) {
-        return Ok(());
-    }
+pub(super) fn check(held: &Held<'_>, effect: &Effect<'_>, discovered: &[DiscoveredMachine]) -> Result<(), Refusal> {
     let editable = held.nodes(&effect.after, &Right::Edit);
     let (before, after) = (LazyCell::new(|| IdentityIndex::of(effect.before)), IdentityIndex::of(&effect.after));
     let check = |keys: &BTreeSet<Key>, matched: Option<&NodeName>, what: &dyn Fn() -> String| {
@@ -50,8 +42,12 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Returns whether a node gets other keys or addresses. A switch that is a node is also recognized by its addresses.
-fn changes_identities(effect: &Effect<'_>, nodes: &[&AffectedNode]) -> bool {
+/// Returns whether a write needs [`check`]: the user may edit only some nodes, and one gets other keys or addresses. A
+/// switch that is a node is also recognized by its addresses.
+pub(super) fn are_at_stake(held: &Held<'_>, effect: &Effect<'_>, nodes: &[&AffectedNode]) -> bool {
+    if held.has_everywhere(&Right::Edit) {
+        return false;
+    }
     let is_relevant = |name: &str| identity::is_identifying(name) || Role::of(name) == Some(Role::Interface);
     let (before, after) = (Resolver::new(effect.before), Resolver::new(&effect.after));
     nodes.iter().any(|node| {

@@ -202,6 +202,7 @@ impl Held<'_> {
             | Request::SetRole { .. }
             | Request::SetTiming { .. }
             | Request::AddSite { .. }
+            | Request::ChangeSite { .. }
             | Request::EndSite { .. }
             | Request::RenameMember { .. }
             | Request::SetAddresses { .. }

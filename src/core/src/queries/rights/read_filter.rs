@@ -4,16 +4,17 @@
 //! `needs` authorizes what a request names. This filter removes whatever else the response contains, for example nodes
 //! that matched the noderange only in the past, or an earlier node of the same name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use collective_api::{History, Log, Machines, Person, Refusal, Request, Response, Right, Target, UndoPlan};
 use collective_db::{Entity, NAME, PRESENT, Values};
 use collective_nodes::attributes::{self, Nodes};
 use collective_nodes::{noderange, secrets};
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::name::{GroupName, NodeName};
 use collective_types::time::{WallTime, time_text};
 
 use super::Held;
+use crate::ownership::placement::RosterPlacement;
 use crate::queries::discovery::KnownMachines;
 use crate::queries::lookups::nodes_of;
 use crate::view::CoreView;
@@ -26,7 +27,7 @@ const HIDDEN_SCRIPT: &str = "# Reading this script requires the right `programs`
 pub struct ReadFilter {
     person: Person,
     values: Values,
-    members: BTreeSet<MemberName>,
+    placement: RosterPlacement,
     request: Request,
 }
 
@@ -39,7 +40,7 @@ impl CoreView<'_> {
         request.is_filtered().then(|| ReadFilter {
             person: person.clone(),
             values: self.data.documents.values().clone(),
-            members: self.cx.roster.members().map(|member| member.name.clone()).collect(),
+            placement: self.placement(),
             request: request.clone(),
         })
     }
@@ -119,7 +120,7 @@ impl ReadFilter {
             (_, Response::Jobs(found)) => found.jobs.retain(|job| job.owner == self.person.user),
             (_, Response::Discovered(found)) => {
                 let known =
-                    KnownMachines::new(&self.values, &self.members, found.machines.iter().map(|it| &it.sighting));
+                    KnownMachines::new(&self.values, &self.placement, found.machines.iter().map(|it| &it.sighting));
                 found.machines.retain(|machine| {
                     let at_address = known.at_address(&machine.sighting, &machine.seen_by);
                     let holders = known.identities.holders_of_any(&machine.sighting.keys());

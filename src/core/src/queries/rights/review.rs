@@ -8,18 +8,20 @@ use collective_db::internal_keys::{
     ACTION_PREFIX, HOOK_PREFIX, PROFILE_PREFIX, PROFILE_VERSION_PREFIX, RIGHT_PREFIX, TOKEN_PREFIX,
 };
 use collective_db::{Entity, PRESENT, Put, ReservationRecord, Values};
-use collective_nodes::addresses;
+use collective_nodes::addresses::{self, Address};
 use collective_nodes::attributes::derived::Resolver;
 use collective_nodes::attributes::{EVERYTHING, GROUPS, NODERANGE, Origin, Owner, Shown, Source, effective};
 use collective_nodes::schema::{self, MONITOR, SERVICE, SERVICE_TIMEOUT, bmc_password};
 use collective_nodes::secrets::Keyring;
-use collective_types::name::{GroupName, MemberName, NodeName};
+use collective_types::name::{GroupName, NodeName};
 use collective_types::roster::Roster;
 use collective_types::time::WallTime;
 use zeroize::Zeroizing;
 
 use super::effect::{AffectedNode, Effect};
 use super::{Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, secret_routes};
+use crate::ownership::placement::RosterPlacement;
+use crate::queries::address_cache::AddressCache;
 use crate::queries::boot::{API_ARMED, trusts_every_boot};
 use crate::queries::lookups::{nodes_of, some_of};
 
@@ -36,6 +38,21 @@ pub(crate) struct ReviewContext<'a> {
     pub(crate) replay_keys: Option<&'a Keyring>,
     /// The machines that the members have discovered.
     pub(crate) discovered: &'a [DiscoveredMachine],
+    pub(crate) addresses: &'a AddressCache,
+}
+
+/// What a review has compared with the nodes that the write leaves alone.
+#[derive(Clone, Debug)]
+pub(crate) enum Compared {
+    Addresses(BTreeSet<Address>),
+    /// More than can be listed.
+    Everything,
+}
+
+impl Default for Compared {
+    fn default() -> Self {
+        Self::Addresses(BTreeSet::new())
+    }
 }
 
 /// The result of a review that allows the write.
@@ -45,12 +62,13 @@ pub(crate) struct Review {
     pub(crate) warnings: Vec<String>,
     /// Internal values that must be stored together with the write.
     pub(crate) puts: Vec<Put>,
+    pub(crate) compared: Compared,
 }
 
 /// Reviews a write. Every write must pass it, also in a dry run.
 ///
-/// The time is linear in the affected nodes. All nodes are scanned only if a group is written, a node gets another
-/// address, or the user's rights are given by a noderange that is not just the name of the node or one of its groups.
+/// The time is linear in the affected nodes. All nodes are scanned only if a group is written, or if the user's
+/// rights are limited to a noderange and the write changes an address or concerns a node that it does not name directly.
 ///
 /// # Errors
 /// A refusal that names the missing right.
@@ -71,19 +89,26 @@ pub(crate) fn review(before: &Values, puts: &[Put], context: ReviewContext<'_>) 
     if nodes.is_empty() && effect.groups().next().is_none() {
         return Ok(Review::default());
     }
-    let members: BTreeSet<MemberName> = context.roster.members().map(|member| member.name.clone()).collect();
+    let placement = RosterPlacement::new(context.roster);
+    let mut compares_identities = false;
     if let Some(held) = &held {
         held.check_programs(&effect, &nodes, context.is_undo)?;
-        secret_routes::check(held, &effect, &nodes, &members)?;
+        secret_routes::check(held, &effect, &nodes, placement.members())?;
         inherited_secrets::check(held, &effect, &nodes, context.is_undo)?;
-        identities::check(held, &effect, &nodes, context.discovered)?;
+        compares_identities = identities::are_at_stake(held, &effect, &nodes);
+        if compares_identities {
+            identities::check(held, &effect, context.discovered)?;
+        }
     }
-    let mut warnings = address_changes::review(held.as_ref(), &effect, &nodes, &members)?;
-    warnings.extend(widened_rights(&effect));
+    let mut review = address_changes::review(held.as_ref(), &effect, &nodes, &placement, context.addresses)?;
+    if compares_identities {
+        review.compared = Compared::Everything;
+    }
+    review.warnings.extend(widened_rights(&effect));
     if let Some(keyring) = context.replay_keys {
-        warnings.extend(replaced_credentials(&effect, keyring));
+        review.warnings.extend(replaced_credentials(&effect, keyring));
     }
-    Ok(Review { warnings, puts: secret_routes::removal_records(before, &nodes) })
+    Ok(Review { puts: secret_routes::removal_records(before, &nodes), ..review })
 }
 
 /// Returns warnings about the nodes that get another BMC password or SSH certificate authority, own or inherited.

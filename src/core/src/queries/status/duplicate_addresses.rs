@@ -1,13 +1,11 @@
 //! The health check for addresses that several nodes have. It scans all nodes, so it runs on a snapshot.
 
-use std::collections::BTreeSet;
-
 use collective_api::Health;
 use collective_db::Values;
 use collective_nodes::addresses::{AddressIndex, AddressReader};
-use collective_types::name::MemberName;
 
 use super::health::{WARNING, finding};
+use crate::ownership::placement::RosterPlacement;
 use crate::queries::lookups::some_of;
 use crate::view::CoreView;
 
@@ -20,21 +18,20 @@ const LISTED_MAX: usize = 10;
 #[derive(Debug)]
 pub struct AddressScan {
     values: Values,
-    members: BTreeSet<MemberName>,
+    placement: RosterPlacement,
 }
 
 impl CoreView<'_> {
     /// Takes the snapshot for a check of the addresses.
     pub fn address_scan(&self) -> AddressScan {
-        let members = self.cx.roster.members().map(|member| member.name.clone()).collect();
-        AddressScan { values: self.data.documents.values().clone(), members }
+        AddressScan { values: self.data.documents.values().clone(), placement: self.placement() }
     }
 }
 
 impl AddressScan {
     /// Returns one alert for each duplicate address.
     pub fn run(&self) -> Vec<Health> {
-        let index = AddressIndex::new(&AddressReader::new(&self.values, &self.members));
+        let index = AddressIndex::new(&AddressReader::new(&self.values, &self.placement));
         let duplicates = index.duplicates();
         let mut health = Vec::new();
         for (usage, nodes) in duplicates.iter().take(LISTED_MAX) {

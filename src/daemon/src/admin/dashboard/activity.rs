@@ -130,6 +130,7 @@ fn change_title(line: &LogLine) -> Option<&'static str> {
         "voters" => "Voter settings change",
         "set-timing" => "Timing profile change",
         "add-site" => "Site added",
+        "change-site" => "Site changed",
         "end-site" => "Site ended",
         "restore-settings" => "Settings restore",
         "grant" | "revoke" => "Access rights change",
