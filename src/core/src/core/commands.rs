@@ -4,6 +4,7 @@ pub(crate) mod pipeline;
 mod remote_queries;
 mod rename_member;
 pub(crate) mod sites;
+mod turns;
 
 use std::time::Duration;
 
@@ -145,6 +146,11 @@ impl Core {
                 self.ask_add_site(id, *site, *done, within);
                 Ok(None)
             }
+            Request::ChangeSite { .. } => {
+                let Resolved::Site(site, done) = resolved else { return Err(unserved()) };
+                self.ask_change_site(id, *site, *done, within);
+                Ok(None)
+            }
             Request::EndSite { site, is_gone, dry_run } => self.ask_end_site(id, site, (is_gone, dry_run), within),
             Request::RenameMember { member, to } => self.ask_rename(id, &member, to),
             Request::SetAddresses { member, addresses } => {
@@ -238,7 +244,7 @@ impl Core {
             let message = "cannot leave: this is the only member of the collective";
             return Err(Refusal::new(ErrorCode::Usage, message, "collective show"));
         }
-        if self.end_site_first(id, self.cx.me, Request::Leave, within)? {
+        if self.leave_site_first(id, self.cx.me, Request::Leave, within)? {
             return Ok(None);
         }
         self.ownership.stop_all(&mut self.cx);
@@ -275,7 +281,10 @@ impl Core {
             if self.parts().is_live(member) && !force {
                 changes.push(format!("{name} is alive, so deleting it requires --force"));
             }
-            changes.extend(site.map(|site| format!("site {site} would end first, and hand its nodes back")));
+            changes.extend(site.map(|site| match self.parts().site_without(member) {
+                Some(_) => format!("site {site} would continue without it"),
+                None => format!("site {site} would end first, and hand its nodes back"),
+            }));
             let message = format!("{name} would be deleted");
             return Ok(Some(Response::Done(Done { message, changes, dry_run: true, ..Done::default() })));
         }
@@ -284,7 +293,7 @@ impl Core {
                 format!("{name} is alive; deleting it is permanent, and it would need a new invitation to rejoin");
             return Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective delete {name} --force")));
         }
-        if !self.end_site_first(id, member, Request::Delete { member: name.clone(), force, dry_run }, within)? {
+        if !self.leave_site_first(id, member, Request::Delete { member: name.clone(), force, dry_run }, within)? {
             self.membership.want_change(&self.cx, change, Origin::Request(id, format!("{name} is deleted")));
         }
         Ok(None)

@@ -9,6 +9,7 @@ pub(crate) mod node_states;
 pub(crate) mod read_barrier;
 mod refill;
 mod resync_counts;
+pub(crate) mod revocations;
 mod site_merge;
 mod sync_barrier;
 mod voter_catch_up;
@@ -37,6 +38,7 @@ use crate::data::site_merge::SiteMerge;
 use crate::data::sync_barrier::Exchange;
 use crate::data::voter_catch_up::VoterCatchUp;
 use crate::data::writes::Writes;
+use crate::queries::address_cache::AddressCache;
 
 /// The maximum number of values that an event names; the others are only counted.
 const NAMED_MAX: usize = 5;
@@ -58,6 +60,8 @@ pub(crate) struct Data {
     exchanges: Vec<Exchange>,
     refill: Refill,
     site_merge: SiteMerge,
+    /// The number of the last revocation that this member has acknowledged for its site.
+    acknowledged_revocation: u64,
     pub(crate) barrier: ReadBarrier,
     /// When a change that a user made on another member last became visible here.
     pub(crate) foreign_write_at: Option<Instant>,
@@ -66,6 +70,7 @@ pub(crate) struct Data {
     /// The keys that seal secrets.
     keys: Keys,
     compaction: Compaction,
+    pub(crate) addresses: AddressCache,
 }
 
 impl Data {
@@ -90,6 +95,8 @@ impl Data {
             handover: VoterCatchUp::default(),
             exchanges: Vec::new(),
             refill: is_refilling.then(BTreeSet::new),
+            acknowledged_revocation: 0,
+            addresses: AddressCache::default(),
             site_merge: SiteMerge::new(site_changes),
             keys,
             compaction: Compaction::default(),

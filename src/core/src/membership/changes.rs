@@ -453,6 +453,7 @@ pub(crate) fn refuse_change(change: &Change, error: &RosterError) -> Refusal {
         RosterError::NoSuchMember | RosterError::NoSuchSite => ErrorCode::NotFound,
         RosterError::SiteExists(_) | RosterError::NodeInSite(..) | RosterError::MemberInSite(..) => ErrorCode::Exists,
         RosterError::SitesFull => ErrorCode::BadData,
+        RosterError::SiteChanging(_) => ErrorCode::TryAgain,
         RosterError::InviteUsed => ErrorCode::InviteSpent,
         RosterError::KeyInUse(_) | RosterError::NameInUse(_) | RosterError::NoChange => ErrorCode::Exists,
         _ => ErrorCode::Failure,
@@ -460,10 +461,13 @@ pub(crate) fn refuse_change(change: &Change, error: &RosterError) -> Refusal {
     let hint = match (change, error) {
         (_, RosterError::LastVoter) => "make another member a voter first: collective role NAME voter",
         (_, RosterError::SitesFull) => "select fewer nodes",
+        (_, RosterError::SiteExists(_)) => {
+            "to change its members or nodes: collective site change NAME --nodes NODERANGE"
+        }
         (
             _,
             RosterError::NoSuchSite
-            | RosterError::SiteExists(_)
+            | RosterError::SiteChanging(_)
             | RosterError::NodeInSite(..)
             | RosterError::MemberInSite(..),
         ) => "list the sites: collective site list",

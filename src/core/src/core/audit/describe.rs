@@ -79,6 +79,10 @@ pub(super) fn of(request: &Request, me: &MemberName, command: &str) -> (String, 
         Request::AddSite { site, members, nodes, .. } => {
             (site.to_string(), vec![format!("--members {members}"), format!("--nodes {nodes}")])
         }
+        Request::ChangeSite { site, members, nodes, .. } => {
+            let members = members.iter().map(|members| format!("--members {members}"));
+            (site.to_string(), members.chain(nodes.iter().map(|nodes| format!("--nodes {nodes}"))).collect())
+        }
         Request::EndSite { site, is_gone, .. } => (site.to_string(), flag(*is_gone, "--is-gone")),
         Request::RenameMember { member, to } => (member.to_string(), vec![to.to_string()]),
         Request::SetAddresses { member, addresses } => (member.to_string(), addresses.clone()),

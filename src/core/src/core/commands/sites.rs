@@ -1,4 +1,4 @@
-//! Takes `site add` and `site end` through their roster changes (R20).
+//! Takes `site add`, `site change` and `site end` through their roster changes (R20).
 //!
 //! This member proposes the changes that the collective alone decides. The site's members end each joint phase
 //! (`membership/sites.rs`), and the request is answered when the roster shows the result.
@@ -42,6 +42,7 @@ enum Then {
 #[derive(Debug)]
 enum Goal {
     Add(Site),
+    Change(Site),
     End(SiteName),
     /// End it without its quorum.
     Abandon(SiteName),
@@ -61,15 +62,21 @@ impl SiteOrder {
     fn step(&self, roster: &Roster) -> Step {
         let begin = |change| if self.has_begun { Step::Fail } else { Step::Propose(change) };
         match &self.goal {
-            Goal::Add(site) => match roster.sites().get(&site.name).filter(|found| found.is_like(site)) {
-                None => begin(Change::AddSite { site: site.clone() }),
-                Some(Site { phase: SitePhase::Adding, .. }) => Step::Wait,
-                Some(Site { phase: SitePhase::Active, .. }) => Step::Finish,
-                Some(Site { phase: SitePhase::Ending, .. }) => begin(Change::ResumeSite { name: site.name.clone() }),
-            },
+            Goal::Change(site) if roster.next_site(&site.name).is_some_and(|next| next.is_like(site)) => Step::Wait,
+            Goal::Add(site) | Goal::Change(site) => {
+                match roster.sites().get(&site.name).filter(|it| it.is_like(site)) {
+                    None if matches!(self.goal, Goal::Change(_)) => begin(Change::ChangeSite { site: site.clone() }),
+                    None => begin(Change::AddSite { site: site.clone() }),
+                    Some(Site { phase: SitePhase::Adding, .. }) => Step::Wait,
+                    Some(Site { phase: SitePhase::Active, .. }) => Step::Finish,
+                    Some(Site { phase: SitePhase::Ending, .. }) => {
+                        begin(Change::ResumeSite { name: site.name.clone() })
+                    }
+                }
+            }
             Goal::End(name) => match roster.sites().get(name) {
                 None => Step::Finish,
-                Some(Site { phase: SitePhase::Ending, .. }) => Step::Wait,
+                Some(Site { phase: SitePhase::Ending, .. }) if roster.next_site(name).is_none() => Step::Wait,
                 Some(_) => begin(Change::EndSite { name: name.clone() }),
             },
             Goal::Abandon(name) => {
@@ -85,7 +92,7 @@ impl SiteOrder {
 
     const fn site(&self) -> &SiteName {
         match &self.goal {
-            Goal::Add(site) => &site.name,
+            Goal::Add(site) | Goal::Change(site) => &site.name,
             Goal::End(name) | Goal::Abandon(name) => name,
         }
     }
@@ -95,6 +102,16 @@ impl Core {
     /// Begins to add a site that the planner has checked.
     pub(super) fn ask_add_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
         self.order_site_change(id, Goal::Add(site), Then::Reply(done), within);
+    }
+
+    /// Begins to change a site as the planner has checked it.
+    pub(super) fn ask_change_site(&mut self, id: RequestId, site: Site, done: Done, within: Duration) {
+        if self.parts().has_member_before_site_locks() {
+            let message = "a site can be changed in place only when all members run release 0.5 or later";
+            let hint = "upgrade them, or use `collective site end` and `collective site add`";
+            return self.cx.reply(id, Refusal::new(ErrorCode::VersionMismatch, message, hint));
+        }
+        self.order_site_change(id, Goal::Change(site), Then::Reply(done), within);
     }
 
     pub(super) fn ask_end_site(
@@ -117,8 +134,8 @@ impl Core {
         Ok(None)
     }
 
-    /// Ends the site of a member that is to be removed, and then serves the request again. Returns false if it has none.
-    pub(super) fn end_site_first(
+    /// Takes a member that is to be removed out of its site, and then serves the request again. Returns false if it has none.
+    pub(super) fn leave_site_first(
         &mut self,
         id: RequestId,
         member: MemberId,
@@ -129,7 +146,8 @@ impl Core {
             return Ok(false);
         };
         self.parts().plan_site_end(&name, false, false)?;
-        self.order_site_change(id, Goal::End(name), Then::Serve(Box::new(request)), within);
+        let goal = self.parts().site_without(member).map_or(Goal::End(name), Goal::Change);
+        self.order_site_change(id, goal, Then::Serve(Box::new(request)), within);
         Ok(true)
     }
 

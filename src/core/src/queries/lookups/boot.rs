@@ -164,9 +164,15 @@ impl ReadSnapshot {
 
     pub(super) fn deployments(&self, nodes: Option<&str>) -> Result<Deployments, Refusal> {
         let selected = self.nodes_or_all(nodes)?;
-        let stale = self.is_stale_for(if nodes.is_some() { &selected } else { &[] });
+        let is_whole_list = nodes.is_none();
         let data = self.boot_data();
         let mut nodes: Vec<_> = selected.iter().filter_map(|node| data.deployment(node)).collect();
+        let stale = match &self.sites.alone_at {
+            _ if !is_whole_list => self.is_stale_for(&selected),
+            // A partitioned site knows its own deployments.
+            Some(_) => !nodes.iter().all(|found| self.is_at_own_site(&found.node)),
+            None => self.is_stale_for(&[]),
+        };
         let mut current_versions = BTreeMap::new();
         for found in &mut nodes {
             let Some(version) = &found.version else { continue };

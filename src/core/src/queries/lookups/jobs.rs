@@ -32,7 +32,7 @@ impl ReadSnapshot {
                 self.standing == Standing::Seated && site.is_none_or(|site| !self.sites.unreachable.contains_key(&site))
             }
         };
-        let stale = if found.is_empty() { self.standing != Standing::Seated } else { !found.iter().all(is_current) };
+        let stale = if found.is_empty() { self.is_stale_for(&[]) } else { !found.iter().all(is_current) };
         Ok(StoredJobs { schema: Default::default(), stale, jobs })
     }
 

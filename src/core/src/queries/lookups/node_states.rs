@@ -16,7 +16,6 @@ use collective_nodes::schema::{self, MONITOR, SERVICE};
 use collective_types::name::{MemberName, NodeName};
 use collective_types::time::{WallTime, millis, time_text};
 
-use super::nodes_of;
 use super::snapshot::ReadSnapshot;
 use crate::data::node_states::{StateRecord, reservation_of};
 
@@ -26,7 +25,7 @@ const DETAILS_MAX: usize = 3;
 impl ReadSnapshot {
     /// Answers [`Request::Machines`](collective_api::Request::Machines).
     pub(super) fn machines(&self, nodes: Option<&str>, each: bool) -> Result<Machines, Refusal> {
-        let selected = nodes.map(|range| nodes_of(&self.values, range)).transpose()?;
+        let selected = nodes.map(|range| self.nodes_or_all(Some(range))).transpose()?;
         let mut machines =
             Machines { stale: self.is_stale_for(selected.as_deref().unwrap_or_default()), ..Machines::default() };
         let mut summary = Summary::default();

@@ -7,7 +7,7 @@ use super::snapshot::ReadSnapshot;
 use crate::leases::site::{UnreachableSite, outside_site};
 
 impl ReadSnapshot {
-    fn site_of(&self, node: &NodeName) -> Option<&SiteName> {
+    pub(super) fn site_of(&self, node: &NodeName) -> Option<&SiteName> {
         Some(&self.election.roster.sites().of_id(self.values.node_id(node))?.name)
     }
 
@@ -32,10 +32,11 @@ impl ReadSnapshot {
         }
     }
 
-    /// Returns whether what is known about some nodes may be outdated.
+    /// Returns whether what is known about some nodes may be outdated. An empty list stands for all nodes, including
+    /// those that a site may have defined.
     pub(super) fn is_stale_for(&self, nodes: &[NodeName]) -> bool {
         if nodes.is_empty() || self.election.roster.sites().is_empty() {
-            return self.standing != Standing::Seated;
+            return self.standing != Standing::Seated || !self.sites.unreachable.is_empty();
         }
         nodes.iter().any(|node| self.standing_for(node) != Standing::Seated)
     }

@@ -168,10 +168,15 @@ impl ReadSnapshot {
                 Request::Tokens => Response::Tokens(rights::tokens::list(&self.values, self.time)),
                 Request::CheckToken(token) => Response::Tokens(rights::tokens::check(&self.values, token, self.time)?),
                 Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
-                Request::ListNodes { nodes, .. } => Response::Nodes(named(self.nodes_or_all(nodes.as_deref())?)),
+                Request::ListNodes { nodes: range, .. } => {
+                    let nodes = self.nodes_or_all(range.as_deref())?;
+                    let stale = self.is_stale_for(if range.is_some() { &nodes } else { &[] });
+                    Response::Nodes(Nodes { stale, ..named(nodes) })
+                }
                 Request::Expand { expression, .. } => {
                     let nodes = nodes_of(&self.values, expression)?;
-                    Response::Nodes(Nodes { named_at: self.values.named_at(&nodes).map(|time| time.0), ..named(nodes) })
+                    let named_at = self.values.named_at(&nodes).map(|time| time.0);
+                    Response::Nodes(Nodes { named_at, stale: self.is_stale_for(&nodes), ..named(nodes) })
                 }
                 Request::ListGroups { .. } => Response::Groups(self.groups()),
                 Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),
@@ -205,7 +210,7 @@ impl ReadSnapshot {
         SavedDocuments {
             schema: Default::default(),
             time: time_text(self.time),
-            stale: self.standing != Standing::Seated || !self.sites.unreachable.is_empty(),
+            stale: self.is_stale_for(&[]),
             stale_for_ms: self.stale_for.map(millis),
             nodes: self.values.nodes().count(),
             groups: self.values.groups().count(),
@@ -216,7 +221,9 @@ impl ReadSnapshot {
 
     pub(super) fn nodes_or_all(&self, expression: Option<&str>) -> Result<Vec<NodeName>, Refusal> {
         match expression {
-            Some(expression) => nodes_of(&self.values, expression),
+            Some(expression) => nodes_of(&self.values, expression).map_err(|refusal| {
+                self.sites.qualify_unknown(&self.election.roster, &self.values, expression, refusal)
+            }),
             None => Ok(self.values.nodes().cloned().collect()),
         }
     }
@@ -376,7 +383,8 @@ impl ReadSnapshot {
             Target::Group(group) => (group.to_string(), Vec::new()),
             Target::Nodes(node) => (node.clone(), Vec::from_iter(NodeName::new(node).ok())),
         };
-        let (schema, stale) = (Default::default(), self.is_stale_for(&nodes));
+        let stale = if nodes.is_empty() { self.standing != Standing::Seated } else { self.is_stale_for(&nodes) };
+        let schema = Default::default();
         Ok(Response::History(History { schema, stale, node, written: written.collect(), incomplete_until }))
     }
 
@@ -414,6 +422,7 @@ impl ReadSnapshot {
         let counts = attributes::Nodes::new(&self.values).sizes();
         Groups {
             schema: Default::default(),
+            stale: self.is_stale_for(&[]),
             groups: counts.into_iter().map(|(group, nodes)| GroupSummary { group, nodes }).collect(),
         }
     }
@@ -448,7 +457,11 @@ impl ReadSnapshot {
             ),
             _ => self.reason(node, manager.as_ref(), &verdict),
         };
-        ManagerStatus { reason, ..status_of(&self.values, node, manager, why, verdict) }
+        ManagerStatus {
+            reason,
+            site: self.site_of(node).cloned(),
+            ..status_of(&self.values, node, manager, why, verdict)
+        }
     }
 
     /// Returns why a node has its manager. For a node without one, returns the cause and the next command to type.
@@ -563,6 +576,7 @@ pub(crate) fn status_of(
         |ranked: &Ranked| Some(RuledOut { member: ranked.member.clone(), reason: ranked.ruled_out?.to_string() });
     ManagerStatus {
         node: node.clone(),
+        site: None,
         token: token.map(|record| record.token.to_string()),
         reason: verdict.reason.to_string(),
         manager,

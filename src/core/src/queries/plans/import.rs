@@ -13,6 +13,7 @@ use collective_types::manager_record::{FencingToken, ManagerRecord};
 use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 
 use crate::data::manager_records::put_record;
+use crate::queries::lookups::some_of;
 use crate::queries::planner::Planner;
 use crate::queries::plans::{PlannedWrite, Replay, ValueSource, describe};
 use crate::queries::refusals::refuse_attribute;
@@ -134,6 +135,15 @@ impl Planner {
     pub(super) fn plan_import(&self, mut inventory: Inventory, dry_run: bool) -> Result<PlannedWrite, Refusal> {
         let members: BTreeSet<MemberName> = self.roster.members().map(|member| member.name.clone()).collect();
         inventory.name_candidates(&members);
+        if inventory.skip_unreachable {
+            let skipped: BTreeSet<_> =
+                inventory.named_nodes().filter(|node| self.is_unreachable(node)).cloned().collect();
+            inventory.leave_nodes(&skipped);
+            let names = some_of(&Vec::from_iter(skipped.iter().cloned()));
+            inventory
+                .warnings
+                .extend((!skipped.is_empty()).then(|| format!("! left out because of a partition: {names}")));
+        }
         let stored = &self.values;
         let is_imported = |group: &&GroupName| {
             group.as_str() != EVERYTHING && (inventory.replace != Replace::Nodes || !stored.group_exists(group))

@@ -1,8 +1,8 @@
-//! Checks the requests that add and end a site, and describes their effect (R20).
+//! Checks the requests that add, change and end a site, and describes their effect (R20).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use collective_api::{Done, ErrorCode, Refusal};
+use collective_api::{Done, ErrorCode, Refusal, Request};
 use collective_db::Entity;
 use collective_nodes::attributes::{self, Source};
 use collective_nodes::noderange;
@@ -11,50 +11,80 @@ use collective_types::name::{GroupName, MemberName, NodeName, SiteName};
 use collective_types::roster::{Change, Role, Roster, Site, SitePhase};
 use collective_types::time::{WallTime, millis, time_text};
 
+use crate::leases::site::UnreachableSite;
 use crate::membership::changes::refuse_change;
-use crate::queries::lookups::{members_of, nodes_of, some_of};
+use crate::queries::lookups::{members_of, nodes_of, some_of, unserved};
 use crate::queries::planner::Planner;
 use crate::queries::refusals::refuse_range;
 use crate::view::CoreView;
 
 impl Planner {
-    /// Returns the site that a request adds, and the response.
-    pub(crate) fn plan_site(
-        &self,
-        name: &SiteName,
-        members: &str,
-        nodes: &str,
-        dry_run: bool,
-    ) -> Result<(Site, Done), Refusal> {
-        let members: Vec<_> =
-            members_of(&self.roster, members)?.iter().filter_map(|it| self.roster.by_name(it)).collect();
+    /// Returns the site that a request adds or changes, and the response.
+    pub(crate) fn plan_site(&self, request: &Request) -> Result<(Site, Done), Refusal> {
+        match request {
+            Request::AddSite { site: name, members, nodes, dry_run } => {
+                let site = self.new_site(name, self.site_members(members, None)?, self.site_nodes(nodes)?);
+                self.check_site(&site, &Change::AddSite { site: site.clone() }, *dry_run).map(|done| (site, done))
+            }
+            Request::ChangeSite { site: name, members, nodes, dry_run } => {
+                let present = self.roster.sites().get(name).ok_or_else(|| site_not_found(name))?;
+                if let Some(unreachable) = self.sites.unreachable.get(name) {
+                    return Err(cannot_hand_back(unreachable));
+                }
+                let members = match members {
+                    Some(members) => self.site_members(members, Some(present))?,
+                    None => present.members.clone(),
+                };
+                let nodes =
+                    nodes.as_deref().map_or_else(|| Ok(present.nodes.clone()), |nodes| self.site_nodes(nodes))?;
+                let site = self.new_site(name, members, nodes);
+                self.check_site(&site, &Change::ChangeSite { site: site.clone() }, *dry_run).map(|done| (site, done))
+            }
+            _ => Err(unserved()),
+        }
+    }
+
+    fn new_site(&self, name: &SiteName, members: BTreeSet<MemberId>, nodes: BTreeSet<NodeName>) -> Site {
+        Site { name: name.clone(), members, phase: SitePhase::Adding, renamed: self.renamed(&nodes), nodes }
+    }
+
+    /// Returns the members that a site is to have. Those that it does not have yet must be up.
+    fn site_members(&self, text: &str, present: Option<&Site>) -> Result<BTreeSet<MemberId>, Refusal> {
+        let members: Vec<_> = members_of(&self.roster, text)?.iter().filter_map(|it| self.roster.by_name(it)).collect();
         if !members.iter().any(|member| member.role.manages()) {
             let message = "a site needs a member that can manage nodes, which a witness cannot";
             return Err(Refusal::new(ErrorCode::BadData, message, "list the roles: collective members -o wide"));
         }
-        if let Some(member) = members.iter().find(|member| self.down.contains(&member.id)) {
+        let is_new = |id| present.is_none_or(|site| !site.members.contains(id));
+        if let Some(member) = members.iter().find(|member| self.down.contains(&member.id) && is_new(&member.id)) {
             let message = format!("{} is unreachable, so it cannot take over nodes", member.name);
             return Err(Refusal::new(ErrorCode::TryAgain, message, "check the members: collective members"));
         }
-        let nodes = self.site_nodes(nodes)?;
-        let members = members.iter().map(|member| member.id).collect();
-        let site = Site { name: name.clone(), members, phase: SitePhase::Adding, renamed: self.renamed(&nodes), nodes };
-        let existing = self.roster.sites().get(name).filter(|existing| existing.is_like(&site));
+        Ok(members.iter().map(|member| member.id).collect())
+    }
+
+    /// Checks the change that leads to a site, and returns the response.
+    fn check_site(&self, site: &Site, change: &Change, dry_run: bool) -> Result<Done, Refusal> {
+        let name = &site.name;
+        let existing = self.roster.sites().get(name).filter(|existing| existing.is_like(site));
         if existing.is_none() {
-            let change = Change::AddSite { site: site.clone() };
-            self.roster.next(&change, self.now).map_err(|error| refuse_change(&change, &error))?;
+            self.roster.next(change, self.now).map_err(|error| refuse_change(change, &error))?;
+        }
+        if !self.roster.is_quorum_of(site, |id| !self.down.contains(&id)) {
+            let message = format!("site {name} would have no quorum, because too many of its members are down");
+            return Err(Refusal::new(ErrorCode::TryAgain, message, "check the members: collective members"));
         }
         let changed = Some(existing.is_none_or(|existing| existing.phase != SitePhase::Active));
         let defined = site.nodes.iter().filter(|node| self.values.node_exists(node)).count();
-        let nodes = format!("{} ({defined} defined)", describe_nodes(&site));
-        let members = describe_members(&self.roster, &site);
+        let nodes = format!("{} ({defined} defined)", describe_nodes(site));
+        let members = describe_members(&self.roster, site);
         let message = if dry_run {
             let are = if site.members.len() == 1 { "is" } else { "are" };
             format!("{name} will own {nodes}. No other member can take them over if {members} {are} lost")
         } else {
             format!("site {name} owns {nodes}")
         };
-        Ok((site, Done { message, dry_run, changed, ..Done::default() }))
+        Ok(Done { message, dry_run, changed, ..Done::default() })
     }
 
     /// Returns the names in a noderange. Those that are spelt out need not exist, and groups are expanded now.
@@ -122,10 +152,7 @@ impl CoreView<'_> {
     /// Checks that a site can be ended, and returns the response.
     pub(crate) fn plan_site_end(&self, name: &SiteName, is_gone: bool, dry_run: bool) -> Result<Done, Refusal> {
         let Self { cx, peers, leases, .. } = self;
-        let Some(site) = cx.roster.sites().get(name) else {
-            let message = format!("site {name} not found");
-            return Err(Refusal::new(ErrorCode::NotFound, message, "list the sites: collective site list"));
-        };
+        let site = cx.roster.sites().get(name).ok_or_else(|| site_not_found(name))?;
         let (nodes, members) = (describe_nodes(site), describe_members(&cx.roster, site));
         let message = match (leases.unreachable(cx, peers, site), is_gone) {
             (None, true) => {
@@ -140,6 +167,9 @@ impl CoreView<'_> {
                 let message = format!("this member belongs to site {name}, and would be deleted");
                 return Err(Refusal::new(ErrorCode::Usage, message, "run the command on a member outside the site"));
             }
+            (Some(UnreachableSite { restored: Some(_), .. }), true) if dry_run => {
+                format!("{members} will be deleted, and must join again. The collective will own {nodes}")
+            }
             (Some(unreachable), true) if dry_run => {
                 let last_contact =
                     unreachable.silent_for.map(|silent| WallTime(cx.now.wall.0.saturating_sub(millis(silent))));
@@ -152,20 +182,22 @@ impl CoreView<'_> {
             (Some(_), true) => format!("site {name} has ended; deleted {members}"),
             // Until the site has taken its nodes over, the collective has all their data.
             (Some(unreachable), false) if site.phase != SitePhase::Adding => {
-                let message = format!("{}, so it cannot hand its nodes back", unreachable.refusal(None).message);
-                let hint = if unreachable.is_alive {
-                    unreachable.refusal(None).hint
-                } else {
-                    format!(
-                        "reconnect it; if it is permanently lost and powered off: collective site end {name} --is-gone"
-                    )
-                };
-                return Err(Refusal::new(ErrorCode::NeedsForce, message, hint));
+                return Err(cannot_hand_back(&unreachable));
             }
             _ if dry_run => format!("site {name} will hand {nodes} back to the collective"),
             _ => format!("site {name} has ended; the collective owns {nodes} again"),
         };
         Ok(Done { message, dry_run, changed: Some(true), ..Done::default() })
+    }
+
+    /// Returns what a member's site becomes without it; none if the site has to end.
+    pub(crate) fn site_without(&self, member: MemberId) -> Option<Site> {
+        let roster = &self.cx.roster;
+        let mut site = roster.sites().of_member(member)?.clone();
+        site.members.remove(&member);
+        let has_manager = site.members.iter().any(|id| roster.member(*id).is_some_and(|other| other.role.manages()));
+        let has_quorum = roster.is_quorum_of(&site, |id| self.leases.keeps_its_place(self.cx, self.peers, id));
+        (has_manager && has_quorum && !self.has_member_before_site_locks()).then_some(site)
     }
 
     /// Refuses to make a member a witness if its site has no other member that can manage nodes.
@@ -177,16 +209,45 @@ impl CoreView<'_> {
             return Ok(());
         }
         let message = format!("site {} needs a member that can manage nodes, which a witness cannot", site.name);
-        Err(Refusal::new(ErrorCode::BadData, message, format!("end the site first: collective site end {}", site.name)))
+        Err(Refusal::new(
+            ErrorCode::BadData,
+            message,
+            format!("add another member first: collective site change {} --members MEMBERS", site.name),
+        ))
     }
 
-    /// Refuses to replace a member of a site, whose quorum never changes.
+    /// Refuses to replace a member of a site, whose quorum changes only through a joint phase.
     pub(crate) fn refuse_site_member(&self, name: &MemberName) -> Result<(), Refusal> {
-        let site = self.cx.roster.by_name(name).and_then(|member| self.cx.roster.sites().of_member(member.id));
-        let Some(Site { name: site, .. }) = site else { return Ok(()) };
-        let message = format!("{name} is a member of site {site}, which must end before {name} can be replaced");
-        Err(Refusal::new(ErrorCode::NeedsForce, message, format!("collective site end {site}")))
+        let Self { cx, leases, peers, .. } = self;
+        let Some(member) = cx.roster.by_name(name) else { return Ok(()) };
+        let Some(site) = cx.roster.sites().of_member(member.id) else { return Ok(()) };
+        let message =
+            format!("{name} is a member of site {}, which it must leave before it can be replaced", site.name);
+        let hint = match (leases.unreachable(cx, peers, site), self.site_without(member.id)) {
+            (Some(unreachable), _) => cannot_hand_back(&unreachable).hint,
+            (None, Some(rest)) => {
+                format!("collective site change {} --members '{}'", site.name, describe_members(&cx.roster, &rest))
+            }
+            (None, None) => format!("collective site end {}", site.name),
+        };
+        Err(Refusal::new(ErrorCode::NeedsForce, message, hint))
     }
+}
+
+fn site_not_found(name: &SiteName) -> Refusal {
+    Refusal::new(ErrorCode::NotFound, format!("site {name} not found"), "list the sites: collective site list")
+}
+
+/// Returns the refusal to end or change a site whose quorum this member does not reach.
+fn cannot_hand_back(site: &UnreachableSite) -> Refusal {
+    let Refusal { message, mut hint, .. } = site.refusal(None);
+    if !site.is_alive && site.restored.is_none() {
+        hint = format!(
+            "reconnect it; if it is permanently lost and powered off: collective site end {} --is-gone",
+            site.name
+        );
+    }
+    Refusal::new(ErrorCode::NeedsForce, format!("{message}, so it cannot hand its nodes back"), hint)
 }
 
 fn describe_nodes(site: &Site) -> String {

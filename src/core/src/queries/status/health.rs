@@ -315,7 +315,9 @@ impl CoreView<'_> {
         let report = |member: &Member| {
             let name = &member.name;
             let message = format!("{name} is running from an old copy of its disk, so its vote does not count");
-            let hint = if member.id == self.cx.me {
+            let hint = if let Some(site) = self.cx.roster.sites().of_member(member.id) {
+                format!("Take it out of site {}, and let it join again; see: collective invite {name}", site.name)
+            } else if member.id == self.cx.me {
                 format!("Rejoin it. On another member: collective invite {name}; then here: collective join -i TOKEN")
             } else {
                 format!("Rejoin it: collective invite {name}; then on {name}: collective join -i TOKEN")

@@ -5,11 +5,13 @@ use collective_db::Entity;
 use collective_db::internal_keys::SITE_MERGED_PREFIX;
 use collective_nodes::attributes::Source;
 use collective_nodes::noderange;
-use collective_types::name::NodeName;
+use collective_protocols::liveness::Liveness;
+use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Site, SitePhase};
 use collective_types::time::millis;
 
 use super::health::{CRITICAL, INFO, WARNING, finding};
+use crate::data::revocations::pending_revocations;
 use crate::view::CoreView;
 
 impl CoreView<'_> {
@@ -39,6 +41,10 @@ impl CoreView<'_> {
             since_ms: since.map(millis),
             waiting: is_own.then(|| data.waiting_changes(cx)),
             merged: merged.map(str::to_owned),
+            pending_revocations: match state {
+                SiteState::Unreachable if !is_own => pending_revocations(data.documents.values(), &site.name),
+                _ => Vec::new(),
+            },
         }
     }
 
@@ -50,6 +56,11 @@ impl CoreView<'_> {
         for site in sites {
             let (name, is_own) = (&site.name, site.waiting.is_some());
             let state = format!("site {name} is {}", site.summary());
+            if let Some(stuck) = unreachable.get(name).filter(|stuck| stuck.restored.is_some()) {
+                let hint = format!("To repair it, run {}", stuck.way_to_rebuild());
+                health.push(finding("site-no-quorum", CRITICAL, stuck.refusal(None).message, hint));
+                continue;
+            }
             health.push(match (site.state, site.phase) {
                 (SiteState::Connected, SitePhase::Active) => continue,
                 (SiteState::Connected, _) => finding("site-changing", INFO, state, "This takes a few leases"),
@@ -59,9 +70,9 @@ impl CoreView<'_> {
                 }
                 // Without quorum, this member may be the one that is partitioned.
                 (SiteState::Unreachable, _) if !is_quorate && !is_own => continue,
-                (SiteState::Unreachable, SitePhase::Active) if is_own => {
+                (SiteState::Unreachable, SitePhase::Active) if is_own || self.is_stopped(name) => {
                     let message = format!("site {name} has no quorum; its nodes have no manager");
-                    finding("site-no-quorum", CRITICAL, message, "Start its other members: collective site list")
+                    finding("site-no-quorum", CRITICAL, message, "Start its members: collective site list")
                 }
                 (SiteState::Unreachable, SitePhase::Active)
                     if unreachable.get(name).is_some_and(|site| site.is_alive) =>
@@ -85,6 +96,13 @@ impl CoreView<'_> {
             });
         }
         health
+    }
+
+    /// Returns whether so many members of a site were stopped that it cannot have a quorum.
+    fn is_stopped(&self, name: &SiteName) -> bool {
+        let roster = &self.cx.roster;
+        let may_run = |id| self.peers.state_of(id) != Some(Liveness::Left);
+        roster.sites().get(name).is_some_and(|site| !roster.is_quorum_of(site, may_run))
     }
 
     /// Returns whether this member is seated in its site, and comes before all others there that are.

@@ -45,8 +45,8 @@ impl Bench {
             ..Default::default()
         };
         let mut machines: Vec<_> = machines.iter().map(seen).collect();
-        let members = self.core.parts().roster().members().map(|member| member.name.clone()).collect();
-        self.core.parts().stored().match_machines(&mut machines, &members);
+        let placement = self.core.parts().placement();
+        self.core.parts().stored().match_machines(&mut machines, &placement);
         machines
     }
 

@@ -150,6 +150,7 @@ const NEEDS: &[(&str, &str)] = &[
     (r#"set-role {"member":"m2","role":"voter"}"#, "members"),
     (r#"set-timing {"profile":"lan"}"#, "members"),
     (r#"add-site {"site":"s","members":"m2","nodes":"n1"}"#, "members"),
+    (r#"change-site {"site":"s","nodes":"n1"}"#, "members"),
     (r#"end-site {"site":"s"}"#, "members"),
     (r#"rename-member {"member":"m2","to":"m3"}"#, "members"),
     (r#"set-addresses {"member":"m2","addresses":[]}"#, "members"),
