@@ -1,12 +1,14 @@
 //! Derives the user-visible outages in a simulation, and their durations, from the simulator's per-second probes.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use collective_types::count::count;
+use collective_types::name::NodeName;
 use serde::{Deserialize, Serialize};
 
 use super::model::Model;
 use crate::format::fold_for_people;
+use crate::render::shortened;
 
 /// One second of a simulation.
 #[derive(Debug, Deserialize)]
@@ -26,8 +28,10 @@ pub(super) struct Notice {
     pub(super) to_s: Option<usize>,
     /// Whether it is a real outage, rather than a failover or the loss of a member that others can replace.
     pub(super) is_loss: bool,
-    /// How many nodes wait at most.
+    /// How many nodes wait.
     nodes: usize,
+    /// Their names, as a noderange.
+    noderange: String,
     pub(super) message: String,
 }
 
@@ -60,11 +64,16 @@ pub(super) fn notices(model: &Model, probes: &[Probe]) -> Vec<Notice> {
         .filter(|member| !model.down.contains(&model.members[*member]))
         .flat_map(|member| spans(probes, member, |probe| probe.writes.get(member) == Some(&Some(false))))
         .collect();
+    // The probes write a node of the collective.
+    let outside = if model.sites.is_empty() { "" } else { " outside of sites" };
     let mut found = Vec::new();
-    let mut tell = |span: &Span, is_loss, nodes, what: String| {
+    let mut tell = |span: &Span, is_loss, waiting: Vec<&NodeName>, what: String| {
         let (from_s, to_s) = (span.from, Some(span.to).filter(|to| *to < end));
         let until = to_s.map_or_else(|| "onwards".to_owned(), |to| format!("to {to} s"));
-        found.push(Notice { from_s, to_s, is_loss, nodes, message: format!("from {from_s} s {until} {what}") });
+        let noderange = fold_for_people(waiting.iter().map(|node| node.as_str()));
+        let names = if waiting.is_empty() { String::new() } else { format!(": {}", shortened(&noderange)) };
+        let message = format!("from {from_s} s {until} {what}{names}");
+        found.push(Notice { from_s, to_s, is_loss, nodes: waiting.len(), noderange, message });
     };
     for stop in spans(probes, 0, |probe| !probe.writes.contains(&Some(true))) {
         let is_part = |span: &mut Span| {
@@ -74,16 +83,18 @@ pub(super) fn notices(model: &Model, probes: &[Probe]) -> Vec<Notice> {
         refusals.retain_mut(|span| !is_part(span));
         let waiting: Vec<_> = waits.extract_if(.., is_part).collect();
         let Some(last) = waiting.iter().map(|span| span.to).max() else {
-            tell(&stop, true, 0, "no member can write".to_owned());
+            tell(&stop, true, Vec::new(), format!("no member can write{outside}"));
             continue;
         };
         let (nodes, wait) = model.waiting(waiting.into_iter().flat_map(|span| span.of));
         let later = if last > stop.to && last < end { format!(", the last until {last} s") } else { String::new() };
-        tell(&stop, true, nodes, format!("no member can write or manage nodes; {wait}{later}"));
+        tell(&stop, true, nodes, format!("no member can write or manage nodes{outside}; {wait}{later}"));
     }
     for span in together(refusals, model.lease_s) {
         let members = fold_for_people(span.of.iter().map(|member| model.members[*member].as_str()));
-        tell(&span, false, 0, format!("{members} cannot write"));
+        let is_in_site = |member: &usize| model.sites.iter().any(|(_, own)| own.contains(&model.members[*member]));
+        let scope = if span.of.iter().any(is_in_site) { outside } else { "" };
+        tell(&span, false, Vec::new(), format!("{members} cannot write{scope}"));
     }
     for span in together(waits, model.lease_s) {
         let (nodes, wait) = model.waiting(span.of.iter().copied());
@@ -124,18 +135,12 @@ fn together(spans: Vec<Span>, near: usize) -> Vec<Span> {
 }
 
 impl Model {
-    /// Returns for how many real nodes these simulated ones stand, also in words. Which of its candidates manages a node
-    /// is not simulated, so for a part of those with the same candidates only a bound is known.
-    fn waiting(&self, simulated: impl Iterator<Item = usize>) -> (usize, String) {
-        let mut simulated: Vec<_> = simulated.collect();
-        simulated.sort_unstable();
-        simulated.dedup();
-        let mut kinds: BTreeMap<usize, usize> = BTreeMap::new();
-        simulated.into_iter().for_each(|node| *kinds.entry(self.nodes[node]).or_default() += 1);
-        let nodes = kinds.keys().map(|kind| self.kinds[*kind].1).sum();
-        let is_whole = |(kind, hit): (&usize, &usize)| self.nodes.iter().filter(|of| *of == kind).count() == *hit;
-        let bound = if kinds.iter().all(is_whole) { "" } else { "up to " };
-        (nodes, format!("{bound}{} {}", count(nodes, "node"), if nodes == 1 { "waits" } else { "wait" }))
+    /// Returns the real nodes for which these simulated ones stand, and their number in words.
+    fn waiting(&self, simulated: impl Iterator<Item = usize>) -> (Vec<&NodeName>, String) {
+        let kinds: BTreeSet<_> = simulated.map(|node| self.nodes[node]).collect();
+        let nodes: Vec<_> = kinds.into_iter().flat_map(|kind| &self.kinds[kind].1).collect();
+        let words = format!("{} {}", count(nodes.len(), "node"), if nodes.len() == 1 { "waits" } else { "wait" });
+        (nodes, words)
     }
 }
 
@@ -145,11 +150,13 @@ mod tests {
     use snapbox::{assert_data_eq, str};
 
     use super::*;
+    use crate::commands::what_if::model::Kind;
 
     /// Reads a letter a second for each of two members (`w` writes, `?` unanswered), and a manager for each of three nodes.
     fn told(writes: [&str; 2], managers: [&str; 3]) -> String {
         let members: Vec<_> = ["a1", "a2"].iter().filter_map(|name| MemberName::new(name).ok()).collect();
-        let kinds = vec![(members.clone(), 300), (members.clone(), 100)];
+        let named = |numbers: std::ops::Range<u32>| numbers.flat_map(|n| NodeName::new(&format!("n{n}"))).collect();
+        let kinds = vec![(Kind::default(), named(100..400)), (Kind::default(), named(400..500))];
         let model = Model { members, kinds, nodes: vec![0, 0, 1], lease_s: 1, ..Model::default() };
         let probe = |second: usize| Probe {
             writes: writes.map(|row| Some(&row[second..=second]).filter(|it| *it != "?").map(|it| it == "w")).into(),

@@ -3,13 +3,15 @@
 mod losses;
 mod model;
 mod simulate;
+mod survey;
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use collective_api::{Forecast, Response, Tolerance, call};
 use collective_nodes::noderange::with_dashes;
 use collective_types::count::count;
+use collective_types::name::MemberName;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 use crate::options::Format;
@@ -20,11 +22,14 @@ use crate::text::Text;
 /// The arguments of `collective what-if`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
-With --simulate, the faults in a scenario file are run against a model of your collective: the same
-votes and timing, and up to 200 nodes (n0, n1, ...) with the same candidates. Members that are down
-now stay down. The simulator attempts a write on each member every second, and reports each outage
-and its duration; -v adds its full report. The file uses your member names and has no [mesh]
-section. A [[step]] adds an expectation:
+Without an option, every single member failure and every partition of a site is tried, and the weak
+points are listed.
+
+--cut and --simulate run the simulator on a model of your collective: the same votes, sites and
+timing, and up to 200 nodes (n0, n1, ...) with the same managers and candidates. Members that are
+down now stay down. Each outage is reported with its duration and its nodes; -v adds the simulator's
+full report. A scenario file uses your member names and has no [mesh] section. A [[step]] adds an
+expectation:
 
 [[fault]]
 at = \"10s\"
@@ -35,27 +40,34 @@ split = [[\"mgt1\"], [\"mgt2\", \"mgt3\"]]
 at = \"20s\"
 quorate = [\"mgt2\"]
 
-Exit codes with --simulate: 0 no outage; 1 writes stop for a time, or nodes lack a manager for
+Exit codes: 0 no outage; 1 writes stop for a time, or nodes lack a manager for
 longer than a failover takes; 3 a step failed; 2 or 4 a guarantee was violated; 65 invalid file.")]
-#[group(required = true, multiple = false)]
+#[command(group = ArgGroup::new("simulated").conflicts_with("lose"))]
 pub(crate) struct WhatIfArgs {
     /// Members that fail, in noderange syntax
     #[arg(long, value_name = "MEMBERS")]
     lose: Option<String>,
+    /// Simulate a partition between this site, or these members, and all others
+    #[arg(long, value_name = "SITE|MEMBERS", group = "simulated")]
+    cut: Option<String>,
     /// Simulate the faults in this scenario file; - is standard input
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "simulated")]
     simulate: Option<PathBuf>,
+    /// Write the timeline of the simulation to this HTML file
+    #[arg(long, value_name = "FILE", requires = "simulated")]
+    html: Option<PathBuf>,
 }
 
 /// Prints what happens if members are lost. The exit code is 0 if writing goes on and every node keeps a manager.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Failure> {
     if let Some(faults) = &args.simulate {
-        return simulate::simulate(cx, faults);
+        return simulate::simulate(cx, faults, args.html.as_deref());
     }
-    let lose = args.lose.as_deref().unwrap_or_default();
-    let lost = call::Members { expression: Some(lose.to_owned()) };
-    let lost = cx.call(lost, ANSWER_TIMEOUT)?;
-    let lost: Vec<_> = lost.members.into_iter().map(|member| member.name).collect();
+    if let Some(side) = &args.cut {
+        return simulate::cut(cx, side, args.html.as_deref());
+    }
+    let Some(lose) = args.lose.as_deref() else { return survey::run(cx) };
+    let lost = members_of(cx, lose)?;
     let forecast = cx.call(call::WhatIf { lose: lost }, ANSWER_TIMEOUT)?;
     let is_good = forecast.quorum.is_none_or(|then| then.quorate) && forecast.stranded.is_empty();
     if matches!(cx.format, Format::Table | Format::Wide) {
@@ -66,6 +78,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &WhatIfArgs) -> Result<u8, Fai
         cx.print(&Response::Forecast(forecast), Form::Plain)?;
     }
     Ok(u8::from(!is_good))
+}
+
+fn members_of(cx: &mut Context<'_, '_>, expression: &str) -> Result<Vec<MemberName>, Failure> {
+    let found = cx.call(call::Members { expression: Some(expression.to_owned()) }, ANSWER_TIMEOUT)?;
+    Ok(found.members.into_iter().map(|member| member.name).collect())
 }
 
 fn text(forecast: &Forecast, tolerance: Option<&Tolerance>) -> String {

@@ -4,13 +4,21 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use collective_api::{MemberStatus, call};
-use collective_types::name::MemberName;
+use collective_types::name::{MemberName, NodeName, SiteName};
 use collective_types::roster::Timing;
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure};
 
 /// How many nodes are simulated. More behave alike, and take longer.
 const NODES_MAX: usize = 200;
+
+/// What nodes have in common that fare alike in every fault.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Kind {
+    /// The members that can manage them now, the present manager first.
+    pub(super) candidates: Vec<MemberName>,
+    pub(super) site: Option<SiteName>,
+}
 
 /// What is simulated.
 #[derive(Debug, Default)]
@@ -21,8 +29,10 @@ pub(super) struct Model {
     /// The members that stay down.
     pub(super) down: Vec<MemberName>,
     pub(super) has_quorum: bool,
-    /// Each choice of members that can manage nodes now, with the number of its real nodes.
-    pub(super) kinds: Vec<(Vec<MemberName>, usize)>,
+    /// The names and members of the sites.
+    pub(super) sites: Vec<(SiteName, Vec<MemberName>)>,
+    /// Each kind of node, with the real nodes of that kind.
+    pub(super) kinds: Vec<(Kind, Vec<NodeName>)>,
     /// The kind of each simulated node.
     pub(super) nodes: Vec<usize>,
     /// How many nodes no member can manage now.
@@ -45,18 +55,22 @@ impl Model {
         let down = names(&|member| member.state != "alive");
         let able = names(&|member| member.state == "alive" && member.role.manages() && !member.draining);
         let (voters, others) = (names(&|member| member.votes), names(&|member| !member.votes));
-        let mut kinds: BTreeMap<Vec<MemberName>, usize> = BTreeMap::new();
+        let mut kinds: BTreeMap<Kind, Vec<NodeName>> = BTreeMap::new();
+        let mut left_out = 0;
         for node in found.nodes {
-            let candidates = able.iter().filter(|member| node.candidates.contains(member));
-            *kinds.entry(candidates.cloned().collect()).or_default() += 1;
+            let mut candidates: Vec<_> =
+                able.iter().filter(|member| node.candidates.contains(member)).cloned().collect();
+            candidates.sort_by_key(|member| Some(member) != node.manager.as_ref());
+            if candidates.is_empty() {
+                left_out += 1;
+            } else {
+                kinds.entry(Kind { candidates, site: node.site }).or_default().push(node.node);
+            }
         }
-        let left_out = kinds.remove(&Vec::new()).unwrap_or_default();
-        let all: usize = kinds.values().sum();
+        let all: usize = kinds.values().map(Vec::len).sum();
         let mut nodes = Vec::new();
-        for (kind, (candidates, count)) in kinds.iter().enumerate() {
-            // Each kind is there often enough that most of its candidates get a node.
-            let share = (count * NODES_MAX / all).max(candidates.len()).min(*count);
-            nodes.extend(std::iter::repeat_n(kind, share));
+        for (kind, real) in kinds.values().enumerate() {
+            nodes.extend(std::iter::repeat_n(kind, (real.len() * NODES_MAX / all).clamp(1, real.len())));
         }
         let timing = status.timing().unwrap_or(Timing::LAN);
         Ok(Self {
@@ -64,6 +78,7 @@ impl Model {
             members: [voters, others].concat(),
             down,
             has_quorum: status.quorum.quorate,
+            sites: status.sites.into_iter().map(|site| (site.name, site.members)).collect(),
             kinds: kinds.into_iter().collect(),
             nodes,
             left_out,
@@ -81,17 +96,30 @@ impl Model {
             let _ = writeln!(mesh, "restored = {}", self.voters);
         }
         if !self.nodes.is_empty() {
-            let lists: Vec<_> = self.nodes.iter().map(|kind| list(&self.kinds[*kind].0)).collect();
-            let _ = writeln!(mesh, "candidates = [{}]", lists.join(", "));
+            let lists: Vec<_> = self.nodes.iter().map(|kind| list(&self.kinds[*kind].0.candidates)).collect();
+            let _ = writeln!(mesh, "ordered = true\ncandidates = [{}]", lists.join(", "));
+        }
+        for (name, members) in &self.sites {
+            let (name, members, nodes) = (name.as_str(), list(members), self.nodes_of(name));
+            let _ = write!(mesh, "\n[[mesh.sites]]\nname = {name:?}\nmembers = {members}\nnodes = {nodes:?}\n");
         }
         for member in &self.down {
             let _ = write!(mesh, "\n[[fault]]\nat = \"0s\"\nforever = true\nstop = {:?}\n", member.as_str());
         }
         mesh
     }
+
+    /// Returns the simulated nodes of a site, as a noderange.
+    fn nodes_of(&self, site: &SiteName) -> String {
+        let own = self.nodes.iter().enumerate().filter(|(_, kind)| self.kinds[**kind].0.site.as_ref() == Some(site));
+        let names: Vec<_> = own.map(|(number, _)| format!("n{number}")).collect();
+        // A site needs a name, which need not be defined.
+        if names.is_empty() { format!("none-at-{site}") } else { names.join(",") }
+    }
 }
 
-fn list(names: &[MemberName]) -> String {
+/// Returns members as a TOML array.
+pub(super) fn list(names: &[MemberName]) -> String {
     let names: Vec<_> = names.iter().map(|name| format!("{:?}", name.as_str())).collect();
     format!("[{}]", names.join(", "))
 }

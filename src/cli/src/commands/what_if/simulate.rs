@@ -6,13 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
-use collective_api::ErrorCode;
+use collective_api::{ErrorCode, Refusal};
 use collective_types::count::count;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::losses::{Notice, Probe, notices};
-use super::model::Model;
+use super::members_of;
+use super::model::{Model, list};
 use crate::context::{Context, Failure, refuse};
 use crate::format::fold_for_people;
 use crate::options::Format;
@@ -30,6 +31,9 @@ const CONVERGENCE: &str = "I4 convergence";
 /// How long the workload lasts unless the file says so, and how long it goes on after the last fault.
 const WORKLOAD: Duration = Duration::from_secs(20);
 const AFTERWARDS: Duration = Duration::from_secs(10);
+/// When the partition of `--cut` begins, and for how many leases it lasts.
+const CUT_AT_S: usize = 5;
+const CUT_LEASES: usize = 15;
 /// The maximum size of a file with faults, in bytes.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -42,13 +46,59 @@ struct Report {
     probes: Vec<Probe>,
 }
 
-/// Plays a scenario without members and nodes of its own, and says what users lose. The exit code is 1 if they lose
-/// anything, unless the simulator has one of its own.
-pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path) -> Result<u8, Failure> {
+/// Simulates the faults in a file.
+pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path, timeline: Option<&Path>) -> Result<u8, Failure> {
     let text = cx.read_file(faults, FILE_BYTES_MAX)?;
+    let model = Model::read(cx)?;
+    forecast(cx, &model, faults, &text, timeline)
+}
+
+/// Simulates a partition between a site, or some members, and all others.
+pub(super) fn cut(cx: &mut Context<'_, '_>, side: &str, timeline: Option<&Path>) -> Result<u8, Failure> {
+    let model = Model::read(cx)?;
+    let members = match model.sites.iter().find(|(name, _)| name.as_str() == side) {
+        Some((_, members)) => members.clone(),
+        None => members_of(cx, side).map_err(|failure| with_site_hint(&model, failure))?,
+    };
+    let others: Vec<_> = model.members.iter().filter(|member| !members.contains(member)).cloned().collect();
+    if members.is_empty() || others.is_empty() {
+        let message = format!("cannot cut {side} off: a partition needs members on both sides");
+        return Err(refuse(ErrorCode::Usage, message, "list the members: collective members"));
+    }
+    // It must outlast the failovers that it causes.
+    let seconds = CUT_LEASES * model.lease_s;
+    let text = format!(
+        "[[fault]]\nat = \"{CUT_AT_S}s\"\nfor = \"{seconds}s\"\nsplit = [{}, {}]\n",
+        list(&members),
+        list(&others)
+    );
+    let names = fold_for_people(members.iter().map(|member| member.as_str()));
+    cx.note(&format!("simulating a partition of {names} from {CUT_AT_S} s to {} s", CUT_AT_S + seconds))?;
+    forecast(cx, &model, Path::new("--cut"), &text, timeline)
+}
+
+fn with_site_hint(model: &Model, failure: Failure) -> Failure {
+    match failure {
+        Failure::Refused(refusal) if refusal.code == ErrorCode::NotFound && !model.sites.is_empty() => {
+            let sites = fold_for_people(model.sites.iter().map(|(name, _)| name.as_str()));
+            Refusal { hint: format!("--cut takes members, or one of the sites {sites}"), ..refusal }.into()
+        }
+        failure => failure,
+    }
+}
+
+/// Plays a scenario without members and nodes of its own, and says what users lose. The exit code is 1 if they lose
+/// anything, unless the simulator has one of its own. `faults` is the name of the scenario in messages.
+fn forecast(
+    cx: &mut Context<'_, '_>,
+    model: &Model,
+    faults: &Path,
+    text: &str,
+    timeline: Option<&Path>,
+) -> Result<u8, Failure> {
     let wrong = |message: String| refuse(ErrorCode::BadData, message, "for the file format: collective help what-if");
     let scenario: toml::Table =
-        toml::from_str(&text).map_err(|error| wrong(format!("{}: {error}", faults.display())))?;
+        toml::from_str(text).map_err(|error| wrong(format!("{}: {error}", faults.display())))?;
     if scenario.contains_key("mesh") {
         return Err(wrong(format!(
             "{}: remove the [mesh] section; the members and nodes are taken from your collective",
@@ -71,11 +121,10 @@ pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path) -> Result<u8, Fa
             added += 1;
         }
     }
-    played.push_str(&text);
+    played.push_str(text);
     if workload.is_none() {
         let _ = write!(played, "\n[workload]\nfor = \"{}s\"\n", (ends + AFTERWARDS).max(WORKLOAD).as_secs());
     }
-    let model = Model::read(cx)?;
     played.push_str(&model.mesh());
     let output = play(&played, "json")?;
     let name = faults.display().to_string();
@@ -91,13 +140,18 @@ pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path) -> Result<u8, Fa
     };
     let mut document: Value = serde_json::from_slice(&output.stdout).map_err(unread)?;
     let mut report = Report::deserialize(&document).map_err(unread)?;
-    let notices = notices(&model, &report.probes);
+    let notices = notices(model, &report.probes);
     // Nobody promises that all is well again while a fault lasts.
     if (has_endless_fault(&scenario) || !model.has_quorum)
         && notices.iter().any(|notice| notice.to_s.is_none())
         && report.violations.iter().all(|violation| violation.contains(CONVERGENCE))
     {
         (report.exit, report.violations) = (0, Vec::new());
+    }
+    if let Some(path) = timeline {
+        let unwritten = |error| refuse(ErrorCode::Failure, format!("cannot write {}: {error}", path.display()), "");
+        std::fs::write(path, play(&played, "html")?.stdout).map_err(unwritten)?;
+        cx.note(&format!("the timeline is in {}", path.display()))?;
     }
     match (cx.format, document.as_object_mut()) {
         (Format::Jsonl, _) => cx.io.stdout.write_all(&play(&played, "jsonl")?.stdout)?,
@@ -110,7 +164,7 @@ pub(super) fn simulate(cx: &mut Context<'_, '_>, faults: &Path) -> Result<u8, Fa
             if cx.verbose {
                 cx.io.stdout.write_all(&play(&played, "text")?.stdout)?;
             }
-            cx.print_text(&words(&model, &notices, &report))?;
+            cx.print_text(&words(model, &notices, &report))?;
         }
     }
     Ok(if report.exit == 0 { u8::from(notices.iter().any(|notice| notice.is_loss)) } else { report.exit })

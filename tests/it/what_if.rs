@@ -1,0 +1,153 @@
+//! Compares the forecasts of `collective what-if` with what real members then do.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use collective_nodes::noderange;
+use serde_json::Value;
+
+use crate::lab::Lab;
+use crate::rights::words;
+use crate::site::{COLLECTIVE, PATIENCE, Site, assemble, run, wait_until};
+
+/// The nodes. Each has other candidates, or belongs to the site.
+const NODES: [&str; 4] = ["any", "only1", "either", "branch"];
+
+/// What a fault leaves.
+#[derive(Debug, PartialEq, Eq)]
+struct Outcome {
+    unmanaged: BTreeSet<String>,
+    has_quorum: bool,
+}
+
+/// Three voters, and a site of two members without a vote.
+fn start(lab: &Lab) -> [Site; 5] {
+    let members = [1, 2, 3, 4, 5].map(|member| lab.plan(member).start());
+    assemble(&members);
+    for line in [
+        "role mgt4 nonvoting",
+        "role mgt5 nonvoting",
+        "node define any,branch --timeout 1m",
+        "node define only1 collective.managercandidates=mgt1",
+        "node define either collective.managercandidates=mgt[1-2]",
+        "site add north --members mgt[4-5] --nodes branch",
+    ] {
+        members[0].ok(&words(line));
+    }
+    members
+}
+
+fn settle(members: &[Site]) {
+    for member in members {
+        member.ok(&words("wait --members 5 --quorum --converged --managed --timeout 2m"));
+    }
+    wait_until("the site is connected", PATIENCE, || members[0].ok(&words("site list")).contains(" connected"));
+}
+
+/// Runs `what-if` with the simulator in its path.
+fn what_if(member: &Site, arguments: &[&str]) -> Value {
+    let mut command = member.client();
+    command.env("PATH", Path::new(COLLECTIVE).parent().expect("a directory"));
+    let ran = run(command.args(["-o", "json", "what-if"]).args(arguments));
+    serde_json::from_str(&ran.stdout).unwrap_or_else(|error| panic!("{error}: {ran:?}"))
+}
+
+fn outcome_of(forecast: &Value) -> Outcome {
+    assert_eq!(forecast["violations"], Value::Array(Vec::new()), "{forecast}");
+    let losses: Vec<_> =
+        forecast["notices"].as_array().expect("notices").iter().filter(|it| it["is_loss"] == true).collect();
+    let mut unmanaged = BTreeSet::new();
+    for range in losses.iter().filter_map(|loss| loss["noderange"].as_str()).filter(|range| !range.is_empty()) {
+        unmanaged.extend(noderange::expand_names(&noderange::parse(range).expect("a noderange")).expect("names"));
+    }
+    let stops_writes =
+        |loss: &&Value| loss["message"].as_str().is_some_and(|text| text.contains("no member can write"));
+    Outcome { unmanaged, has_quorum: !losses.iter().any(stops_writes) }
+}
+
+/// Returns what the running members show.
+fn observe(running: &[&Site]) -> Outcome {
+    let mut unmanaged: BTreeSet<_> = NODES.map(str::to_owned).into();
+    for member in running {
+        let shown: Value = serde_json::from_str(&member.run(&words("-o json managers")).stdout).unwrap_or_default();
+        for node in shown["nodes"].as_array().into_iter().flatten().filter(|node| node["manager"] == member.name()) {
+            unmanaged.remove(node["node"].as_str().expect("a name"));
+        }
+    }
+    let has_quorum =
+        running.iter().any(|member| member.run(&words("attrib any custom.probe=1 --timeout 2s")).code == 0);
+    Outcome { unmanaged, has_quorum }
+}
+
+/// Waits until the fault is noticed, and then until the members show the forecast.
+#[track_caller]
+fn expect(forecast: &Outcome, running: &[&Site], fault: &str) {
+    let has_noticed = |member: &&Site| member.run(&words("members")).stdout.contains("dead");
+    wait_until(&format!("all members notice {fault}"), PATIENCE * 2, || running.iter().all(has_noticed));
+    wait_until(&format!("{fault} leaves {forecast:?}"), PATIENCE * 2, || observe(running) == *forecast);
+}
+
+fn simulator_is_built() -> bool {
+    let is_built = Path::new(COLLECTIVE).with_file_name("collective-sim").exists();
+    if !is_built {
+        test_support::skip("the simulator is not built; cargo test --workspace builds it");
+    }
+    is_built
+}
+
+fn names(nodes: &[&str]) -> BTreeSet<String> {
+    nodes.iter().map(ToString::to_string).collect()
+}
+
+#[test]
+fn the_forecasts_of_partitions_come_true() {
+    let Some(lab) = Lab::build(5) else { return };
+    if !simulator_is_built() {
+        return;
+    }
+    let members = start(&lab);
+    for (side, numbers, unmanaged) in
+        [("north", &[4, 5][..], &[][..]), ("mgt1", &[1], &["only1"]), ("mgt[1-2]", &[1, 2], &[]), ("mgt4", &[4], &[])]
+    {
+        settle(&members);
+        let forecast = outcome_of(&what_if(&members[2], &["--cut", side]));
+        assert_eq!(forecast, Outcome { unmanaged: names(unmanaged), has_quorum: true }, "{side}");
+        for (inside, outside) in numbers.iter().flat_map(|inside| (1..=5).map(move |outside| (*inside, outside))) {
+            if !numbers.contains(&outside) {
+                lab.cut(inside, outside);
+            }
+        }
+        expect(&forecast, &Vec::from_iter(&members), &format!("the partition of {side}"));
+        lab.heal();
+    }
+}
+
+#[test]
+fn the_forecasts_of_crashes_come_true() {
+    let Some(lab) = Lab::build(5) else { return };
+    if !simulator_is_built() {
+        return;
+    }
+    let mut members = start(&lab);
+    settle(&members);
+    let weak = what_if(&members[2], &[]);
+    assert_eq!(weak["faults"], 6);
+    assert_eq!(weak["weak_points"].to_string(), r#"[{"lose":"mgt1","loses_quorum":false,"unmanaged":"only1"}]"#);
+    for (numbers, unmanaged, has_quorum) in [
+        (&[1][..], &["only1"][..], true),
+        (&[5], &[], true),
+        (&[4, 5], &["branch"], true),
+        (&[2, 3], &["any", "either", "only1"], false),
+    ] {
+        settle(&members);
+        let crash = |number| format!("[[fault]]\nat = \"5s\"\nfor = \"30s\"\ncrash = \"mgt{number}\"\n");
+        let faults = members[0].home().join("faults.toml");
+        std::fs::write(&faults, numbers.iter().map(crash).collect::<String>()).expect("our directory");
+        let forecast = outcome_of(&what_if(&members[0], &["--simulate", &faults.to_string_lossy()]));
+        assert_eq!(forecast, Outcome { unmanaged: names(unmanaged), has_quorum }, "{numbers:?}");
+        numbers.iter().for_each(|number: &usize| members[number - 1].kill());
+        let running: Vec<_> = (1..=5).filter(|number| !numbers.contains(number)).map(|it| &members[it - 1]).collect();
+        expect(&forecast, &running, &format!("the crash of {numbers:?}"));
+        numbers.iter().for_each(|number| members[number - 1].start());
+    }
+}
