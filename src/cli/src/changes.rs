@@ -9,7 +9,7 @@ use crate::aliases::answers::Changed;
 use crate::context::{Context, Failure};
 use crate::options::Format;
 use crate::render::{self, Form};
-use crate::timeouts::{MANY_TIMEOUT, WRITE_TIMEOUT};
+use crate::timeouts::{BULK_TIMEOUT, WRITE_TIMEOUT};
 
 impl Context<'_, '_> {
     /// Requests a change and prints what was done: the changes to stdout, and notes to stderr.
@@ -51,10 +51,10 @@ pub(crate) fn change_many(
     yes: bool,
 ) -> Result<u8, Failure> {
     // Who allows it in advance expects many.
-    match cx.change(&request(yes), if yes { MANY_TIMEOUT } else { WRITE_TIMEOUT }) {
+    match cx.change(&request(yes), if yes { BULK_TIMEOUT } else { WRITE_TIMEOUT }) {
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NeedsForce && !yes && !refusal.needs_flag => {
             if cx.confirm_nodes(noderange, format!("{}. Continue?", refusal.message))? {
-                cx.change(&request(true), MANY_TIMEOUT)
+                cx.change(&request(true), BULK_TIMEOUT)
             } else {
                 Err(refusal.into())
             }

@@ -30,6 +30,7 @@ mod signals;
 mod stranded;
 mod text;
 mod timeouts;
+mod unreachable;
 mod warnings;
 
 #[cfg(test)]

@@ -5,8 +5,11 @@ use std::time::Duration;
 /// How long a write may take: a majority has to store it.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The same for a change of thousands of nodes, also on busy servers.
+/// How long a request about thousands of nodes may take, also on busy servers.
 pub(crate) const MANY_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// How long an import or a large edit may take while it makes progress. The daemon ends one that stalls.
+pub(crate) const BULK_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// How long a search through all changes may take.
 pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);

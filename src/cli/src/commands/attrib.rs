@@ -24,6 +24,7 @@ use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, moment, refuse,
 use crate::prompts::confirm_node_limit;
 use crate::render::Form;
 use crate::timeouts::HISTORY_TIMEOUT;
+use crate::unreachable::{with_skip_hint, without_unreachable};
 use crate::warnings::confirm_warnings;
 
 /// The maximum size of a file of assignments in bytes.
@@ -104,7 +105,11 @@ fn execute(cx: &mut Context<'_, '_>, mut args: AttribArgs) -> Result<u8, Failure
             return Err(refuse(ErrorCode::Usage, "--if needs an attribute to set or clear", hint));
         }
         refuse_unused(
-            &[("--literal", args.literal), ("--wait", args.wait != WaitArg::Majority)],
+            &[
+                ("--literal", args.literal),
+                ("--wait", args.wait != WaitArg::Majority),
+                ("--skip-unreachable", args.skip_unreachable),
+            ],
             "to read attributes",
         )?;
         return read(cx, &args, target, names);
@@ -226,6 +231,10 @@ fn set(
     refuse_unused(&for_reading, "to change attributes")?;
     expand_short_names(cx, &mut assignments)?;
     expand_short_names(cx, &mut clear)?;
+    let target = match target {
+        Target::Nodes(nodes) if args.skip_unreachable => Target::Nodes(without_unreachable(cx, nodes)?),
+        target => target,
+    };
     let mut is_allowed = args.yes;
     if let Target::Nodes(nodes) = &target
         && !args.dry_run
@@ -251,6 +260,7 @@ fn set(
         Target::Group(group) => format!("@{group}"),
     };
     change_many(cx, &noderange, request, is_allowed)
+        .map_err(|failure| if args.group.is_some() { failure } else { with_skip_hint(cx, failure) })
 }
 
 /// Prompts for a value twice, without echo.

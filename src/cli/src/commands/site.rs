@@ -1,4 +1,4 @@
-//! `collective site`: adds, lists and ends sites, which keep managing their nodes during a partition.
+//! `collective site`: adds, lists, changes and ends sites, which keep managing their nodes during a partition.
 
 use std::time::Duration;
 
@@ -34,7 +34,25 @@ pub(crate) enum SiteAction {
         #[arg(long)]
         dry_run: bool,
     },
-    /// List the sites, their states and their waiting changes
+    /// Give a site other members or nodes
+    #[command(group = clap::ArgGroup::new("what").required(true).multiple(true))]
+    Change {
+        /// Name of the site
+        name: SiteName,
+        /// All members that it is to have, in noderange syntax
+        #[arg(long, value_name = "MEMBERS", group = "what")]
+        members: Option<String>,
+        /// All nodes that it is to have; names need not be defined yet, and a group is expanded once
+        #[arg(long, value_name = "NODERANGE", group = "what")]
+        nodes: Option<String>,
+        /// Do not ask for confirmation
+        #[arg(short, long)]
+        yes: bool,
+        /// Show what would happen without changing anything
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// List the sites, their states, and the changes and revocations that wait for a link
     List,
     /// Hand the nodes of a site back to the collective
     End {
@@ -59,13 +77,16 @@ struct Listed<'a> {
     sites: &'a [SiteStatus],
 }
 
-/// Adds, lists or ends a site.
+/// Adds, lists, changes or ends a site.
 pub(crate) fn run(cx: &mut Context<'_, '_>, action: SiteAction) -> Result<u8, Failure> {
     let (request, must_confirm) = match action {
         SiteAction::List => return list(cx),
         // Adding a site can be undone, so scripts are not asked.
         SiteAction::Add { name, members, nodes, yes, dry_run } => {
             (Request::AddSite { site: name, members, nodes, dry_run }, !yes && !dry_run && cx.io.stdin_is_terminal)
+        }
+        SiteAction::Change { name, members, nodes, yes, dry_run } => {
+            (Request::ChangeSite { site: name, members, nodes, dry_run }, !yes && !dry_run && cx.io.stdin_is_terminal)
         }
         SiteAction::End { name, is_gone, yes, dry_run } => {
             (Request::EndSite { site: name, is_gone, dry_run }, is_gone && !yes && !dry_run)
@@ -107,5 +128,10 @@ fn list(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
     let header = ["SITE", "MEMBERS", "NODES", "DEFINED", "STATE"];
     let text = table((!sites.is_empty()).then_some(&header[..]), sites.iter().map(row).collect());
     cx.print_document(&Listed { schema: "collective.sites/1", sites: &sites }, &text)?;
+    for site in &sites {
+        for revocation in &site.pending_revocations {
+            cx.note(&format!("! not yet in effect at {}: {revocation}", site.name))?;
+        }
+    }
     Ok(0)
 }

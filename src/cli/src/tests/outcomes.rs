@@ -113,6 +113,7 @@ fn wait_for_managers_ends_when_each_node_has_the_one_it_should() {
         let daemon = Daemon::start(move |request| match request {
             Request::Managers { .. } => {
                 let status = |text: &str| ManagerStatus {
+                    site: None,
                     node: node(text),
                     manager: manager.map(name),
                     desired: desired.map(name),
@@ -251,6 +252,7 @@ fn changing_over() -> Daemon {
             let mut looks = looks.lock().expect("no panic before");
             *looks += 1;
             let status = |text: &str, manager, desired| ManagerStatus {
+                site: None,
                 node: node(text),
                 manager,
                 desired,

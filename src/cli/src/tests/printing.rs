@@ -143,6 +143,7 @@ fn members_have_more_columns_when_there_is_room() {
 
 fn sample_managers() -> Response {
     let managed = |text: &str, manager: Option<&str>| ManagerStatus {
+        site: None,
         node: node(text),
         manager: manager.map(name),
         desired: manager.map(name),

@@ -25,6 +25,7 @@ fn result_of(node: NodeName, error: Option<Refusal>) -> ActionResult {
 fn managed_by_mgt2(nodes: &str) -> Managers {
     let names = noderange::parse(nodes).and_then(|parsed| noderange::expand_names(&parsed)).expect("a noderange");
     let status = |name: &String| ManagerStatus {
+        site: None,
         node: node(name),
         manager: Some(super::name("mgt2")),
         desired: None,

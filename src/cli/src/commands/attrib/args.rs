@@ -61,6 +61,9 @@ pub(crate) struct AttribArgs {
     /// Show what would change without changing anything
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Leave out the nodes of unreachable sites, instead of failing
+    #[arg(long, conflicts_with = "group")]
+    pub(crate) skip_unreachable: bool,
     /// Change more than 500 nodes without confirmation
     #[arg(short, long)]
     pub(crate) yes: bool,

@@ -9,7 +9,7 @@ use collective_types::name::{AttributeName, GroupName};
 
 use super::formats::{Group, Node, NodeValue, Site};
 use super::{EXPORT_TIMEOUT, ExportArgs};
-use crate::context::{Context, Failure};
+use crate::context::{Context, Failure, OWN_COPY};
 
 /// Reads the nodes, and the groups that are relevant for them.
 pub(super) fn read_site(cx: &mut Context<'_, '_>, args: &ExportArgs) -> Result<Site, Failure> {
@@ -75,12 +75,17 @@ fn attributes(
     target: Target,
     names: Vec<String>,
 ) -> Result<Vec<EntityAttributes>, Failure> {
+    let is_of_nodes = matches!(target, Target::Nodes(_));
     let request = if args.has_secrets() {
         Request::Reveal { target, names, blame: false, stale: args.stale }
     } else {
         Request::Attributes { target, names, blame: false, stale: args.stale }
     };
-    Ok(Attributes::try_from(cx.request(&request, EXPORT_TIMEOUT)?)?.nodes)
+    let found = Attributes::try_from(cx.request(&request, EXPORT_TIMEOUT)?)?;
+    if found.stale && is_of_nodes {
+        cx.note_stale(found.stale_for_ms, OWN_COPY)?;
+    }
+    Ok(found.nodes)
 }
 
 /// Converts the attributes that the daemon returned for a node. Secrets are included if `secrets` is set.

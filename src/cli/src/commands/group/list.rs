@@ -1,9 +1,9 @@
 //! `collective group list`: lists the groups.
 
 use clap::Args;
-use collective_api::Request;
+use collective_api::{Response, call};
 
-use crate::context::{Context, Failure};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY};
 use crate::render::Form;
 
 #[derive(Debug, Args)]
@@ -15,5 +15,10 @@ pub(crate) struct ListArgs {
 
 /// Lists groups.
 pub(crate) fn run(cx: &mut Context<'_, '_>, args: ListArgs) -> Result<u8, Failure> {
-    cx.request_and_print(&Request::ListGroups { stale: args.stale }, Form::Plain)
+    let found = cx.call(call::ListGroups { stale: args.stale }, ANSWER_TIMEOUT)?;
+    if found.stale {
+        cx.note_stale(None, OWN_COPY)?;
+    }
+    cx.print(&Response::Groups(found), Form::Plain)?;
+    Ok(0)
 }

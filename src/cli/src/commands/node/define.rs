@@ -6,7 +6,7 @@ use collective_nodes::noderange;
 
 use crate::attribute_names::expand_short_names;
 use crate::context::{Context, Failure};
-use crate::timeouts::{MANY_TIMEOUT, WRITE_TIMEOUT};
+use crate::timeouts::{BULK_TIMEOUT, WRITE_TIMEOUT};
 use crate::warnings::confirm_warnings;
 
 /// From how many nodes on it takes longer to define them.
@@ -30,7 +30,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DefineArgs) -> Result<u8, Fail
     expand_short_names(cx, &mut assignments)?;
     let names = noderange::parse(&nodes).and_then(|parsed| noderange::expand_names(&parsed));
     let are_many = names.is_ok_and(|names| names.len() > MANY_NODES);
-    let limit = if are_many { MANY_TIMEOUT } else { WRITE_TIMEOUT };
+    let limit = if are_many { BULK_TIMEOUT } else { WRITE_TIMEOUT };
     let request = Request::DefineNodes { nodes, assignments };
     if !yes {
         confirm_warnings(cx, &request, limit)?;

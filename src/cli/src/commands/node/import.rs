@@ -24,9 +24,11 @@ use self::corrections::Corrections;
 use self::progress::Progress;
 use crate::context::{Context, Failure, refuse, refuse_unused};
 use crate::options::Format;
+use crate::timeouts::BULK_TIMEOUT;
+use crate::unreachable::with_skip_hint;
 use crate::warnings::confirm_warnings;
 
-/// How long an import may take.
+/// How long the requests that prepare an import may take.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 /// The maximum size of an inventory in bytes: what the daemon accepts, minus the quoting.
 const IMPORT_BYTES_MAX: u64 = 47 << 20;
@@ -67,6 +69,9 @@ pub(crate) struct ImportArgs {
     /// Import only new nodes and groups, and leave existing ones unchanged
     #[arg(long)]
     new_only: bool,
+    /// Leave out the nodes of unreachable sites, instead of failing
+    #[arg(long)]
+    skip_unreachable: bool,
     /// Remove the nodes, memberships and values that left the file, within its groups or within this noderange
     #[arg(long, value_name = "NODERANGE", num_args = 0..=1, require_equals = true, default_missing_value = "")]
     prune: Option<String>,
@@ -160,6 +165,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
         group_by: corrections.group_by.clone(),
         part: corrections.part.clone(),
         new_only: args.new_only,
+        skip_unreachable: args.skip_unreachable,
         regroup: args.prune.is_some(),
         prune_groups: prune::named_groups(args),
         base64,
@@ -204,7 +210,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: &ImportArgs) -> Result<u8, Fai
     let is_shown = !cx.quiet && matches!(cx.format, Format::Table | Format::Wide);
     let progress =
         is_shown.then(|| Progress::start(cx.destination.clone(), Arc::clone(&request), file.display().to_string()));
-    let answer = cx.request(&request, IMPORT_TIMEOUT);
+    let answer = cx.request(&request, BULK_TIMEOUT).map_err(|failure| with_skip_hint(cx, failure));
     drop(progress);
     let mut done = Done::try_from(answer?)?;
     if is_shown {

@@ -7,7 +7,7 @@ use collective_api::call;
 
 use crate::commands::monitor;
 use crate::commands::monitor::StateArgs;
-use crate::context::{ANSWER_TIMEOUT, Context, Failure};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY};
 use crate::noderanges::print_nodes;
 use crate::options::Format;
 
@@ -43,6 +43,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: ListArgs) -> Result<u8, Failur
         return monitor::list_nodes(cx, noderange, delimiter, stale, &states);
     }
     let found = cx.call(call::ListNodes { nodes: noderange, stale }, ANSWER_TIMEOUT)?;
+    if found.stale {
+        cx.note_stale(None, OWN_COPY)?;
+    }
     print_nodes(cx, found, delimiter)?;
     Ok(0)
 }
