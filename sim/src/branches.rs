@@ -1,4 +1,4 @@
-//! Random requests that add and end sites (R20), for the simulator and the trial.
+//! Random requests that add, change and end sites (R20), for the simulator and the trial.
 //!
 //! There are two sites. Their members vary from one request to the next, and each owns every third round of commands.
 
@@ -29,5 +29,13 @@ pub(crate) fn draw(mix: Mix, members: usize, nodes: [&str; 2], rounds: impl Iter
     let rounds = rounds.filter(|round| round % 3 == which);
     nodes.extend(rounds.flat_map(|round| ['a', 'b', 'c', 'd'].map(|letter| format!("c{round}{letter}"))));
     let members = members.map(name).collect::<Vec<_>>().join(",");
+    if mix.chance(Purpose::Branch, 4, 300) {
+        return Some(Request::ChangeSite {
+            site,
+            members: Some(members),
+            nodes: Some(nodes.join(",")),
+            dry_run: false,
+        });
+    }
     Some(Request::AddSite { site, members, nodes: nodes.join(","), dry_run: false })
 }

@@ -98,7 +98,7 @@ impl Picture {
                     Seen::Pause => members[index].is_paused = true,
                     Seen::Resume => members[index].is_paused = false,
                     Seen::Standing { to } => {
-                        let words = ["isolated", "rejoining", "seated", "removed"];
+                        let words = ["isolated", "partitioned", "rejoining", "seated", "removed"];
                         members[index].standing = words.into_iter().find(|word| word == to).unwrap_or("isolated");
                     }
                     Seen::Acts { node, until, .. } => {

@@ -206,6 +206,8 @@ const TABLE: &[Find] = &[
     Find::new(Bug::HalfOfSiteSuffices, "site-pair", 0..10, 0),
     Find::new(Bug::SiteNotAwaited, "site-partitioned", 0..10, 0),
     Find::new(Bug::SiteNotLocked, "site-two-writers", 0..10, 5),
+    Find::new(Bug::SitesTakeCollectiveLock, "site-fault-stays-there", 0..10, 0),
+    Find::new(Bug::DependentCommandsShareTurn, "one-turn", 0..10, 0),
     Find::new(Bug::OutsidersManageSite, "site-partitioned", 0..10, 0),
     Find::new(Bug::ArmedAfterRecovery, "deployed-before-recovery", 0..10, 0),
     Find::new(Bug::ArmedRecordWins, "deployed-unconfirmed", 0..10, 0),

@@ -340,6 +340,19 @@ impl<P: Platform> Runner<P> {
                 other => return Err(format!("definition {number} of nodes failed: {other:?}")),
             }
         }
+        for site in &scenario.mesh.sites {
+            let mut response = None;
+            // The roster of the previous site can interrupt the write lock.
+            for _ in 0..2 {
+                response = self.request(0, site.request(), P::DECIDED_WITHIN * 2).await;
+                if response.as_ref().map(Outcome::of) != Some(Outcome::Refused(ErrorCode::TryAgain)) {
+                    break;
+                }
+            }
+            if response.as_ref().map(Outcome::of) != Some(Outcome::Done) {
+                return Err(format!("a site was not added: {response:?}"));
+            }
+        }
         let managed =
             |state: &P::State| state.nodes.iter().all(|(node, _)| (0..members).any(|member| state.acts(member, node)));
         if self.wait(20, managed).await { Ok(()) } else { Err("not every node is managed within 20 s".into()) }

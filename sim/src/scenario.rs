@@ -8,7 +8,7 @@ use anyhow::{Context, anyhow, bail};
 use clap::Args;
 use collective_api::Request;
 use collective_config::Profile;
-use collective_types::name::NodeName;
+use collective_types::name::{NodeName, SiteName};
 use collective_types::planted::Bug;
 use collective_types::roster::Timing;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use crate::mix::Mix;
 use crate::notation::form::As;
 pub(crate) use crate::notation::names::Members;
 use crate::notation::units;
-use crate::notation::values::{Candidates, Joiner, Lease, Ms, Planted, Range, Seed, Share, Within, Word};
+use crate::notation::values::{Candidates, Group, Joiner, Lease, Ms, Planted, Range, Seed, Share, Within, Word};
 use crate::step::{Bound, Step, What, define, named};
 use crate::trace::{FEW_NODES, FORMAT, Head};
 use crate::workload::Load;
@@ -74,6 +74,10 @@ pub(crate) struct Mesh {
     /// The candidates of the nodes: lists that the nodes use in turn. If empty, each node has three of the members.
     #[serde(with = "As::<Candidates>", skip_serializing_if = "Vec::is_empty")]
     candidates: Vec<Vec<usize>>,
+    /// Whether each node prefers its candidates in the order of its list.
+    ordered: bool,
+    /// The sites that exist before any fault.
+    pub(crate) sites: Vec<MeshSite>,
     /// Pairs of members that never have a connection.
     #[serde(with = "As::<Vec<(Joiner, Joiner)>>", skip_serializing_if = "Vec::is_empty")]
     pub(crate) unlinked: Vec<(usize, usize)>,
@@ -88,6 +92,29 @@ pub(crate) struct Mesh {
     lease: Option<u32>,
     #[serde(with = "As::<Option<Share>>")]
     pub(crate) margin: Option<u64>,
+}
+
+/// A site that exists from the start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct MeshSite {
+    name: SiteName,
+    #[serde(with = "As::<Group>")]
+    members: Vec<usize>,
+    /// A noderange.
+    nodes: String,
+}
+
+impl MeshSite {
+    /// Returns the request that adds it.
+    pub(crate) fn request(&self) -> Request {
+        Request::AddSite {
+            site: self.name.clone(),
+            members: named(&self.members),
+            nodes: self.nodes.clone(),
+            dry_run: false,
+        }
+    }
 }
 
 /// The network conditions without faults.
@@ -146,6 +173,8 @@ impl Default for Mesh {
             spare: 0,
             nodes: 6,
             candidates: Vec::new(),
+            ordered: false,
+            sites: Vec::new(),
             unlinked: Vec::new(),
             restored: None,
             processors: None,
@@ -260,11 +289,21 @@ impl Scenario {
     /// Returns the requests that define the nodes: one for each or, if there are many, one for each list of candidates.
     pub(crate) fn definitions(&self) -> Vec<Request> {
         if self.mesh.nodes <= FEW_NODES {
-            return self.nodes().map(|(node, candidates)| define(node.as_str(), &named(&candidates))).collect();
+            return self.nodes().map(|(node, candidates)| self.definition(node.as_str(), &candidates)).collect();
         }
         let mut alike: BTreeMap<Vec<usize>, Vec<String>> = BTreeMap::new();
         self.nodes().for_each(|(node, candidates)| alike.entry(candidates).or_default().push(node.to_string()));
-        alike.iter().map(|(candidates, nodes)| define(&nodes.join(","), &named(candidates))).collect()
+        alike.iter().map(|(candidates, nodes)| self.definition(&nodes.join(","), candidates)).collect()
+    }
+
+    fn definition(&self, nodes: &str, candidates: &[usize]) -> Request {
+        let mut request = define(nodes, &named(candidates));
+        if self.mesh.ordered
+            && let Request::DefineNodes { assignments, .. } = &mut request
+        {
+            assignments.push("collective.managerpolicy=ordered".to_owned());
+        }
+        request
     }
 
     /// Returns whether administrators must re-invite members that lost their disk or were removed.
@@ -354,7 +393,7 @@ const LIBRARY: &[(&str, &str)] = &scenarios! { "scenarios":
     "fsync-error" "disk-lost" "old-snapshot" "backup-restored" "cloned-identity" "key-rotation" "disk-full-key-rotation"
     "keys-changed-while-away" "join-crash" "actions-under-split" "lost-confirmation" "said-again" "decided-unheard"
     "later-write-counts" "groups-at-once" "groups-of-thousands"
-    "relayed-response-lost" "site-partitioned" "site-pair" "site-gone" "site-proposer-dies" "fifty-sites" "random-sites"
+    "relayed-response-lost" "site-partitioned" "site-pair" "site-gone" "site-proposer-dies" "site-changed" "site-fault-stays-there" "one-turn" "fifty-sites" "random-sites"
 };
 
 /// The result of the run that the case records.

@@ -200,6 +200,13 @@ pub(crate) enum What {
         members: Vec<usize>,
         nodes: String,
     },
+    /// Gives a site other members and nodes.
+    ChangeSite {
+        site: String,
+        #[serde(with = "As::<Group>")]
+        members: Vec<usize>,
+        nodes: String,
+    },
     /// Ends a site, by force if it is gone.
     EndSite {
         site: String,
@@ -344,6 +351,10 @@ impl What {
             Self::AddSite { site, members, nodes } => {
                 let members = self::named(members);
                 Request::AddSite { site: site.parse().ok()?, members, nodes: nodes.clone(), dry_run: false }
+            }
+            Self::ChangeSite { site, members, nodes } => {
+                let members = Some(self::named(members));
+                Request::ChangeSite { site: site.parse().ok()?, members, nodes: Some(nodes.clone()), dry_run: false }
             }
             Self::EndSite { site, is_gone } => {
                 Request::EndSite { site: site.parse().ok()?, is_gone: *is_gone, dry_run: false }

@@ -193,7 +193,9 @@ impl<C: Cluster> Round<'_, C> {
     }
 
     async fn client(&self, client: usize) {
-        let mut member = (below(self.mix, 2, self.cluster.size()) + client) % self.cluster.size();
+        // Clients of one member share turns of the write lock.
+        let offset = if self.mix.chance(Purpose::Client, 7, 250) { 0 } else { client };
+        let mut member = (below(self.mix, 2, self.cluster.size()) + offset) % self.cluster.size();
         for turn in 0..COMMANDS {
             let mix = self.mix.fork(Purpose::Client, 100 * (client as u64 + 1) + turn);
             // Most commands overlap. The others follow a command that the member may not have heard of.

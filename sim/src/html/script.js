@@ -5,6 +5,7 @@ const SVG = "http://www.w3.org/2000/svg";
 // None of them is near the colour of what a member may be.
 const COLOURS = ["#3f6fd8", "#a3479b", "#7d6b1c", "#2a7f9e", "#b83a68", "#5a6b86", "#8a5a3c", "#5b52c4", "#7c4f8f", "#3d6478"];
 const WORDS = [["seated", "seated: may manage and write"], ["rejoining", "rejoining: catching up"], ["isolated", "isolated: no quorum"],
+  ["partitioned", "partitioned: manages the nodes of its site"],
   ["paused", "paused"], ["down", "down"], ["removed", "removed"]];
 const LANE = 24, GAP = 7, PAD = 12, HEADING = 24, FAULT = 19;
 // What was violated stands between the times and everything else.

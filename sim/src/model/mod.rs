@@ -94,6 +94,10 @@ pub(crate) enum Rule {
     SiteConsents,
     /// Under a joint roster, a command holds the locks of the collective and of the site.
     BothLocks,
+    /// Whoever takes the lock of a site from outside needs the promises of half of its members.
+    SitePromises,
+    /// It also needs a claim at the voters, which keeps other outsiders away.
+    OneOutsider,
     /// An assumption, not a rule: a site that is taken by force is off.
     SiteIsOff,
 }
@@ -223,6 +227,7 @@ const PAIR: sites::Bounds = sites::Bounds { site: 0b11000, holders: [3, 4], rest
 const TRIO: sites::Bounds = sites::Bounds { site: 0b11100, holders: [0, 4], ..PAIR };
 const FORCED: sites::Bounds = sites::Bounds { phases: TAKEN, ..BRANCH };
 const SITE_LOCKS: sites::Bounds = sites::Bounds { watch: sites::Watch::Locks, restarts: 0, ..VOTING_SITE };
+const PAIR_LOCKS: sites::Bounds = sites::Bounds { voters: 0b1, site: 0b110, ..SITE_LOCKS };
 const SITE_WRITES: sites::Bounds = sites::Bounds { watch: sites::Watch::Writes, ..SITE_LOCKS };
 const PAIR_WRITES: sites::Bounds = sites::Bounds { voters: 0b1, site: 0b110, ..SITE_WRITES };
 
@@ -273,6 +278,7 @@ const CHECKS: &[Check] = &[
     site("forced", "A site is taken by force.", FORCED, &[]),
     site("forced-midway", "The same while it ends.", sites::Bounds { phases: TAKEN_MIDWAY, ..VOTING_SITE }, &[]),
     site("two-locks", "The write locks while a node goes to a site and back.", SITE_LOCKS, &[]),
+    site("pair-locks", "The same with a site of two members.", PAIR_LOCKS, &[]),
     site("moving-write", "A write while a node goes to a site and back.", SITE_WRITES, &[]),
     site("pair-write", "The same with a site of two members.", PAIR_WRITES, &[]),
     site(
@@ -347,6 +353,13 @@ const ABLATIONS: &[Check] = &[
         &[Rule::QuietStart],
     ),
     site("site-locks", "Under a joint roster, the collective's lock is enough.", SITE_LOCKS, &[Rule::BothLocks]),
+    site(
+        "site-unasked",
+        "A site's lock is taken from outside without its promises.",
+        PAIR_LOCKS,
+        &[Rule::SitePromises],
+    ),
+    site("site-outsiders", "The promises of a site are enough for its lock.", PAIR_LOCKS, &[Rule::OneOutsider]),
     site(
         "site-force-wait",
         "Claims do not wait after force.",

@@ -13,6 +13,15 @@ use super::explore::{Model, Step};
 const MEMBERS: usize = 5;
 const HOLDERS: usize = 2;
 
+/// What a holder can be granted. The first is the claim on the node, unless locks are watched.
+const COLLECTIVE_LOCK: usize = 0;
+/// The lock of the site, claimed at its members.
+const AT_SITE: usize = 1;
+/// The same lock from outside: a claim at the voters, and promises of the site's members.
+const FOR_SITE: usize = 2;
+const PROMISE: usize = 3;
+const CLAIMS: usize = 4;
+
 /// A set of members, one bit each.
 type Set = u8;
 
@@ -66,7 +75,7 @@ pub(crate) struct State {
     /// The epoch on each member's disk.
     stored: [u8; MEMBERS],
     /// For each claim and holder, the members whose grants it counts. These are all of the holder's own epoch (R5).
-    grants: [[Set; HOLDERS]; 2],
+    grants: [[Set; HOLDERS]; CLAIMS],
     /// The members that restarted, and have forgotten grants that are still in use.
     forgetful: Set,
     restarts: u8,
@@ -99,7 +108,7 @@ fn is_majority(set: Set, of: Set) -> bool {
 impl State {
     /// Returns the members that have a grant in use by a holder.
     fn granting(&self, holder: usize) -> Set {
-        self.grants[0][holder] | self.grants[1][holder]
+        self.grants.iter().fold(0, |all, grants| all | grants[holder])
     }
 }
 
@@ -147,15 +156,37 @@ impl Sites {
     /// Returns the phase under which a holder may act now.
     fn acts(&self, state: &State, holder: usize) -> Option<Phase> {
         let phase = self.phase(self.epoch_of(state, holder));
-        let [first, second] = state.grants.map(|grants| grants[holder]);
-        let holds = match (self.bounds.watch, phase) {
-            (Watch::Locks, Phase::Adding | Phase::Ending) if !self.has(Rule::BothLocks) => {
-                self.suffice(Phase::Collective, first, 0)
-            }
-            (Watch::Locks, _) => self.suffice(phase, first, second),
-            _ => self.suffice(phase, first, first),
+        let grants = state.grants.map(|grants| grants[holder]);
+        let holds = match self.bounds.watch {
+            Watch::Locks => self.holds_locks(phase, grants),
+            Watch::Managers | Watch::Writes => self.suffice(phase, grants[0], grants[0]),
         };
         (holds && self.running(state) >> self.bounds.holders[holder] & 1 == 1).then_some(phase)
+    }
+
+    /// Returns whether these grants are the locks for a change of the node.
+    fn holds_locks(&self, phase: Phase, grants: [Set; CLAIMS]) -> bool {
+        let Bounds { voters, site, .. } = self.bounds;
+        let has_collective = is_majority(grants[COLLECTIVE_LOCK], voters);
+        let has_promises = grants[PROMISE].count_ones() * 2 >= site.count_ones() || !self.has(Rule::SitePromises);
+        let from_outside = has_promises && (is_majority(grants[FOR_SITE], voters) || !self.has(Rule::OneOutsider));
+        match phase {
+            Phase::Collective | Phase::Forced => has_collective,
+            Phase::Adding | Phase::Ending => has_collective && (from_outside || !self.has(Rule::BothLocks)),
+            Phase::Site => is_majority(grants[AT_SITE], site) || from_outside,
+        }
+    }
+
+    /// Returns whether a member's grant of a claim counts for a holder.
+    fn has_say(&self, claim: usize, member: usize, holder: usize) -> bool {
+        let Bounds { voters, site, holders, watch, .. } = self.bounds;
+        let grantors = match claim {
+            _ if watch != Watch::Locks => return claim == 0,
+            COLLECTIVE_LOCK | FOR_SITE => voters,
+            AT_SITE if site >> holders[holder] & 1 == 0 => 0,
+            _ => site,
+        };
+        grantors >> member & 1 == 1
     }
 
     fn lease_steps(&self, state: &State, member: usize, then: &mut dyn FnMut(Step, State)) {
@@ -167,11 +198,18 @@ impl Sites {
             && (state.granting(0) | state.granting(1)) & self.bounds.site != 0
             && self.has(Rule::Settling);
         let may_grant = is_running && !is_settling && !(is_forgetful && self.has(Rule::QuietStart));
-        let claims = if self.bounds.watch == Watch::Locks { 2 } else { 1 };
-        for (claim, holder) in (0..claims).flat_map(|claim| (0..HOLDERS).map(move |holder| (claim, holder))) {
+        let all = (0..CLAIMS).flat_map(|claim| (0..HOLDERS).map(move |holder| (claim, holder)));
+        for (claim, holder) in all.filter(|(claim, holder)| self.has_say(*claim, member, *holder)) {
             let mut next = *state;
             next.grants[claim][holder] ^= bit;
-            let is_taken = state.grants[claim][1 - holder] & bit != 0 && self.bounds.watch != Watch::Writes;
+            let others = state.grants.map(|grants| grants[1 - holder]);
+            // Any number of holders may have a promise.
+            let rivals = match claim {
+                AT_SITE => others[AT_SITE] | others[PROMISE],
+                PROMISE => others[AT_SITE],
+                _ => others[claim],
+            };
+            let is_taken = rivals & bit != 0 && self.bounds.watch != Watch::Writes;
             if state.grants[claim][holder] & bit != 0 {
                 then(Step::new("{b}'s grant of claim {n} to {a} expires", holder, member, claim as u8), next);
             } else if may_grant && (!is_taken || is_forgetful) && state.stored[member] == self.epoch_of(state, holder) {

@@ -41,10 +41,14 @@ impl<P: Platform> Runner<P> {
             let manager = |node| (0..state.members()).find(|at| state.is_awake(*at) && state.acts(*at, node));
             let managers = state.nodes.iter().map(|(node, _)| manager(node)).collect();
             state.probes.push(Probe { writes: vec![None; members], managers });
+            // A write that the collective's quorum decides. A node that does not exist serves as well.
+            let sites = state.newest_roster().map(|roster| roster.sites().clone()).unwrap_or_default();
+            let outside = state.nodes.iter().map(|(node, _)| node).find(|node| sites.of_name(node).is_none());
+            let node = outside.map_or_else(|| "nobody".to_owned(), ToString::to_string);
             for member in 0..members {
                 let runner = self.clone();
+                let write = set(&node, &format!("custom.probe{member}={second}"));
                 tokio::spawn(async move {
-                    let write = set("n0", &format!("custom.probe{member}={second}"));
                     let outcome = runner.request(member, write, WITHIN).await.as_ref().map(Outcome::of);
                     // A step may have removed the node. Only a member that takes writes says so.
                     let is_taken = matches!(outcome, Some(Outcome::Done | Outcome::Refused(ErrorCode::NotFound)));

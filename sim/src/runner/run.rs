@@ -144,6 +144,7 @@ impl Run {
             held: vec![Held::default(); scenario.machines()],
             has_renames: requests.clone().any(|what| matches!(what, What::Rename { .. })),
             has_sites: scenario.workload.sites_every_ms > 0
+                || !scenario.mesh.sites.is_empty()
                 || requests.any(|what| matches!(what, What::AddSite { .. })),
             shares_turns: seed % 4 == 3,
             has_story: is_told,

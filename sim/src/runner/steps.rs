@@ -97,7 +97,7 @@ impl<P: Platform> Runner<P> {
             What::Recover { keep } => return self.go_on_with(via, &named(&keep)).await,
             What::Foresee { lose } => return self.foresee(via, &lose).await,
             What::Delete { .. } | What::Leave {} | What::Role { .. } | What::Timing { .. } => P::DECIDED_WITHIN,
-            What::AddSite { .. } | What::EndSite { .. } => P::DECIDED_WITHIN * 2,
+            What::AddSite { .. } | What::ChangeSite { .. } | What::EndSite { .. } => P::DECIDED_WITHIN * 2,
             // An action that times out also gets a response, which must come too late for the step.
             What::Run { .. } => WITHIN + allowed,
             _ => WITHIN,

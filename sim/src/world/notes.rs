@@ -41,6 +41,7 @@ impl World {
         let mut line = |seen| trace.lines.push(Line { t, member: member.clone(), seen });
         let standing = site.core.as_ref().map(|core| match core.parts().standing() {
             _ if core.parts().removed().is_some() => "removed",
+            Standing::Isolated if core.parts().is_autonomous(now) => "partitioned",
             Standing::Isolated => "isolated",
             Standing::Rejoining => "rejoining",
             Standing::Seated => "seated",
