@@ -6,6 +6,8 @@
 //! With `TLS=1` only reads and writes are measured, and the clients of both systems use TLS. Those of
 //! Collective also present an API token.
 //!
+//! With `LOCKED=1` only the rates of commands that take a write lock are measured.
+//!
 //! With `BEFORE=DIRECTORY` the baseline is the `collectived` in that directory. The benchmark then fails if a write
 //! takes 25% more CPU time than the baseline.
 
@@ -13,6 +15,7 @@ mod etcd;
 #[allow(dead_code, reason = "each benchmark uses a part")]
 #[path = "../support/fleet.rs"]
 mod fleet;
+mod locked;
 #[path = "../support/network.rs"]
 mod network;
 mod rounds;
@@ -70,16 +73,23 @@ async fn compare() -> anyhow::Result<()> {
         anyhow::ensure!(growth <= GROWTH_MAX, "a write takes {growth:.2} times as much processor time as before");
         return Ok(());
     }
+    if std::env::var_os("LOCKED").is_some() {
+        return locked::print_rates(&ours, nodes).await;
+    }
     let mut etcd = etcd::Etcd::start().await?;
     let (mut our_figures, mut their_figures) = in_turn(&mut ours, etcd.as_mut(), nodes).await?;
-    if !fleet::uses_tls() {
+    if fleet::uses_tls() {
+        // The members that follow need their ports.
+        drop(ours);
+    } else {
         our_figures.extend(measure(ours, nodes).await?);
         if let Some(etcd) = etcd {
             their_figures.extend(measure(etcd, nodes).await?);
         }
     }
     print(&our_figures, "etcd", &their_figures);
-    Ok(())
+    // These commands add nodes and values, which would change the other figures.
+    locked::print_rates(&Collective::start(fleet::program(), nodes).await?, nodes).await
 }
 
 /// Returns the medians of the rounds of both systems.

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
 
+use crate::locked::compare_and_set_rate;
 use crate::sides::{Connection as _, Side};
 use crate::support::Samples;
 use crate::{CLIENTS, Figure, fleet, seconds};
@@ -32,6 +33,11 @@ pub(crate) async fn round(side: &mut impl Side, nodes: usize, round: usize) -> a
     for ((what, before), (_, after)) in before.into_iter().zip(stages(side, leader)) {
         figures.push((what, after.saturating_sub(before).as_secs_f64() / done, seconds));
     }
+
+    let rate = compare_and_set_rate(side, &[leader], &format!("c{round}")).await?;
+    figures.push(("compare-and-sets a second, 60 under way (target: 0.7)", rate, |rate| format!("{rate:.0}")));
+    let rate = compare_and_set_rate(side, &[0, 1, 2], &format!("d{round}")).await?;
+    figures.push(("  through three members", rate, |rate| format!("{rate:.0}")));
 
     let read = reads(side, leader, nodes, &format!("r{round}")).await?;
     figures.push(("a read while 60 writes are under way, p50", read.percentile(50).as_secs_f64(), seconds));

@@ -6,8 +6,8 @@ use std::time::Duration;
 use anyhow::Context;
 use collective::admin::Client;
 use collective::proto::request::{Request, Response, Target, Wait};
-use collective_api::Right;
 use collective_api::call::{self, Call};
+use collective_api::{Endpoint, Right};
 use collective_client::remote::Remote;
 use collective_client::tls::Trust;
 use futures_util::future::try_join_all;
@@ -52,6 +52,7 @@ pub(crate) trait Connection {
 pub(crate) struct Collective {
     fleet: Fleet,
     /// The HTTPS API of each member; empty without TLS.
+    endpoints: Vec<Endpoint>,
     remotes: Vec<Remote>,
 }
 
@@ -64,24 +65,34 @@ impl Collective {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         fleet.converged().await?;
-        let remotes = if fleet::uses_tls() { remotes(&mut fleet).await? } else { Vec::new() };
-        Ok(Self { fleet, remotes })
+        let mut side = Self { fleet, endpoints: Vec::new(), remotes: Vec::new() };
+        if fleet::uses_tls() {
+            for member in &mut side.fleet.members {
+                side.endpoints.push(call::Endpoint::parse(member.ask(&Request::Endpoint).await?)?);
+            }
+            side.remotes = side.remotes_for("bench", None).await?;
+        }
+        Ok(side)
     }
-}
 
-/// Creates a token that may edit nodes, and returns the HTTPS API of each member with it.
-async fn remotes(fleet: &mut Fleet) -> anyhow::Result<Vec<Remote>> {
-    let create =
-        Request::CreateToken { name: "bench".into(), rights: vec![Right::Edit], nodes: None, ttl_ms: 86_400_000 };
-    let token = call::CreateToken::parse(fleet.members[0].ask(&create).await?)?.token;
-    let mut remotes = Vec::new();
-    for member in &mut fleet.members {
-        let endpoint = call::Endpoint::parse(member.ask(&Request::Endpoint).await?)?;
-        let host = endpoint.address.parse().map_err(anyhow::Error::msg)?;
-        let trust = Trust { fingerprints: vec![endpoint.fingerprint], ca_file: None };
-        remotes.push(Remote::new(vec![host], Some(token.clone()), trust));
+    /// Creates a token that may edit some nodes or all, and returns the HTTPS API of each member with it.
+    pub(crate) async fn remotes_for(&self, name: &str, nodes: Option<&str>) -> anyhow::Result<Vec<Remote>> {
+        let nodes = nodes.map(str::to_owned);
+        let create = Request::CreateToken { name: name.into(), rights: vec![Right::Edit], nodes, ttl_ms: 86_400_000 };
+        let token = call::CreateToken::parse(self.administer(&create).await?)?.token;
+        let mut remotes = Vec::new();
+        for endpoint in &self.endpoints {
+            let host = endpoint.address.parse().map_err(anyhow::Error::msg)?;
+            let trust = Trust { fingerprints: vec![endpoint.fingerprint], ca_file: None };
+            remotes.push(Remote::new(vec![host], Some(token.clone()), trust));
+        }
+        Ok(remotes)
     }
-    Ok(remotes)
+
+    /// Sends a request as an administrator.
+    pub(crate) async fn administer(&self, request: &Request) -> anyhow::Result<Response> {
+        fleet::ask(&mut fleet::connect(&self.fleet.members[0].socket()).await?, request).await
+    }
 }
 
 fn set(nodes: String, value: &str) -> Request {
