@@ -108,8 +108,13 @@ fn insert(machine: &mut Machine<'_>, drive: &Resource, url: &str) -> Result<Repl
         ("Password", "none"),
     ];
     let mut body = json!({ "Image": url });
+    let began = Instant::now();
     loop {
         let reply = machine.service.post(&drive.document().target(INSERT), &body)?;
+        // An iDRAC fails like this for some seconds after an eject.
+        if matches!(reply, Reply::Refused { status: 500, .. }) && machine.service.pause(began) {
+            continue;
+        }
         let Reply::Refused { status: 400, reason } = &reply else { return Ok(reply) };
         match optional.iter().find(|(name, _)| reason.contains(name) && body.get(name).is_none()) {
             Some((name, value)) => body[name] = (*value).into(),

@@ -342,7 +342,7 @@ impl<'a> Service<'a> {
         }
     }
 
-    /// Sends a command. It is never repeated: it may have been carried out although the answer is lost.
+    /// Sends a command. It is not repeated without an answer, because it may have been carried out.
     pub(super) fn post(&mut self, path: &str, body: &Value) -> Result<Reply, BmcError> {
         self.change(path, Call { method: "POST", body: Some(body), ..Call::GET })
     }
@@ -364,7 +364,12 @@ impl<'a> Service<'a> {
     }
 
     fn change(&mut self, path: &str, call: Call<'_>) -> Result<Reply, BmcError> {
-        match self.send(path, call) {
+        let began = Instant::now();
+        let mut sent = self.send(path, call);
+        while sent.as_ref().is_ok_and(is_refused_during_post) && self.pause(began) {
+            sent = self.send(path, call);
+        }
+        match sent {
             Ok(answer) if answer.status == 202 => self.follow(answer),
             Ok(answer) if answer.status / 100 == 2 => Ok(Reply::Done),
             Ok(answer) => Ok(Reply::Refused { status: answer.status, reason: reason(self.access, &answer) }),
@@ -572,6 +577,11 @@ impl<'a> Service<'a> {
             _ => Err(no_session().into()),
         }
     }
+}
+
+/// Returns whether an iLO has refused a change because the machine is in its power-on self-test.
+fn is_refused_during_post(answer: &Answer) -> bool {
+    answer.status >= 400 && String::from_utf8_lossy(&answer.body).contains("UnableToModifyDuringSystemPOST")
 }
 
 impl Drop for Service<'_> {

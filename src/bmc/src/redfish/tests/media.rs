@@ -94,3 +94,19 @@ fn the_next_drive_is_tried_after_a_refusal_even_if_it_shows_a_placeholder() {
     assert!(ask(&fake, &format!("media attach {URL}")).is_ok());
     assert!(fake.state().got.iter().any(|change| change.contains("/refuse")));
 }
+
+#[test]
+fn an_insertion_is_repeated_after_a_refusal_that_passes() {
+    let mut refusals = vec![status(500), error("iLO.2.14.UnableToModifyDuringSystemPOST")];
+    let fake = service(&actions(), move |request, state| {
+        if request.path != "/insert" {
+            return None;
+        }
+        refusals.pop().unwrap_or_else(|| {
+            state.edit(CD, "/Image", URL.into());
+            state.edit(CD, "/Inserted", true.into());
+            status(204)
+        })
+    });
+    assert!(ask(&fake, &format!("media attach {URL}")).is_ok());
+}
