@@ -226,7 +226,8 @@ impl IdentityIndex {
             }
         }
         let is_contested = |node: &NodeName, key: &Key| match key {
-            Key::Mac(_) => rivals[node].iter().filter(|other| **other == key).nth(1).is_some(),
+            // A node may declare several NICs, each with its own address or port.
+            Key::Mac(_) | Key::Port(..) => rivals[node].iter().filter(|other| **other == key).nth(1).is_some(),
             _ => rivals[node].len() > 1,
         };
         let checked = matches.iter().map(|found| match found {

@@ -2,6 +2,7 @@
 
 mod adoption;
 mod advice;
+mod boot_columns;
 mod conditions;
 mod credentials;
 pub(crate) mod deployments;
@@ -251,9 +252,8 @@ impl Planner {
             Target::Nodes(_) => count(owners.len(), "node"),
         };
         let overrides = notes_on_overrides(stored, &owners, &parsed, &changes);
-        let lost_leases = self.note_on_lost_leases(&changes);
         let mut plan = self.plan_of(changes, ask.describe(&what, "set"))?;
-        plan.notes.extend(overrides.into_iter().chain(lost_leases));
+        plan.notes.extend(overrides);
         plan.notes.extend(notes_on_change(stored, target, &owners, &parsed));
         Ok(PlannedWrite { unchanged: self.unchanged_values(&owners, &parsed, &plan.puts), ..plan })
     }
@@ -363,7 +363,8 @@ impl Planner {
     /// Converts attribute changes to puts. Also returns notes on what is unusual about them.
     pub(crate) fn puts_of(&self, changes: Vec<attributes::Change>) -> Result<(Vec<Put>, Vec<String>), Refusal> {
         let members = self.roster.members().map(|member| member.name.clone()).collect();
-        let notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
+        let mut notes = attributes::check_managers(&changes, &members).map_err(|error| refuse_attribute(&error))?;
+        notes.extend(self.note_on_lost_leases(&changes));
         let mut puts: Vec<_> = changes
             .into_iter()
             .map(|(owner, attribute, value)| Put { entity: place(&owner), attribute, value })

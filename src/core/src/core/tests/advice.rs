@@ -182,3 +182,18 @@ fn waiting_events_pass_also_after_a_turn_that_took_long() {
     let turns = [300; 4].map(|took| elections_after(took) > 0);
     assert_eq!(turns, [false, true, false, true], "the first event after a turn only tells when that ended");
 }
+
+#[test]
+fn a_lease_that_a_group_gave_is_not_lost_silently() {
+    let mut lone = Lone::start_migrated();
+    for json in [
+        r#"{"request":"define-groups","groups":"rack","assignments":["net.ipv4_address=10.0.0.{n1}/24"]}"#,
+        r#"{"request":"define-nodes","nodes":"n1","assignments":["groups=rack","net.hwaddr=52:54:00:00:00:01"]}"#,
+        r#"{"request":"remove-groups","groups":"rack"}"#,
+    ] {
+        lone.request(serde_json::from_str(json).expect("a request"));
+        lone.finish_saves();
+    }
+    let Some(Response::Done(done)) = lone.replies.last() else { panic!("{:?}", lone.replies) };
+    assert!(done.notes.iter().any(|note| note.starts_with("! this ends a DHCP lease of n1")), "{done:?}");
+}

@@ -15,6 +15,7 @@ use collective_types::name::{AttributeName, GroupName, MemberName, NodeName};
 use crate::data::manager_records::put_record;
 use crate::queries::lookups::some_of;
 use crate::queries::planner::Planner;
+use crate::queries::plans::boot_columns::notes_on_boot_columns;
 use crate::queries::plans::{PlannedWrite, Replay, ValueSource, describe};
 use crate::queries::refusals::refuse_attribute;
 use crate::queries::rights::needs::has_right;
@@ -186,6 +187,7 @@ impl Planner {
             notes: read_as
                 .into_iter()
                 .chain(guesses)
+                .chain(if is_import { notes_on_boot_columns(&inventory) } else { Vec::new() })
                 .chain(inventory.skipped_note())
                 .chain(inventory.warnings.iter().cloned())
                 .collect(),

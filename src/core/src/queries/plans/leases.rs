@@ -5,8 +5,8 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use collective_api::{ErrorCode, Refusal, TemporaryLease, WARNING_PREFIX};
 use collective_db::internal_keys::LEASE_PREFIX;
-use collective_db::{Entity, Put, Values};
-use collective_nodes::attributes::{Change, Changed, Owner, Source};
+use collective_db::{Entity, PRESENT, Put, Values};
+use collective_nodes::attributes::{Change, Changed, GROUPS, Owner, Source};
 use collective_types::name::NodeName;
 
 use super::PlannedWrite;
@@ -65,16 +65,19 @@ impl Planner {
 
     /// Returns a warning if these changes leave nodes with fewer NICs that get their addresses by DHCP.
     pub(super) fn note_on_lost_leases(&self, changes: &[Change]) -> Option<String> {
+        let is_removal = |(_, attribute, value): &&Change| &**attribute == PRESENT && value.is_none();
+        let removed: BTreeSet<_> = changes.iter().filter(is_removal).map(|(owner, ..)| owner).collect();
         let is_relevant = |(owner, attribute, _): &&Change| {
             let last = attribute.strip_prefix("net.").and_then(|rest| rest.rsplit('.').next());
-            let is_new = matches!(owner, Owner::Node(node) if !self.values.node_exists(node));
-            last.is_some_and(|last| LEASE_ATTRIBUTES.contains(&last)) && !is_new
+            let comes_or_goes =
+                matches!(owner, Owner::Node(node) if !self.values.node_exists(node) || removed.contains(owner));
+            (&**attribute == GROUPS || last.is_some_and(|last| LEASE_ATTRIBUTES.contains(&last))) && !comes_or_goes
         };
         let relevant: Vec<_> = changes.iter().filter(is_relevant).collect();
         let mut nodes: BTreeSet<&NodeName> = BTreeSet::new();
         for (owner, ..) in &relevant {
             match owner {
-                Owner::Node(node) => drop(nodes.insert(node)),
+                Owner::Node(node) => nodes.extend([node]),
                 Owner::Group(_) => nodes.extend(self.values.nodes()),
             }
         }
