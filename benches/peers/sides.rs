@@ -83,7 +83,7 @@ impl Collective {
         let mut remotes = Vec::new();
         for endpoint in &self.endpoints {
             let host = endpoint.address.parse().map_err(anyhow::Error::msg)?;
-            let trust = Trust { fingerprints: vec![endpoint.fingerprint], ca_file: None };
+            let trust = Trust { fingerprints: vec![endpoint.fingerprint.clone()], ca_file: None };
             remotes.push(Remote::new(vec![host], Some(token.clone()), trust));
         }
         Ok(remotes)

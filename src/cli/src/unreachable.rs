@@ -26,7 +26,7 @@ pub(crate) fn without_unreachable(cx: &mut Context<'_, '_>, range: String) -> Re
         return Ok(range);
     }
     cx.note(&format!("! left out because of a partition: {}", fold_for_people(skipped.into_iter())))?;
-    Ok(noderange::fold(kept.into_iter()))
+    Ok(noderange::fold(kept))
 }
 
 /// Returns the names of the nodes of the sites in a state.

@@ -71,6 +71,7 @@ impl PartialEq for PlanJob {
 pub struct Planned(pub(crate) Box<PlanResult>);
 
 #[derive(Clone, Debug)]
+#[allow(clippy::large_enum_variant, reason = "it is always boxed")]
 pub(crate) enum PlanResult {
     /// The plan of a command that holds no lock.
     Unlocked(Plan),
