@@ -16,3 +16,6 @@ pub(crate) const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long a change of the roster may take: two epochs, with the pause between them, on the slowest profile.
 pub(crate) const EPOCH_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a site may take to change: two joint phases on the slowest profile, and moving its data.
+pub(crate) const SITE_TIMEOUT: Duration = Duration::from_secs(240);

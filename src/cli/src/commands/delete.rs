@@ -1,11 +1,11 @@
 //! `collective delete`: permanently removes members from the collective.
 
 use clap::Args;
-use collective_api::{Request, call};
+use collective_api::{Request, SiteStatus, call};
 
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, member};
 use crate::membership::{await_roster, even_votes, for_each_member};
-use crate::timeouts::EPOCH_TIMEOUT;
+use crate::timeouts::{EPOCH_TIMEOUT, SITE_TIMEOUT};
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteArgs {
@@ -26,10 +26,16 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
         let member = member(name)?;
         let sites = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.sites).unwrap_or_default();
         let site = sites.into_iter().find(|site| site.members.contains(&member));
-        let code = cx.change(&Request::Delete { member, force, dry_run }, EPOCH_TIMEOUT)?;
+        let timeout = if site.is_some() { SITE_TIMEOUT } else { EPOCH_TIMEOUT };
+        let code = cx.change(&Request::Delete { member, force, dry_run }, timeout)?;
         if !dry_run {
-            if let Some(site) = site {
-                cx.note(&format!("! site {} has ended; to add it again: collective site add", site.name))?;
+            if let Some(SiteStatus { name: site, .. }) = site {
+                let sites = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.sites);
+                cx.note(&if sites.unwrap_or_default().iter().any(|left| left.name == site) {
+                    format!("site {site} continues without {name}; to add a member: collective site change {site} --members")
+                } else {
+                    format!("! site {site} has ended; to add it again: collective site add")
+                })?;
             }
             await_roster(cx, name, |_| true)?;
         }

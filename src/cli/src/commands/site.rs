@@ -1,7 +1,5 @@
 //! `collective site`: adds, lists, changes and ends sites, which keep managing their nodes during a partition.
 
-use std::time::Duration;
-
 use clap::Subcommand;
 use collective_api::{Done, ErrorCode, Request, SiteStatus, call};
 use collective_types::name::SiteName;
@@ -10,10 +8,7 @@ use serde::Serialize;
 use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
 use crate::format::{fold_for_people, table};
 use crate::prompts::Question;
-use crate::timeouts::WRITE_TIMEOUT;
-
-/// How long a site may take to change: a few epochs with their waits on the slowest profile, and moving its data.
-const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
+use crate::timeouts::{SITE_TIMEOUT, WRITE_TIMEOUT};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum SiteAction {
@@ -95,7 +90,7 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: SiteAction) -> Result<u8, Fa
     if must_confirm {
         confirm(cx, &request)?;
     }
-    cx.change(&request, CHANGE_TIMEOUT)
+    cx.change(&request, SITE_TIMEOUT)
 }
 
 /// Shows what a request would do, and fails unless the user agrees.
