@@ -107,6 +107,10 @@ pub(super) enum Command {
         #[command(subcommand)]
         action: group::GroupAction,
     },
+    /// Define nodes and groups from an inventory file; the same as `node import`
+    Import(node::import::ImportArgs),
+    /// Undo a change of nodes or groups; the same as `attrib undo`
+    Undo(attrib::undo::UndoArgs),
     /// Back up the database to a file while the collective is running
     Backup(backup::BackupArgs),
     /// Restore nodes, groups, shared actions, hooks and rights from a backup

@@ -14,8 +14,10 @@ use collective_api::Request;
 use collective_client::Client;
 use collective_client::transport::ADMIN_SOCKET;
 use collective_config::{Environment, RUNTIME_DIR};
+use collective_nodes::schema;
 
 use super::render;
+use super::suggestions::operations_of;
 
 /// The variable that names the shell that asks.
 const SHELL_VARIABLE: &str = "COMPLETE";
@@ -73,17 +75,25 @@ enum Kind {
     Groups,
     /// A noderange: nodes and groups.
     Nodes,
+    /// A noderange or an attribute.
+    NodesOrAttributes,
     Actions,
+    Profiles,
+    /// The operations of a hardware command.
+    Operations(&'static [&'static str]),
 }
 
 impl Kind {
-    fn of(argument: &Arg) -> Option<Self> {
+    fn of(command: &str, argument: &Arg) -> Option<Self> {
         let value = argument.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
         match argument.get_id().as_str() {
             "member" | "without" => Some(Self::Members),
             "group" | "groups" => Some(Self::Groups),
             "noderange" | "nodes" => Some(Self::Nodes),
             "action" => Some(Self::Actions),
+            "profile" if command == "deploy" => Some(Self::Profiles),
+            "word" => Some(Self::Operations(operations_of(command))),
+            _ if value.starts_with("NODERANGE|ATTR") => Some(Self::NodesOrAttributes),
             _ if value.starts_with("NODE") => Some(Self::Nodes),
             _ if value == "MEMBER" => Some(Self::Members),
             _ => None,
@@ -95,8 +105,19 @@ impl Kind {
         match self {
             Self::Members => vec![Request::Members { expression: None }],
             Self::Groups => vec![groups()],
-            Self::Nodes => vec![groups(), Request::ListNodes { nodes: None, stale: true }],
+            Self::Nodes | Self::NodesOrAttributes => vec![groups(), Request::ListNodes { nodes: None, stale: true }],
             Self::Actions => vec![Request::Actions],
+            Self::Profiles => vec![Request::Profiles],
+            Self::Operations(_) => Vec::new(),
+        }
+    }
+
+    /// Returns the names that need no daemon. Attributes are offered once a letter is typed, so they hide no nodes.
+    fn fixed_names(self, typed: &str) -> Vec<&'static str> {
+        match self {
+            Self::NodesOrAttributes if !typed.is_empty() => schema::DEFINITIONS.iter().map(|one| one.name).collect(),
+            Self::Operations(operations) => operations.to_vec(),
+            _ => Vec::new(),
         }
     }
 }
@@ -104,7 +125,8 @@ impl Kind {
 /// Lets each argument of a command offer the names that it takes.
 fn with_names(command: Command, socket: &Path) -> Command {
     let subcommands: Vec<_> = command.get_subcommands().map(|found| found.get_name().to_owned()).collect();
-    let command = command.mut_args(|argument| match Kind::of(&argument) {
+    let name = command.get_name().to_owned();
+    let command = command.mut_args(|argument| match Kind::of(&name, &argument) {
         Some(kind) => {
             let socket = socket.to_owned();
             argument.add(ArgValueCompleter::new(move |typed: &OsStr| candidates(kind, &socket, typed)))
@@ -122,7 +144,8 @@ fn candidates(kind: Kind, socket: &Path, typed: &OsStr) -> Vec<CompletionCandida
     let Some(typed) = typed.to_str() else { return Vec::new() };
     let start = typed.rfind(BEFORE_A_NAME).map_or(0, |at| at + 1);
     let (before, name) = typed.split_at(start);
-    let names = query_names(kind, socket).unwrap_or_default();
+    let mut names = query_names(kind, socket).unwrap_or_default();
+    names.extend(kind.fixed_names(name).into_iter().map(str::to_owned));
     let fitting = names.iter().filter(|found| found.starts_with(name));
     fitting.map(|found| CompletionCandidate::new(format!("{before}{found}"))).collect()
 }

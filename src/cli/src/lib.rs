@@ -28,6 +28,7 @@ mod render;
 mod reservations;
 mod signals;
 mod stranded;
+mod suggestions;
 mod text;
 mod timeouts;
 mod unreachable;
@@ -42,7 +43,7 @@ use std::iter::successors;
 
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Arg, ArgMatches, CommandFactory, FromArgMatches};
-use collective_api::{ErrorCode, Refusal, Refused};
+use collective_api::{ErrorCode, Refusal, Refused, call};
 use collective_config::Environment;
 
 use self::args::{Cli, Command};
@@ -54,7 +55,7 @@ use self::commands::{
     monitor, r#move, node, os, ping, proxy, quorum, range, rebalance, recover, release, rename, reserve, rights, role,
     run, show, site, status, timing, token, undrain, view, voters, wait, what_if,
 };
-use self::context::{Context, refuse};
+use self::context::{ANSWER_TIMEOUT, Context, refuse};
 use self::options::Format;
 use self::text::EscapingWriter;
 pub use commands::backup;
@@ -126,6 +127,8 @@ pub fn run(
         }
         command(&mut cx, cli.command).map_err(|failure| match failure {
             Failure::Refused(refusal) => {
+                let command = cx.command.clone();
+                let refusal = suggestions::with_meaning(refusal, &command, |name| is_node(&mut cx, name));
                 let refusal = hints::with_search(refusal);
                 Refusal { hint: cx.hint(&refusal.hint), ..refusal }.into()
             }
@@ -144,6 +147,11 @@ pub fn run(
             report(&Refusal::new(ErrorCode::Failure, format!("cannot write the output: {error}"), ""), false, io)
         }
     }
+}
+
+fn is_node(cx: &mut Context<'_, '_>, name: &str) -> bool {
+    let found = cx.call_optional(call::Expand { expression: name.to_owned(), stale: true }, ANSWER_TIMEOUT);
+    found.is_some_and(|found| found.nodes.iter().any(|node| node.as_str() == name))
 }
 
 /// Inserts `--` before a rollout option that follows the action of `run`. Actions take such options, too.
@@ -263,6 +271,8 @@ fn command(cx: &mut Context<'_, '_>, command: Command) -> Result<u8, Failure> {
         Command::Undrain(args) => undrain::run(cx, args),
         Command::Attrib(args) => attrib::run(cx, args),
         Command::Node { action } => node::run(cx, action),
+        Command::Import(args) => node::import::run(cx, &args),
+        Command::Undo(args) => attrib::undo::run(cx, &args),
         Command::Group { action } => group::run(cx, action),
         Command::Backup(args) => backup::backup(cx, &args),
         Command::Restore(args) => backup::restore(cx, &args),
@@ -351,12 +361,17 @@ fn usage(error: &clap::Error, json: bool, io: &mut Io<'_>) -> u8 {
     let tip = text.lines().find_map(|line| line.trim().strip_prefix("tip: ").map(str::to_owned));
     let usage = error.get(ContextKind::Usage).map(|usage| usage.to_string());
     let usage = usage.as_deref().and_then(|usage| usage.trim().strip_prefix("Usage: "));
+    let is_at_top = usage.is_some_and(|usage| usage.starts_with("collective [OPTIONS] <COMMAND>"));
+    let meant = match error.get(ContextKind::InvalidSubcommand) {
+        Some(word) if is_at_top => suggestions::for_unknown_command(&word.to_string()).map(str::to_owned),
+        _ => None,
+    };
     let usage = usage.map(|usage| match usage.split_once(" [OPTIONS] <COMMAND>") {
         Some(("collective", _)) => "list the commands: collective help all".to_owned(),
         Some((command, _)) => format!("list the subcommands: {command} --help"),
         None => format!("usage: {usage}"),
     });
-    let hint = tip.or(usage).unwrap_or_else(|| "for usage: collective --help".to_owned());
+    let hint = meant.or(tip).or(usage).unwrap_or_else(|| "for usage: collective --help".to_owned());
     report(&Refusal::new(ErrorCode::Usage, message, hint), json, io)
 }
 

@@ -6,22 +6,22 @@ use std::fmt::Write as _;
 pub(super) const FIRST_SCREEN: &str = "\
 Usage: collective [OPTIONS] COMMAND
 Status
-  status           Show quorum, members and alerts; see also members, view,
-                   quorum, check (for Nagios) and show (Confluent's format)
+  status           Show quorum, members and alerts; check is for Nagios
   log              Show the audit log; --summary for a shift handover
-  node find TEXT   Find a node by IP address, MAC address or serial number
 Node control (NODES is n1, rack1 or 'n[1-40]')
   power NODES      Show or control the power: on, off, cycle, reset, shutdown
   console NODE     Open the serial console; --log shows recorded output
-  health NODES     Show hardware health; see also sensors and eventlog
+  health NODES     Show hardware health; see also sensors, eventlog and monitor
   shell NODES CMD  Run a command over SSH; alive only pings
-  reserve NODES    Block changes by other users until release
+Provisioning
+  discover         Find new machines and BMCs, and adopt them as nodes
+  os, deploy       Add OS images and profiles, and boot or install nodes
 Inventory
-  attrib NODES     Read and set attributes; attrib undo reverts a change
-  node, group      List, define, import, export and remove nodes and groups
-  backup, restore  Back up and restore the database
+  attrib NODES     Read and set attributes; undo reverts a change
+  node, group      List, find, define, export and remove nodes and groups
+  import, backup   Import an inventory file; back up the database
 Members
-  invite, join     Add a member; leave and delete remove one
+  invite, join     Add a member; leave and delete remove one; see also site
   drain, undrain   Take a member out of service for maintenance, and back in
 
 Run collective help COMMAND for details. collective help all lists all commands,
@@ -37,7 +37,7 @@ const SUBJECTS: [(&str, &str); 8] = [
         "power console health sensors eventlog inventory firmware setboot identify media bmcreset bmcpassword alive shell reserve release run",
     ),
     ("Discovery and OS deployment", "discover deploy os"),
-    ("Inventory", "attrib node group range backup restore claim may-deploy"),
+    ("Inventory", "attrib node group import undo range backup restore claim may-deploy"),
     ("Node placement and maintenance", "managers move rebalance drain undrain"),
     ("Members", "invite invites join leave delete role voters timing site rename address recover init gencert"),
     ("Setup and help", "rights token action hooks config gen demo help"),

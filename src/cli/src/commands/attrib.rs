@@ -4,7 +4,7 @@ pub(crate) mod args;
 mod batch;
 mod conflicts;
 mod history;
-mod undo;
+pub(crate) mod undo;
 mod watch;
 
 use std::path::Path;

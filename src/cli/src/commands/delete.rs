@@ -32,7 +32,9 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, args: DeleteArgs) -> Result<u8, Fail
             if let Some(SiteStatus { name: site, .. }) = site {
                 let sites = cx.call_optional(call::Status, ANSWER_TIMEOUT).map(|status| status.sites);
                 cx.note(&if sites.unwrap_or_default().iter().any(|left| left.name == site) {
-                    format!("site {site} continues without {name}; to add a member: collective site change {site} --members")
+                    format!(
+                        "site {site} continues without {name}; to add a member: collective site change {site} --members"
+                    )
                 } else {
                     format!("! site {site} has ended; to add it again: collective site add")
                 })?;

@@ -2,7 +2,7 @@
 
 mod define;
 mod find;
-pub(super) mod import;
+pub(crate) mod import;
 mod list;
 mod remove;
 mod rename;
