@@ -172,7 +172,7 @@ mod tests {
         let found = told(["w.....www", "w......ww"], ["00......0", "11.....11", "00.....00"]);
         assert_data_eq!(
             found,
-            str!["loss: from 1 s to 6 s no member can write or manage nodes; 400 nodes wait, the last until 8 s"]
+            str!["loss: from 1 s to 6 s no member can write or manage nodes; 400 nodes wait, the last until 8 s: n[100-499]"]
         );
     }
 
@@ -183,8 +183,8 @@ mod tests {
             found,
             str![[r#"
 no loss: from 1 s to 4 s a2 cannot write
-no loss: from 1 s to 3 s up to 300 nodes wait during failover
-loss: from 1 s to 4 s 100 nodes wait without a manager
+no loss: from 1 s to 3 s 300 nodes wait during failover: n[100-399]
+loss: from 1 s to 4 s 100 nodes wait without a manager: n[400-499]
 "#]]
         );
     }
