@@ -172,7 +172,9 @@ mod tests {
         let found = told(["w.....www", "w......ww"], ["00......0", "11.....11", "00.....00"]);
         assert_data_eq!(
             found,
-            str!["loss: from 1 s to 6 s no member can write or manage nodes; 400 nodes wait, the last until 8 s: n[100-499]"]
+            str![
+                "loss: from 1 s to 6 s no member can write or manage nodes; 400 nodes wait, the last until 8 s: n[100-499]"
+            ]
         );
     }
 

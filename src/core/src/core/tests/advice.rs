@@ -195,5 +195,5 @@ fn a_lease_that_a_group_gave_is_not_lost_silently() {
         lone.finish_saves();
     }
     let Some(Response::Done(done)) = lone.replies.last() else { panic!("{:?}", lone.replies) };
-    assert!(done.notes.iter().any(|note| note.starts_with("! this ends a DHCP lease of n1")), "{done:?}");
+    assert!(done.notes.iter().any(|note| note.starts_with("warning: this ends a DHCP lease of n1")), "{done:?}");
 }

@@ -91,7 +91,7 @@ fn the_second_of_two_commands_with_one_address_is_warned() {
     let mut lone = with_nodes();
     let requests = ["n1", "n2"].map(|node| set(node, "net.hwaddr=52:54:00:00:00:01"));
     assert_eq!(lone.turns_of(&requests), [1, 1]);
-    assert_eq!(notes(&lone.replies[1]), "! n2 and n1 have the same MAC address 52:54:00:00:00:01");
+    assert_eq!(notes(&lone.replies[1]), "warning: n2 and n1 have the same MAC address 52:54:00:00:00:01");
 }
 
 #[test]
