@@ -79,11 +79,21 @@ fn observe(running: &[&Site]) -> Outcome {
     Outcome { unmanaged, has_quorum }
 }
 
+fn misses_a_member(member: &Site) -> bool {
+    let shown: Value = serde_json::from_str(&member.run(&words("-o json members")).stdout).unwrap_or_default();
+    shown["members"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .any(|other| other["state"] != "alive" && other["state"] != "suspect")
+}
+
 /// Waits until the fault is noticed, and then until the members show the forecast.
 #[track_caller]
 fn expect(forecast: &Outcome, running: &[&Site], fault: &str) {
-    let has_noticed = |member: &&Site| member.run(&words("members")).stdout.contains("dead");
-    wait_until(&format!("all members notice {fault}"), PATIENCE * 2, || running.iter().all(has_noticed));
+    wait_until(&format!("all members notice {fault}"), PATIENCE * 2, || {
+        running.iter().all(|member| misses_a_member(member))
+    });
     wait_until(&format!("{fault} leaves {forecast:?}"), PATIENCE * 2, || observe(running) == *forecast);
 }
 

@@ -20,6 +20,7 @@ use crate::leases::Leases;
 use crate::membership::Membership;
 use crate::ownership::Ownership;
 use crate::ownership::candidates::is_draining;
+use crate::ownership::placement::RosterPlacement;
 use crate::peers::Peers;
 use crate::peers::publish::OwnFacts;
 
@@ -200,6 +201,11 @@ impl<'a> CoreView<'a> {
     #[deprecated(since = "0.4.0", note = "renamed to `may_share_batch`")]
     pub fn may_share_turn(&self, event: &Event) -> bool {
         self.may_share_batch(event)
+    }
+
+    /// Returns which members may manage which nodes under the present roster.
+    pub fn placement(&self) -> RosterPlacement {
+        RosterPlacement::new(&self.cx.roster)
     }
 
     /// Returns whether an event may share a batch with others of which that is true. It only writes or receives values, or

@@ -1,6 +1,7 @@
 //! The replication component of the core: it holds the database, tracks writes until they are acknowledged, and syncs
 //! changes with other members.
 
+pub(crate) mod address_cache;
 mod anti_entropy;
 mod compaction;
 pub(crate) mod data_keys;
@@ -29,6 +30,7 @@ use collective_types::manager_record::ManagerRecord;
 use collective_types::time::Instant;
 
 use crate::context::{About, AfterSave, Context};
+use crate::data::address_cache::AddressCache;
 use crate::data::anti_entropy::Comparisons;
 use crate::data::compaction::Compaction;
 use crate::data::data_keys::Keys;
@@ -38,7 +40,6 @@ use crate::data::site_merge::SiteMerge;
 use crate::data::sync_barrier::Exchange;
 use crate::data::voter_catch_up::VoterCatchUp;
 use crate::data::writes::Writes;
-use crate::queries::address_cache::AddressCache;
 
 /// The maximum number of values that an event names; the others are only counted.
 const NAMED_MAX: usize = 5;

@@ -20,6 +20,7 @@ use collective_protocols::message::Message;
 use collective_types::identity::MemberId;
 use collective_types::name::{NodeName, SiteName};
 use collective_types::roster::{Roster, SitePhase};
+use collective_types::safeguards::SITE_LOCK;
 use collective_types::time::Instant;
 
 use crate::context::Context;
@@ -343,6 +344,10 @@ impl Leases {
 
     pub(crate) fn on_lock_queue(&mut self, cx: &Context, from: MemberId, queue: &LockQueue) {
         let Some(name) = LockName::of_queue(&cx.roster, &queue.lock) else { return };
+        // The queue alone would keep most commands apart, and so hide that a site's lock is not taken.
+        if matches!(name, LockName::Site(_)) && !SITE_LOCK.forbids(true) {
+            return;
+        }
         let lock = self.locks.entry(name.clone()).or_insert_with(|| WriteLock::new(name));
         if let Some(since) = queue.since {
             lock.waiters.insert(from, (since, cx.now.boot + cx.roster.timing.lease()));

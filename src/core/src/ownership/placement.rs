@@ -10,20 +10,11 @@ use collective_nodes::noderange;
 use collective_types::name::{MemberName, NodeName};
 use collective_types::roster::{Roster, Site};
 
-use crate::view::CoreView;
-
 /// The members and sites of a roster.
 #[derive(Clone, Debug)]
 pub struct RosterPlacement {
     roster: Roster,
     members: BTreeSet<MemberName>,
-}
-
-impl CoreView<'_> {
-    /// Returns which members may manage which nodes under the present roster.
-    pub fn placement(&self) -> RosterPlacement {
-        RosterPlacement::new(&self.cx.roster)
-    }
 }
 
 impl RosterPlacement {

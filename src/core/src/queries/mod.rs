@@ -2,7 +2,6 @@
 //!
 //! Nothing here changes state; `core/commands.rs` executes the plans.
 
-pub(crate) mod address_cache;
 pub(crate) mod boot;
 pub(crate) mod capacity;
 mod discovery;

@@ -97,7 +97,7 @@ impl Core {
         };
         let arrived = self.cx.clock.tick(self.cx.now.boot);
         let command = Command { id, needs, works_at_site, lock, arrived, until, entropy };
-        if let Some((request, write)) = self.as_plain_write(id, &subject) {
+        if let Some((request, write)) = self.parts().as_plain_write(id, &subject) {
             match self.try_write_at_once(&command, request, write) {
                 Ok(Some(stage)) => self.wait(command, stage),
                 Ok(None) => self.await_barrier(command, subject),
@@ -181,7 +181,7 @@ impl Core {
     fn after_barrier(&mut self, command: Command, subject: Subject, began: LogicalTime) {
         if matches!(subject, Subject::Request(Request::CatchUp)) {
             self.cx.reply(command.id, Response::done("this member has all acknowledged changes"));
-        } else if let Some((request, write)) = self.as_plain_write(command.id, &subject) {
+        } else if let Some((request, write)) = self.parts().as_plain_write(command.id, &subject) {
             let written =
                 self.plan_plain(command.id, request, &write).and_then(|plan| self.write_plain(&command, plan));
             let check = Check { write, began: self.cx.now.boot, barrier: None };
@@ -222,15 +222,6 @@ impl Core {
 
     pub(super) fn execute_planned(&mut self, command: Command, request: Request, resolved: Resolved) {
         self.execute(Deferred { id: command.id, request, until: command.until, entropy: command.entropy }, resolved);
-    }
-
-    fn as_plain_write<'a>(&self, id: RequestId, subject: &'a Subject) -> Option<(&'a Request, PlainWrite)> {
-        let Subject::Request(request) = subject else { return None };
-        // A precondition must be checked under the lock.
-        if self.cx.requesters.get(&id).is_some_and(|by| by.precondition.is_some()) {
-            return None;
-        }
-        Some((request, self.parts().plain_write(self.cx.limited(id), request)?))
     }
 
     /// Begins a plain write before the read barrier, if that is likely to bring no news.
@@ -322,6 +313,15 @@ struct PlainPlan {
 }
 
 impl CoreView<'_> {
+    fn as_plain_write<'a>(&self, id: RequestId, subject: &'a Subject) -> Option<(&'a Request, PlainWrite)> {
+        let Subject::Request(request) = subject else { return None };
+        // A precondition must be checked under the lock.
+        if self.cx.requesters.get(&id).is_some_and(|by| by.precondition.is_some()) {
+            return None;
+        }
+        Some((request, self.plain_write(self.cx.limited(id), request)?))
+    }
+
     /// Checks that this member can still serve a command that has written nothing, and that its requester still waits.
     pub(super) fn check_may_go_on(&self, command: &Command, timeout: impl FnOnce() -> Refusal) -> Result<(), Refusal> {
         let is_served_at_site = command.works_at_site && self.serves_site(self.cx.now.boot);

@@ -332,16 +332,16 @@ impl Core {
         let planner = self.parts().planner(request, time, first.entropy, locked);
         let job = plan_job(planner, true, is_bulk, move |planner| PlanResult::Turn(id, planner.run_turn(commands)));
         self.cx.out.push(Effect::Plan { id: request, job });
-        self.enter(id, turn, Stage::Planning(self.durable_tips()));
-    }
-
-    /// Returns the last changes that are stored here.
-    fn durable_tips(&self) -> Vec<ChangeId> {
-        ShardId::all().flat_map(|shard| self.data.documents.durable_tips(shard)).collect()
+        self.enter(id, turn, Stage::Planning(self.parts().durable_tips()));
     }
 }
 
 impl CoreView<'_> {
+    /// Returns the last changes that are stored here.
+    fn durable_tips(&self) -> Vec<ChangeId> {
+        ShardId::all().flat_map(|shard| self.data.documents.durable_tips(shard)).collect()
+    }
+
     /// Returns the locks that a command needs at this moment.
     fn locks_for(&self, entry: &Entry) -> Locks {
         let Self { cx, leases, peers, .. } = self;

@@ -12,8 +12,8 @@ use collective_types::name::{MemberName, NodeName};
 use super::Held;
 use super::effect::{AffectedNode, Effect};
 use super::review::{Compared, Review};
+use crate::data::address_cache::AddressCache;
 use crate::ownership::placement::RosterPlacement;
-use crate::queries::address_cache::AddressCache;
 
 /// Maximum number of warnings of each kind. Further ones are only counted.
 const WARNINGS_MAX: usize = 5;

@@ -20,8 +20,8 @@ use zeroize::Zeroizing;
 
 use super::effect::{AffectedNode, Effect};
 use super::{Grant, Held, address_changes, all_grants, covered, identities, inherited_secrets, secret_routes};
+use crate::data::address_cache::AddressCache;
 use crate::ownership::placement::RosterPlacement;
-use crate::queries::address_cache::AddressCache;
 use crate::queries::boot::{API_ARMED, trusts_every_boot};
 use crate::queries::lookups::{nodes_of, some_of};
 

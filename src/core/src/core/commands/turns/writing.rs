@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use collective_api::{ErrorCode, Refusal, Response, StateChange, Wait};
 use collective_db::{Batch, ChangeId, WriteOptions};
 use collective_types::name::NodeName;
+use collective_types::roster::Roster;
 
 use super::{Entry, Stage, Turn};
 use crate::context::Scope;
@@ -13,6 +14,7 @@ use crate::core::commands::pipeline::try_again;
 use crate::data::writes::{NewWrite, OnConfirmed, RequestedBatch, check_own_store, refuse_write, requested_by};
 use crate::event::RequestId;
 use crate::planning::{Plan, PreparedWrite, TurnId};
+use crate::view::CoreView;
 
 /// What a command gets once the write of its turn is confirmed.
 #[derive(Debug)]
@@ -39,6 +41,31 @@ struct TurnWrite {
     wait: Wait,
 }
 
+impl TurnWrite {
+    /// Adds changes that must be confirmed before a command is planned again.
+    fn add_preparation(
+        &mut self,
+        core: CoreView<'_>,
+        request: RequestId,
+        batches: VecDeque<Batch>,
+    ) -> Result<(), Refusal> {
+        debug_assert!(self.batches.is_empty(), "such a command has its turn to itself");
+        core.check_others_store()?;
+        check_own_store(core.cx)?;
+        self.batches.extend(requested_by(Some(request), batches));
+        self.scope.is_local = false;
+        Ok(())
+    }
+}
+
+impl Turn {
+    /// Returns whether the collective's lock can be released once a majority of the voters has the write.
+    fn may_release_early(&self, roster: &Roster) -> bool {
+        let is_planned_again = self.entries.iter().any(|entry| entry.subject.is_some());
+        self.locks.include_collective() && self.locks.are_sites_active(roster) && !is_planned_again
+    }
+}
+
 impl Core {
     /// Continues a turn with the plans of its commands.
     pub(in crate::core) fn on_turn_planned(&mut self, id: TurnId, plans: Vec<(RequestId, Plan)>) {
@@ -62,17 +89,11 @@ impl Core {
             return;
         }
         let mut follow_up = None;
-        if self.may_release_early(&turn) && (!write.scope.sites.is_empty() || write.wait == Wait::All) {
+        if turn.may_release_early(&self.cx.roster) && (!write.scope.sites.is_empty() || write.wait == Wait::All) {
             follow_up = Some(FollowUp { scope: std::mem::take(&mut write.scope), wait: write.wait });
             write.wait = Wait::Majority;
         }
         self.begin_turn_write(id, turn, write, read, follow_up);
-    }
-
-    /// Returns whether the collective's lock can be released once a majority of the voters has the write of a turn.
-    fn may_release_early(&self, turn: &Turn) -> bool {
-        let is_planned_again = turn.entries.iter().any(|entry| entry.subject.is_some());
-        turn.locks.include_collective() && turn.locks.are_sites_active(&self.cx.roster) && !is_planned_again
     }
 
     /// Adds the plan of a command to the write of its turn. Returns the command if it waits for that write.
@@ -100,14 +121,14 @@ impl Core {
             }
             Plan::Write(prepared) => entry.reply = Some(self.add_write(request, prepared, write)?),
             Plan::Prepare(batches, subject) => {
-                self.add_preparation(request, batches, write)?;
+                write.add_preparation(self.parts(), request, batches)?;
                 entry.subject = Some(subject);
             }
             Plan::CreateKey(subject) => {
                 let puts = self.data.make_key(&self.cx, &self.peers)?;
                 let time = self.data.in_format(self.cx.clock.tick(self.cx.now.boot));
                 let batches = self.data.documents.cut_with(puts, WriteOptions { time, ..WriteOptions::default() });
-                self.add_preparation(request, batches.map_err(|error| refuse_write(&error))?, write)?;
+                write.add_preparation(self.parts(), request, batches.map_err(|error| refuse_write(&error))?)?;
                 entry.subject = Some(subject);
             }
         }
@@ -141,21 +162,6 @@ impl Core {
         Ok(PendingReply { response, has_effect: true, events: prepared.events })
     }
 
-    /// Adds changes that must be confirmed before a command is planned again.
-    fn add_preparation(
-        &self,
-        request: RequestId,
-        batches: VecDeque<Batch>,
-        write: &mut TurnWrite,
-    ) -> Result<(), Refusal> {
-        debug_assert!(write.batches.is_empty(), "such a command has its turn to itself");
-        self.parts().check_others_store()?;
-        check_own_store(&self.cx)?;
-        write.batches.extend(requested_by(Some(request), batches));
-        write.scope.is_local = false;
-        Ok(())
-    }
-
     fn begin_turn_write(
         &mut self,
         id: TurnId,
@@ -185,7 +191,7 @@ impl Core {
             turn.locks.names.pop();
             turn.taken -= 1;
             let write = TurnWrite { batches: VecDeque::new(), scope, wait };
-            self.begin_turn_write(id, turn, write, self.durable_tips(), None);
+            self.begin_turn_write(id, turn, write, self.parts().durable_tips(), None);
         } else if turn.entries.iter().all(|entry| entry.subject.is_some()) {
             self.begin_barrier(id, turn);
         } else {
