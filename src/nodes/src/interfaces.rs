@@ -258,7 +258,9 @@ const fn is_link_local(address: IpAddr) -> bool {
 /// Returns the prefix length of `10.0.0.1/24` or `10.0.0.1/255.255.255.0`.
 pub fn prefix_length(text: &str) -> Option<u8> {
     let (_, suffix) = text.split_once('/')?;
-    suffix.parse().ok().or_else(|| Some(suffix.parse::<Ipv4Addr>().ok()?.to_bits().leading_ones() as u8))
+    let Ok(mask) = suffix.parse::<Ipv4Addr>().map(Ipv4Addr::to_bits) else { return suffix.parse().ok() };
+    // The ones of a netmask are contiguous.
+    (mask.leading_ones() + mask.trailing_zeros() == 32).then_some(mask.leading_ones() as u8)
 }
 
 /// Gives each interface the MAC addresses of the ports in its `interface_names`.

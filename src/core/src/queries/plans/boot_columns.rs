@@ -4,30 +4,38 @@ use std::collections::BTreeSet;
 
 use collective_inventory::Inventory;
 
-/// Words in the name of a column, and the attribute that such a column usually holds.
-const LOOKALIKES: [(&[&str], &str); 5] = [
-    (&["mac", "macs", "macaddr", "macaddress", "hwaddr"], "net.hwaddr"),
+/// Words in the name of a column, and the attribute that such a column usually holds. The first match counts.
+const LOOKALIKES: [(&[&str], &str); 6] = [
     (&["netmask", "mask", "subnetmask", "prefixlen"], "net.ipv4_address"),
-    (&["nameserver", "nameservers", "resolver", "resolvers", "dnsservers"], "dns.servers"),
     (&["gateway", "gw"], "net.ipv4_gateway"),
-    (&["switchport", "swport"], "net.switchport"),
+    (&["mac", "macs", "macaddr", "macaddress", "hwaddr", "ethernetaddress"], "net.hwaddr"),
+    (&["nameserver", "nameservers", "resolver", "resolvers", "dns"], "dns.servers"),
+    (&["switchport", "swport", "torport"], "net.switchport"),
+    (&["switch", "tor"], "net.switch"),
 ];
 
-/// Returns a note for each such column, unless another one sets the attribute.
+/// Returns a note for each such column, unless the import has the setting from elsewhere.
 pub(super) fn notes_on_boot_columns(inventory: &Inventory) -> Vec<String> {
+    let values = || inventory.assignments.values().flatten();
     let mut names = BTreeSet::new();
-    names.extend(inventory.assignments.values().flatten().map(|(name, _)| name.as_str()));
+    names.extend(values().map(|(name, _)| name.as_str()));
     let mut notes = Vec::new();
     for name in &names {
-        let Some(attribute) = name.strip_prefix("custom.").and_then(lookalike) else { continue };
-        let last = attribute.rsplit('.').next().unwrap_or(attribute);
-        if attribute == "net.ipv4_address" {
-            notes.push(format!("{name} is not used for network boot; write the prefix length into {attribute}"));
-        } else if !names.iter().any(|other| !other.starts_with("custom.") && other.ends_with(last)) {
-            notes.push(format!(
-                "{name} is not used for network boot; if it should be, map it: --column 'NAME={attribute}'"
-            ));
-        }
+        let advice = match name.strip_prefix("custom.").and_then(lookalike) {
+            None => continue,
+            Some("net.ipv4_address")
+                if values().any(|(name, it)| name.as_str().ends_with("ipv4_address") && it.contains('/')) =>
+            {
+                continue;
+            }
+            Some("net.ipv4_address") => "write the prefix length into net.ipv4_address".to_owned(),
+            Some("net.hwaddr") if names.contains("net.hwaddr") => {
+                "for another NIC: --column 'COLUMN=net.NIC.hwaddr'".to_owned()
+            }
+            Some(attribute) if names.contains(attribute) => continue,
+            Some(attribute) => format!("to use it: --column 'COLUMN={attribute}'"),
+        };
+        notes.push(format!("{name} is not used for network boot; {advice}"));
     }
     notes
 }
@@ -42,7 +50,11 @@ fn lookalike(name: &str) -> Option<&'static str> {
     }
     let pairs: Vec<_> = words.windows(2).map(<[_]>::concat).collect();
     let has = |wanted: &&str| words.contains(wanted) || pairs.iter().any(|pair| pair == wanted);
-    LOOKALIKES.iter().find(|(wanted, _)| wanted.iter().any(has)).map(|(_, attribute)| *attribute)
+    let (_, attribute) = LOOKALIKES.iter().find(|(wanted, _)| wanted.iter().any(has))?;
+    // The MAC address of a gateway, and a DNS name, are other things.
+    let is_other = matches!(*attribute, "net.ipv4_gateway" if has(&"mac"))
+        || matches!(*attribute, "dns.servers" if has(&"dnsname"));
+    (!is_other).then_some(attribute)
 }
 
 #[cfg(test)]
@@ -56,6 +68,7 @@ mod tests {
             ("tor_switch_port", Some("net.switchport")),
             ("Name-Servers", Some("dns.servers")),
             ("machine", None),
+            ("Gateway_MAC", None),
             ("bmc_mac", None),
         ] {
             assert_eq!(lookalike(name), expected, "{name}");
