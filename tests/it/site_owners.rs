@@ -55,7 +55,15 @@ fn the_copy_of_an_unreachable_site_is_marked_or_refused() {
 
     lab.isolate(3);
     wait_until("the site is unreachable", PATIENCE, || ok(office, "site list").contains("unreachable"));
-    for line in ["node list", "node list fra1", "node export --format csv", "group list", "deploy"] {
+    for line in [
+        "node list",
+        "node list fra1",
+        "node list custom.a=7",
+        "attrib --group everything",
+        "node export --format csv",
+        "group list",
+        "deploy",
+    ] {
         assert!(notes(office, line).contains("STALE: site north is unreachable"), "{line}");
     }
     assert_eq!(notes(office, "node list hq1"), "");
@@ -63,7 +71,8 @@ fn the_copy_of_an_unreachable_site_is_marked_or_refused() {
     for line in
         [&import, &format!("{import} --check"), &format!("restore {backup} fra1 -y"), "attrib fra2", "power fra2"]
     {
-        assert!(office.refuses(&words(line), 106).contains("site north, which is unreachable"), "{line}");
+        let ran = office.run(&words(line));
+        assert!(ran.code == 106 && ran.stderr.contains("site north, which is unreachable"), "{line}: {ran:?}");
     }
     assert!(office.refuses(&words("attrib everything custom.b=1"), 106).contains("--skip-unreachable"));
     for line in ["attrib everything custom.b=1", &import] {
@@ -71,6 +80,9 @@ fn the_copy_of_an_unreachable_site_is_marked_or_refused() {
     }
     assert_eq!(office.attribute("hq1", "custom.a").as_deref(), Some("2"));
     assert_eq!(office.attribute("hq1", "custom.b").as_deref(), Some("1"));
+
+    assert!(notes(office, "attrib custom.b=1 custom.c=1").contains("site north cannot be asked"));
+    assert!(notes(office, "attrib fra2,hq1 custom.d=1 --skip-unreachable").contains("partition: fra2"));
 
     office.refuses(&words("token revoke late"), 109);
     let pending = notes(office, "site list");

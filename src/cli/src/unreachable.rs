@@ -19,14 +19,25 @@ pub(crate) fn without_unreachable(cx: &mut Context<'_, '_>, range: String) -> Re
     let unreachable = nodes_of(&sites, SiteState::Unreachable);
     // A partitioned site can write only its own nodes.
     let is_writable = |node: &&str| if own.is_empty() { !unreachable.contains(*node) } else { own.contains(*node) };
-    let selected = cx.call(call::Expand { expression: range.clone(), stale: true }, MANY_TIMEOUT)?.nodes;
-    let (kept, skipped): (Vec<_>, Vec<_>) = selected.iter().map(|node| node.as_str()).partition(is_writable);
+    let selected = selection(cx, &range)?;
+    let (kept, skipped): (Vec<_>, Vec<_>) = selected.iter().map(String::as_str).partition(is_writable);
     // If nothing is left, the daemon says why.
     if skipped.is_empty() || kept.is_empty() {
         return Ok(range);
     }
     cx.note(&format!("! left out because of a partition: {}", fold_for_people(skipped.into_iter())))?;
     Ok(noderange::fold(kept))
+}
+
+/// Returns the names that a noderange selects. The other side of a partition may have defined those that are unknown here.
+fn selection(cx: &mut Context<'_, '_>, range: &str) -> Result<Vec<String>, Failure> {
+    match cx.call(call::Expand { expression: range.to_owned(), stale: true }, MANY_TIMEOUT) {
+        Ok(found) => Ok(found.nodes.iter().map(ToString::to_string).collect()),
+        Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound => {
+            noderange::parse(range).and_then(|parsed| noderange::expand_names(&parsed)).map_err(|_| refusal.into())
+        }
+        Err(failure) => Err(failure),
+    }
 }
 
 /// Returns the names of the nodes of the sites in a state.

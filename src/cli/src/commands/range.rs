@@ -7,7 +7,7 @@ use collective_api::{ErrorCode, Nodes, Response, call};
 use collective_nodes::noderange;
 use collective_types::name::NodeName;
 
-use crate::context::{ANSWER_TIMEOUT, Context, Failure, refuse};
+use crate::context::{ANSWER_TIMEOUT, Context, Failure, OWN_COPY, refuse};
 use crate::format::fold_for_people;
 use crate::render::Form;
 
@@ -48,7 +48,11 @@ pub(crate) fn run(cx: &mut Context<'_, '_>, action: RangeAction) -> Result<u8, F
         cx.print(&Response::Nodes(Nodes { nodes, folded, ..Nodes::default() }), form)?;
         return Ok(0);
     }
-    match cx.call(call::Expand { expression: expression.clone(), stale }, ANSWER_TIMEOUT) {
+    let expanded = cx.call(call::Expand { expression: expression.clone(), stale }, ANSWER_TIMEOUT);
+    if expanded.as_ref().is_ok_and(|found| found.stale) {
+        cx.note_stale(None, OWN_COPY)?;
+    }
+    match expanded {
         // Names that are not nodes, for example from a log, can be folded too, as `nodeset -f` does.
         Err(Failure::Refused(refusal)) if refusal.code == ErrorCode::NotFound && form == Form::Folded => {
             let names = typed_names(cx, &expression, stale)?.ok_or(refusal)?;

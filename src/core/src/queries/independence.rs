@@ -8,8 +8,7 @@ use std::collections::BTreeSet;
 use collective_api::{Named, Request, Wait};
 use collective_db::{Entity, Requester};
 use collective_nodes::addresses::Address;
-use collective_nodes::{attributes, noderange};
-use collective_types::name::{GroupName, NodeName};
+use collective_types::name::NodeName;
 use collective_types::safeguards::INDEPENDENT_COMMANDS;
 
 use crate::data::writes::CHUNK_PUTS;
@@ -17,6 +16,7 @@ use crate::event::RequestId;
 use crate::planning::{Owners, Plan, Subject};
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
+use crate::queries::plans::targets::spelt_out;
 use crate::queries::rights::review::Compared;
 
 /// The maximum length of the noderange of a command that shares its turn, and the maximum number of its nodes.
@@ -140,11 +140,7 @@ impl Planner {
             Named::Range(text) => text,
             Named::Nothing | Named::Rename(..) | Named::Machines(_) | Named::Groups => return None,
         };
-        let names = noderange::expand_names(&noderange::parse(text).ok()?).ok()?;
-        let is_group = |name: &str| GroupName::new(name).is_ok_and(|it| attributes::group_exists(&self.values, &it));
-        if names.len() > NODES_MAX || names.iter().any(|name| is_group(name)) {
-            return None;
-        }
-        names.iter().map(|name| NodeName::new(name).ok()).collect()
+        let nodes = spelt_out(&self.values, text)?;
+        (nodes.len() <= NODES_MAX).then_some(nodes)
     }
 }

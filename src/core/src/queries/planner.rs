@@ -19,6 +19,7 @@ use collective_types::roster::Roster;
 use collective_types::safeguards::UNDO_PRECONDITION;
 use collective_types::time::WallTime;
 
+use crate::data::address_cache::AddressCache;
 use crate::data::data_keys::Sealer;
 use crate::data::manager_records::{keep_newest_records, record_by_id};
 use crate::data::revocations::put_revocation;
@@ -26,7 +27,6 @@ use crate::data::writes::refuse_write;
 use crate::event::RequestId;
 use crate::ownership::candidates::ElectionSnapshot;
 use crate::planning::{Audited, Owners, Plan, PreparedWrite, Resolved, Subject};
-use crate::queries::address_cache::AddressCache;
 use crate::queries::capacity::check_capacity;
 use crate::queries::footprint;
 use crate::queries::independence::Claims;
@@ -217,7 +217,7 @@ impl Planner {
             if self.lacks_locks_of(&owners) {
                 return Ok(Plan::Queue(owners, Subject::Request(request)));
             }
-            self.note_sites(&mut plan);
+            self.note_sites(&request, &mut plan);
         }
         if plan.dry_run {
             return Ok(Plan::Reply(Response::Done(self.report_dry_run(plan, is_import))));

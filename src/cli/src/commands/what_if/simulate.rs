@@ -200,7 +200,7 @@ fn words(model: &Model, notices: &[Notice], report: &Report) -> String {
     }
     if model.left_out > 0 {
         text.line(format!(
-            "not simulated, because no member can currently manage them: {}",
+            "not simulated, because no member that this one reaches can manage them: {}",
             count(model.left_out, "node")
         ));
     }

@@ -48,7 +48,15 @@ pub(super) fn run(cx: &mut Context<'_, '_>) -> Result<u8, Failure> {
         let forecast = cx.call(call::WhatIf { lose: vec![member.name.clone()] }, MANY_TIMEOUT)?;
         outcomes.push(outcome(Fault::Lose(member.name.clone()), &forecast, None));
     }
-    for site in status.sites.iter().filter(|site| site.state == SiteState::Connected) {
+    for site in &status.sites {
+        if site.state != SiteState::Connected {
+            cx.note(&format!("! site {} is {} now, so its nodes are not considered", site.name, site.summary()))?;
+            continue;
+        }
+        // A site of all members has no link to lose.
+        if site.members.len() == status.members.len() {
+            continue;
+        }
         // For all others, the members of a partitioned site are lost.
         let forecast = cx.call(call::WhatIf { lose: site.members.clone() }, MANY_TIMEOUT)?;
         let surviving = works_alone(site, &alive).then_some(&site.name);

@@ -1,10 +1,11 @@
 //! Decides how current a snapshot is for the nodes of sites (R20).
 
-use collective_api::{Needs, Refusal, Request, Standing};
+use collective_api::{Needs, Refusal, Request, Standing, Target};
 use collective_types::name::{NodeName, SiteName};
 
 use super::snapshot::ReadSnapshot;
 use crate::leases::site::{UnreachableSite, outside_site};
+use crate::queries::plans::targets::spelt_out;
 
 impl ReadSnapshot {
     pub(super) fn site_of(&self, node: &NodeName) -> Option<&SiteName> {
@@ -41,6 +42,13 @@ impl ReadSnapshot {
         nodes.iter().any(|node| self.standing_for(node) != Standing::Seated)
     }
 
+    /// Like [`Self::is_stale_for`], for a noderange and its nodes. A group or condition may select more at a site by now.
+    pub(super) fn is_selection_stale(&self, range: Option<&str>, nodes: &[NodeName]) -> bool {
+        let is_fixed =
+            self.sites.unreachable.is_empty() || range.is_some_and(|it| spelt_out(&self.values, it).is_some());
+        self.is_stale_for(if is_fixed && range.is_some() { nodes } else { &[] })
+    }
+
     /// Sets the standing of this snapshot to that for the nodes of a request.
     ///
     /// # Errors
@@ -57,6 +65,10 @@ impl ReadSnapshot {
             && let Some(site) = nodes.iter().find_map(|node| self.unreachable_site(node))
         {
             (self.standing, self.stale_for) = (Standing::Isolated, site.silent_for);
+        } else if let Request::Attributes { target: Target::Nodes(range), .. } = request
+            && self.is_selection_stale(Some(range), nodes)
+        {
+            self.standing = Standing::Isolated;
         }
         Ok(())
     }

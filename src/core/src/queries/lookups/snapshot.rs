@@ -142,7 +142,13 @@ impl ReadSnapshot {
                         return Ok(Found::Each(Question::Attributes(Chosen::new(names, *blame)?), nodes));
                     }
                     let owners = owners(&self.values, target)?;
-                    Response::Attributes(self.attributes(&owners, &Chosen::new(names, *blame)?))
+                    let found = self.attributes(&owners, &Chosen::new(names, *blame)?);
+                    // A site may have added nodes to the group.
+                    let lists_nodes = names.is_empty() || names.iter().any(|name| name == NODES);
+                    Response::Attributes(Attributes {
+                        stale: found.stale || (lists_nodes && self.is_stale_for(&[])),
+                        ..found
+                    })
                 }
                 Request::Conflicts { groups: true, .. } => {
                     Response::Conflicts(self.conflicts(self.values.groups().cloned().map(Entity::Group)))
@@ -170,13 +176,17 @@ impl ReadSnapshot {
                 Request::WhatIf { lose } => Response::Forecast(self.forecast(lose)?),
                 Request::ListNodes { nodes: range, .. } => {
                     let nodes = self.nodes_or_all(range.as_deref())?;
-                    let stale = self.is_stale_for(if range.is_some() { &nodes } else { &[] });
+                    let stale = self.is_selection_stale(range.as_deref(), &nodes);
                     Response::Nodes(Nodes { stale, ..named(nodes) })
                 }
                 Request::Expand { expression, .. } => {
                     let nodes = nodes_of(&self.values, expression)?;
                     let named_at = self.values.named_at(&nodes).map(|time| time.0);
-                    Response::Nodes(Nodes { named_at, stale: self.is_stale_for(&nodes), ..named(nodes) })
+                    Response::Nodes(Nodes {
+                        named_at,
+                        stale: self.is_selection_stale(Some(expression), &nodes),
+                        ..named(nodes)
+                    })
                 }
                 Request::ListGroups { .. } => Response::Groups(self.groups()),
                 Request::GroupAttributes { .. } => Response::Attributes(self.group_attributes()),

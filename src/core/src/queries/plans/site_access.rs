@@ -14,6 +14,7 @@ use crate::leases::site::{UnreachableSite, outside_site};
 use crate::planning::{Owners, Plan, PreparedWrite, Subject};
 use crate::queries::planner::Planner;
 use crate::queries::plans::PlannedWrite;
+use crate::queries::plans::targets::spelt_out;
 use crate::view::CoreView;
 
 /// What a request may do with the nodes of sites.
@@ -252,7 +253,7 @@ impl Planner {
     }
 
     /// Adds the notes that say where a plan is not in effect yet.
-    pub(crate) fn note_sites(&self, plan: &mut PlannedWrite) {
+    pub(crate) fn note_sites(&self, request: &Request, plan: &mut PlannedWrite) {
         // Other settings only accompany changes of nodes.
         let is_of_settings = plan.puts.iter().all(|put| put.entity == Entity::Settings);
         let is_shared = |put: &Put| match put.entity {
@@ -267,6 +268,19 @@ impl Planner {
             && plan.puts.iter().any(is_shared)
         {
             plan.notes.push(format!("! may not be in effect at {sites} until the partition ends"));
+        } else if let Some(sites) = self.unreachable_names()
+            && self.selects_by_values(request)
+        {
+            plan.notes.push(format!("! {sites} cannot be asked, and may have further nodes that this selects by now"));
+        }
+    }
+
+    /// Returns whether stored values decide which nodes a request changes.
+    fn selects_by_values(&self, request: &Request) -> bool {
+        match request.named() {
+            Named::Range(range) => spelt_out(&self.values, range).is_none(),
+            Named::Groups => request.assignments().iter().any(|text| attributes::assigned_name(text) == NODES),
+            Named::Nothing | Named::Node(_) | Named::Rename(..) | Named::Machines(_) => false,
         }
     }
 

@@ -84,7 +84,17 @@ impl Planner {
         } else {
             format!("site {name} owns {nodes}")
         };
-        Ok(Done { message, dry_run, changed, ..Done::default() })
+        let present =
+            self.roster.sites().get(name).into_iter().flat_map(|present| present.nodes.difference(&site.nodes));
+        let released: Vec<_> = present.filter(|node| self.values.node_exists(node)).cloned().collect();
+        let mut notes = Vec::new();
+        if !released.is_empty() {
+            notes.push(format!(
+                "! handed back to the collective and its network: {}; for duplicate addresses: collective check",
+                some_of(&released)
+            ));
+        }
+        Ok(Done { message, notes, dry_run, changed, ..Done::default() })
     }
 
     /// Returns the names in a noderange. Those that are spelt out need not exist, and groups are expanded now.

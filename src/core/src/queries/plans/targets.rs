@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use collective_api::{ErrorCode, NODES_UNASKED_MAX, Refusal};
+use collective_db::Values;
 use collective_db::internal_keys::GONE;
 use collective_db::{Entity, Put};
 use collective_nodes::attributes::{self, EVERYTHING, Owner, Source};
@@ -127,4 +128,14 @@ impl Selection {
         let refusal = Refusal::new(ErrorCode::NeedsForce, message, "preview with --dry-run, or confirm with --yes");
         Err(Refusal { needs_flag: is_everything, ..refusal })
     }
+}
+
+/// Returns the nodes of a noderange, if no stored value decides which those are: it has no group, pattern or condition.
+pub(crate) fn spelt_out(values: &Values, range: &str) -> Option<BTreeSet<NodeName>> {
+    let names = noderange::expand_names(&noderange::parse(range).ok()?).ok()?;
+    let is_group = |name: &str| GroupName::new(name).is_ok_and(|it| attributes::group_exists(values, &it));
+    if names.iter().any(|name| is_group(name)) {
+        return None;
+    }
+    names.iter().map(|name| NodeName::new(name).ok()).collect()
 }
