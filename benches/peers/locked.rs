@@ -12,6 +12,8 @@ use crate::{CLIENTS, fleet};
 
 /// How long each kind of command is sent.
 const LASTING: Duration = Duration::from_secs(2);
+/// With more nodes, the definitions would reach the limit of the database.
+const DEFINE_UP_TO: usize = 80_000;
 /// The members through which the clients send, and their description.
 const ROUTES: [(&[usize], &str); 2] = [(&[0], "one member"), (&[0, 1, 2], "three members")];
 
@@ -55,6 +57,9 @@ pub(crate) async fn print_rates(side: &Collective, nodes: usize) -> anyhow::Resu
         rack = rack_remotes(side).await?;
         // A token that may only edit cannot reserve.
         kinds[1] = Kind::RackToken;
+    }
+    if nodes > DEFINE_UP_TO {
+        kinds.retain(|kind| *kind != Kind::Define);
     }
     println!("\nCommands a second with {CLIENTS} under way, and their ratio to plain writes (target: 0.5)");
     let mut plain = [0.0; ROUTES.len()];

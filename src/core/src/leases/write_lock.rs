@@ -98,7 +98,7 @@ impl Locks {
 
     /// Returns the sites whose members must promise not to take their lock.
     pub(crate) fn shared_sites(&self) -> impl Iterator<Item = &SiteName> {
-        self.sites().take(if self.is_at_site { 0 } else { usize::MAX })
+        (!self.is_at_site).then(|| self.sites()).into_iter().flatten()
     }
 
     pub(crate) fn include_collective(&self) -> bool {

@@ -106,11 +106,14 @@ impl Turn {
 
     /// Returns the quorums with which it passes the read barrier of its present stage.
     fn read_scope(&self) -> Scope {
-        let has_read_sites = self.locks.include_collective() && matches!(self.stage, Stage::Barrier(..));
-        if has_read_sites || !SITE_LOCK.forbids(true) && !self.locks.is_at_site {
-            return Scope::default();
+        // The site barrier has come before the collective's lock.
+        if self.locks.include_collective() && matches!(self.stage, Stage::Barrier(..)) {
+            Scope::default()
+        } else if self.locks.is_at_site {
+            self.site_scope()
+        } else {
+            SITE_LOCK.prefers(self.site_scope(), Scope::default)
         }
-        self.site_scope()
     }
 
     /// Returns when it gives up on other members, however long its requesters would wait.
@@ -344,11 +347,12 @@ impl CoreView<'_> {
 
     /// Returns the locks that a command needs at this moment.
     fn locks_for(&self, entry: &Entry) -> Locks {
+        WRITE_LOCK.prefers(self.locks_of_owners(entry), || Locks { names: Vec::new(), is_at_site: false })
+    }
+
+    fn locks_of_owners(&self, entry: &Entry) -> Locks {
         let Self { cx, leases, peers, .. } = self;
         let own_site = cx.site().map(|site| LockName::Site(site.name.clone()));
-        if !WRITE_LOCK.forbids(true) {
-            return Locks { names: Vec::new(), is_at_site: false };
-        }
         // A partitioned site has no other lock. The plan refuses what that does not cover.
         if cx.is_autonomous {
             return Locks { names: own_site.into_iter().collect(), is_at_site: true };

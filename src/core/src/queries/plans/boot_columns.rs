@@ -16,18 +16,13 @@ const LOOKALIKES: [(&[&str], &str); 6] = [
 
 /// Returns a note for each such column, unless the import has the setting from elsewhere.
 pub(super) fn notes_on_boot_columns(inventory: &Inventory) -> Vec<String> {
-    let values = || inventory.assignments.values().flatten();
     let mut names = BTreeSet::new();
-    names.extend(values().map(|(name, _)| name.as_str()));
+    names.extend(inventory.assignments.values().flatten().map(|(name, _)| name.as_str()));
     let mut notes = Vec::new();
     for name in &names {
         let advice = match name.strip_prefix("custom.").and_then(lookalike) {
             None => continue,
-            Some("net.ipv4_address")
-                if values().any(|(name, it)| name.as_str().ends_with("ipv4_address") && it.contains('/')) =>
-            {
-                continue;
-            }
+            Some("net.ipv4_address") if has_prefix_lengths(inventory) => continue,
             Some("net.ipv4_address") => "write the prefix length into net.ipv4_address".to_owned(),
             Some("net.hwaddr") if names.contains("net.hwaddr") => {
                 "for another NIC: --column 'COLUMN=net.NIC.hwaddr'".to_owned()
@@ -38,6 +33,11 @@ pub(super) fn notes_on_boot_columns(inventory: &Inventory) -> Vec<String> {
         notes.push(format!("{name} is not used for network boot; {advice}"));
     }
     notes
+}
+
+fn has_prefix_lengths(inventory: &Inventory) -> bool {
+    let mut values = inventory.assignments.values().flatten();
+    values.any(|(name, value)| name.as_str().ends_with("ipv4_address") && value.contains('/'))
 }
 
 /// Returns the attribute that a name, or two neighbouring words of it, suggest.
