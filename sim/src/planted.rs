@@ -205,7 +205,7 @@ const TABLE: &[Find] = &[
     Find::new(Bug::JointPhaseSkipped, "site-cancelled", 0..10, 0),
     Find::new(Bug::HalfOfSiteSuffices, "site-pair", 0..10, 0),
     Find::new(Bug::SiteNotAwaited, "site-partitioned", 0..10, 0),
-    Find::new(Bug::SiteNotLocked, "site-two-writers", 0..10, 5),
+    Find::new(Bug::SiteNotLocked, "site-two-writers", 0..10, 0),
     Find::new(Bug::SitesTakeCollectiveLock, "site-fault-stays-there", 0..10, 0),
     Find::new(Bug::DependentCommandsShareTurn, "one-turn", 0..10, 0),
     Find::new(Bug::OutsidersManageSite, "site-partitioned", 0..10, 0),
