@@ -106,8 +106,8 @@ fn visit(value: &mut Value, name: &str, on_text: &mut impl FnMut(&str, &mut Stri
 
 fn anonymized(mut recording: Value, access: &Access) -> Value {
     let mut private = vec![access.password.clone(), access.user.clone(), access.host.clone()];
+    private.extend(addresses_in_names(&recording));
     visit(&mut recording, "", &mut |name, text| {
-        private.extend(addresses_in(name));
         let name = plain(name);
         if (name == "sn" || PRIVATE.iter().any(|part| name.contains(part)))
             && !name.contains("odata")
@@ -144,6 +144,17 @@ fn anonymized(mut recording: Value, access: &Access) -> Value {
     visit(&mut recording, "", &mut |_, text| replace(text));
     rename_properties(&mut recording, &replace);
     recording
+}
+
+/// Returns the addresses in the names of all properties, whatever their values are.
+fn addresses_in_names(value: &Value) -> Vec<String> {
+    match value {
+        Value::Array(items) => items.iter().flat_map(addresses_in_names).collect(),
+        Value::Object(entries) => {
+            entries.iter().flat_map(|(name, entry)| [addresses_in(name), addresses_in_names(entry)].concat()).collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Changes the names of properties that are paths or addresses. Others may resemble a user name by chance.

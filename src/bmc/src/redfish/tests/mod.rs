@@ -447,6 +447,7 @@ fn a_recording_has_no_identifiers_and_gives_the_same_answers() {
         "Image": "smb://bob:sesame@files.acme/a", "Oem": { "192.0.2.9": "AABBCC001122 at 192.0.2.8:443" },
         "PowerState": "On", "Model": "R7", "SerialNumber": "CZ2041XY", "HostName": "db7.example.org", "BiosVersion": "2.1.0.4",
         "Description": "cz2041xy at 192.0.2.77, NIC AA:BB:CC:00:11:22", "Memory": machines::link("CZ2041XY/Memory"),
+        "Hosts": { "192.0.2.33": 1 },
     });
     machines::put(&fake, "", json!({ "Systems": machines::link("Systems"), "Accounts": machines::link("Accounts") }));
     machines::put(&fake, "Systems", json!({ "Members": [machines::link("CZ2041XY")] }));
